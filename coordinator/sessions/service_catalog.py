@@ -20,7 +20,7 @@ from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key as ServiceKey
 from cloudless.coordinator.network.core import policies
-from cloudless.coordinator.network.core.address_owners import nodes_touched, residents_of
+from cloudless.coordinator.network.core.address_owners import address_owners_of, nodes_touched
 from cloudless.coordinator.network.core.endpoints import Selection, entry_of, services_touched
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service
@@ -54,7 +54,7 @@ class Catalogue:
         self._dirty: set[Key] = set()
         self._due = asyncio.Event()
         self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # the policies that the entries reflect
-        self._vocabulary: policies.ReferencedNames | None = None
+        self._referenced: policies.ReferencedNames | None = None
         self._announced = 0  # the version that all sessions were told of
         self._sum = 0  # of the entries' hashes: the same on every coordinator, whatever the order of the changes was
         self._digest = b""
@@ -127,14 +127,14 @@ class Catalogue:
         if (present := state.table(NetworkPolicy)) is not self._policies:
             known, self._policies = self._policies, present
             dirty |= {(policies.KIND, *key) for key in (*known, *present) if known.get(key) is not present.get(key)}
-            if (vocabulary := policies.vocabulary_of(state)) != self._vocabulary:
-                self._vocabulary = vocabulary
+            if (referenced := policies.referenced_names(state)) != self._referenced:
+                self._referenced = referenced
                 dirty |= {*state.nodes}
         first = self.version == 0
         version = self.version + 1
         changed = first
         for key in sorted(dirty, key=str):
-            entry = _entry(state, key, selection, self._vocabulary)
+            entry = _entry(state, key, selection, self._referenced)
             if entry == self._entries.get(key):
                 continue
             self._sum += _hash(entry) - _hash(self._entries.get(key))
@@ -211,12 +211,12 @@ def _hash(entry: Entry | None) -> int:
     return int.from_bytes(hashlib.sha256(data).digest()[:_DIGEST_BYTES], "big")
 
 
-def _entry(state: State, key: Key, selection: Selection, vocabulary: policies.ReferencedNames | None) -> Entry | None:
+def _entry(state: State, key: Key, selection: Selection, referenced: policies.ReferencedNames | None) -> Entry | None:
     """The catalog entry for `key`; None if it was deleted."""
     if isinstance(key, str):
-        node = residents_of(state, key)
-        if node is not None and vocabulary is not None:
-            node = replace(node, members=policies.members_of(state, key, vocabulary))
+        node = address_owners_of(state, key)
+        if node is not None and referenced is not None:
+            node = replace(node, members=policies.members_of(state, key, referenced))
         return None if node is None else to_proto(node, service_pb2.CatalogueNode)
     if len(key) == 3:
         policy = state.table(NetworkPolicy).get(key[1:])

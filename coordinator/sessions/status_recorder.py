@@ -314,7 +314,7 @@ class StatusRecorder:
             await self._volumes.record(self._store.snapshot.state, self._propose_report)
 
     def _ports_are_due(self) -> bool:
-        return self._ports is not None and port_reports.is_news(self._store.snapshot.state, self._ports)
+        return self._ports is not None and port_reports.needs_entry(self._store.snapshot.state, self._ports)
 
     async def _record_ports(self) -> None:
         if self._is_current and not self._is_silent() and self._ports_are_due():

@@ -234,6 +234,11 @@ class Node(Stored, frozen=True):
     incident_on_loss: bool = False
     hooks: tuple[Hook, ...] = ()
 
+    @property
+    def targets(self) -> tuple[str, ...]:
+        """The nodes that its edges and catches lead to."""
+        return (*(edge.to for edge in self.edges), *(catch.to for catch in self.catches if catch.to))
+
 
 class StartEvent(Stored, frozen=True):
     """A message or a timer that starts a run at the node `at`; without one, at the usual start."""
@@ -296,7 +301,7 @@ class Graph:
         for catch in node.catches:
             if catch.to and self.nodes[catch.to].join is Join.ACTIVE:
                 self.incoming.setdefault(catch.to, {})[catch_key(node)] = node.id
-        for target in (*(edge.to for edge in node.edges), *(catch.to for catch in node.catches if catch.to)):
+        for target in node.targets:
             self._sources.setdefault(target, []).append(node.id)
 
     def upstream(self, source: str, join: str) -> frozenset[str]:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine import evaluation, limits
@@ -30,6 +30,7 @@ from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.iso8601 import EPOCH
 
+T = TypeVar("T")
 _BYTES_PER_COST: Final = 64
 _EVALUATION_COST: Final = 10
 
@@ -114,25 +115,21 @@ class Scope:
 
     # Evaluation. Each method raises Blocked, naming `what`.
 
-    def _begin(self, what: str) -> None:
+    def _evaluate(self, evaluate: Callable[[Value, Scope], T], value: Value, what: str) -> T:
         self.charge(_EVALUATION_COST)
         if self._draft.cost > limits.COST_MAX:
             message = f"{what}: the step's expressions need more than {limits.COST_MAX:,} operations together"
             raise Blocked("TooMuchWork", f"{message}; do this work in a job or a worker", incident=True)
+        try:
+            return evaluate(value, self)
+        except ExpressionError as error:
+            raise Blocked("ExpressionFailed", f"{what}: {error}") from None
 
     def value(self, value: Value, what: str) -> Any:
-        self._begin(what)
-        try:
-            return evaluation.evaluate(value, self)
-        except ExpressionError as error:
-            raise Blocked("ExpressionFailed", f"{what}: {error}") from None
+        return self._evaluate(evaluation.evaluate, value, what)
 
     def holds(self, value: Value, what: str) -> bool:
-        self._begin(what)
-        try:
-            return evaluation.holds(value, self)
-        except ExpressionError as error:
-            raise Blocked("ExpressionFailed", f"{what}: {error}") from None
+        return self._evaluate(evaluation.holds, value, what)
 
     def json(self, value: Value | None, what: str) -> str:
         text = json_values.NULL if value is None else stored(self.value(value, what), what)

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import re
 from decimal import Decimal
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from cloudless.workflow.expressions.context import Context, ExpressionError, References
 from cloudless.workflow.expressions.feel import operators
+from cloudless.workflow.expressions.feel.parser import Program
 from cloudless.workflow.expressions.feel.values import DECIMAL, from_json, text_of, to_json
 from cloudless.workflow.expressions.meter import Meter
 from cloudless.workflow.expressions.tokens import Cursor, Tree, cached, tree
@@ -39,11 +40,6 @@ _UNARY: Final = 7
 _ARITHMETIC: Final = {
     "+": DECIMAL.add, "-": DECIMAL.subtract, "*": DECIMAL.multiply, "/": DECIMAL.divide, "%": DECIMAL.remainder,
 }  # fmt: skip
-
-
-class Program(NamedTuple):
-    tree: Tree
-    references: References
 
 
 @cached

@@ -18,7 +18,7 @@ def has_address(node: Node, replica: Replica) -> bool:
     return node.network is not None and is_reachable(address) and holds(node.network.subnets, address)
 
 
-def residents_of(state: State, node_id: str) -> CatalogueNode | None:
+def address_owners_of(state: State, node_id: str) -> CatalogueNode | None:
     """The replicas with an address on this node; None if the node has no subnet."""
     node = state.nodes.get(node_id)
     if node is None or node.network is None or not node.network.subnets:
@@ -36,7 +36,7 @@ def residents_of(state: State, node_id: str) -> CatalogueNode | None:
 
 
 def nodes_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[str]:
-    """The nodes whose `residents_of` may differ between two states, including removed nodes."""
+    """The nodes whose `address_owners_of` may differ between two states, including removed nodes."""
     touched: set[str] = set()
     for change in changes:
         if change.kind == "replica":

@@ -42,7 +42,7 @@ def has_policies(state: State) -> bool:
     return bool(state.table(NetworkPolicy))
 
 
-def vocabulary_of(state: State) -> ReferencedNames | None:
+def referenced_names(state: State) -> ReferencedNames | None:
     """None: there are no policies."""
     if not has_policies(state):
         return None
@@ -55,19 +55,19 @@ def vocabulary_of(state: State) -> ReferencedNames | None:
     )
 
 
-def members_of(state: State, node_id: str, vocabulary: ReferencedNames) -> tuple[CatalogueReplica, ...]:
+def members_of(state: State, node_id: str, referenced: ReferencedNames) -> tuple[CatalogueReplica, ...]:
     """The replicas of a node, oldest first."""
     replicas = sorted(state.replicas_on(node_id), key=lambda replica: (replica.created_at_ms, replica.id))
-    return tuple(_member(state, replica, vocabulary) for replica in replicas)
+    return tuple(_member(state, replica, referenced) for replica in replicas)
 
 
-def _member(state: State, replica: Replica, vocabulary: ReferencedNames) -> CatalogueReplica:
+def _member(state: State, replica: Replica, referenced: ReferencedNames) -> CatalogueReplica:
     return CatalogueReplica(
         id=replica.id,
         namespace=replica.namespace,
         address=replica.status.address if has_address(state.nodes[replica.node_id], replica) else "",
-        labels={key: value for key, value in labels_of(state, replica).items() if key in vocabulary.labels},
-        ports=tuple(port for port in _named_ports(state.spec_of(replica)) if port.name in vocabulary.ports),
+        labels={key: value for key, value in labels_of(state, replica).items() if key in referenced.labels},
+        ports=tuple(port for port in _named_ports(state.spec_of(replica)) if port.name in referenced.ports),
     )
 
 

@@ -74,7 +74,7 @@ def command_of(node_id: str, report: service_pb2.NodePortReport) -> ReportNodePo
     return ReportNodePorts(node_id, _text(report.host), ports)
 
 
-def is_news(state: State, command: ReportNodePorts) -> bool:
+def needs_entry(state: State, command: ReportNodePorts) -> bool:
     """Whether the report changes anything and all coordinators support the command."""
     node = state.nodes.get(command.node_id)
     if node is None or versions.schema_of_all(state) < SCHEMA:

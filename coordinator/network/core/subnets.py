@@ -55,7 +55,9 @@ def report(
     held = tuple(subnet[:_SUBNET_LENGTH_MAX] for subnet in reported.held[:SUBNETS_MAX])
     relays = reported.relays and bool(endpoints) and versions.schema_of_all(state) >= _SCHEMA_OF_RELAYS
     subnet = reported.subnet[:_SUBNET_LENGTH_MAX]
-    refused = _outside(state, node_id, subnet, (replicas, *own_subnets)) or _excess(state, node_id, subnet, held)
+    node = state.nodes.get(node_id)
+    had = node.network.subnets if node is not None and node.network is not None else ()
+    refused = _outside(had, subnet, (replicas, *own_subnets)) or _excess(had, subnet, held)
     if refused:
         subnet = ""
         if versions.schema_of_all(state) < _SCHEMA_OF_REASONS:
@@ -63,10 +65,8 @@ def report(
     return ReportNetwork(node_id, replicas, subnet, held, endpoints, relays, refused)
 
 
-def _outside(state: State, node_id: str, subnet: str, networks: Sequence[str]) -> str:
+def _outside(had: Sequence[str], subnet: str, networks: Sequence[str]) -> str:
     """Why this subnet is outside the allowed networks. Empty if it is allowed, or if `placed` rejects it anyway."""
-    node = state.nodes.get(node_id)
-    had = node.network.subnets if node is not None and node.network is not None else ()
     if not subnets.blocks(subnet) or subnet in had or subnets.lies_in(subnet, networks):
         return ""
     return (
@@ -75,11 +75,9 @@ def _outside(state: State, node_id: str, subnet: str, networks: Sequence[str]) -
     )
 
 
-def _excess(state: State, node_id: str, subnet: str, held: Sequence[str]) -> str:
+def _excess(had: Sequence[str], subnet: str, held: Sequence[str]) -> str:
     """Why the node cannot have this subnet in addition to those it still uses; empty if it can. A node's subnets
     together may not exceed the largest single subnet, or a few nodes could take the fabric's whole network."""
-    node = state.nodes.get(node_id)
-    had = node.network.subnets if node is not None and node.network is not None else ()
     kept = [each for each in had if each != subnet and each in held]
     if not subnet or subnet in had or sum(len(subnets.blocks(each)) for each in (subnet, *kept)) <= subnets.BLOCKS_MAX:
         return ""

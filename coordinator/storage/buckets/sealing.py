@@ -16,12 +16,13 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.storage.buckets.grants import Grant
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.storage.buckets.grants import INTERNAL_KEY_PREFIX, Grant, internal_grant
 from cloudless.coordinator.storage.buckets.keys import AddBucketKey, secret_name
 from cloudless.coordinator.storage.buckets.state import PutBucket, data_key_name
 from cloudless.core.spec import Metadata
 from cloudless.errors import Conflict, NotFound
-from cloudless.resources.bucket.model import Bucket, BucketKey, BucketSpec
+from cloudless.resources.bucket.model import Bucket, BucketKey, BucketSpec, is_internal
 
 _ATTEMPTS: Final = 5
 
@@ -84,13 +85,21 @@ async def write_sealed(backend: Backend, build: Callable[[State], Command], *, s
     attempt = 0
     while True:
         try:
-            result: ApplyResult = await backend.write(
-                build(backend.state), suffix=f"{suffix}#{attempt}" if attempt else suffix
-            )
+            return await backend.write(build(backend.state), suffix=f"{suffix}#{attempt}" if attempt else suffix)
         except Conflict as error:
             attempt += 1
             if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS:
                 raise
             await backend.store.read_barrier()
-        else:
-            return result
+
+
+async def internal_bucket(backend: Backend, namespace: str, name: str) -> tuple[str, str, bytes]:
+    """For a bucket of volume snapshots, which users cannot see: the id and secret of its access key, and its data key.
+    Creates the bucket if it does not exist. The caller has checked that the node has a task for it."""
+    assert is_internal(name), name
+    envelope, metadata = Envelope.of(backend.keyring), Metadata(name, namespace)
+    if (namespace, name) not in backend.state.table(Bucket):
+        await write_sealed(backend, lambda state: put_bucket(state, envelope, metadata, BucketSpec()), suffix="/bucket")
+    grant = internal_grant(Bucket(metadata), current().caller.name, write=True)
+    secret = derived_secret(backend.state, envelope, grant)
+    return INTERNAL_KEY_PREFIX + name, secret, data_key(backend.state, envelope, namespace, name)

@@ -115,7 +115,7 @@ def corrections(state: State, now_ms: int) -> Iterator[MarkStorageNode | RemoveS
     records, probers = state.table(StorageNode), witnesses(state)
     for key in sorted(records):
         record, node = records[key], state.nodes.get(key[1])
-        if node is None or not (record.coordinator_id or _has_part(state, node, record)):
+        if node is None or not (record.coordinator_id or _is_needed(state, node, record)):
             yield RemoveStorageNode(record.node_id, record.revision)
             continue
         unreachable = record.unreachable
@@ -129,7 +129,7 @@ def corrections(state: State, now_ms: int) -> Iterator[MarkStorageNode | RemoveS
             yield MarkStorageNode(node.id, record.revision, disconnected, unreachable, gone)
 
 
-def _has_part(state: State, node: Node, record: StorageNode) -> bool:
+def _is_needed(state: State, node: Node, record: StorageNode) -> bool:
     """A holder's record stays for as long as a table may name its copies."""
     return bool(record.used_bytes or (in_use(state) and record.disk_id)) or role(state, node.id)[0]
 

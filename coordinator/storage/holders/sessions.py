@@ -100,7 +100,9 @@ class StorageSessions(LeaderLoop):
                     async with asyncio.timeout(_LEADERLESS_S):
                         await store.read_barrier()
             except TimeoutError:
-                raise Unavailable("the node is silent, or there is no leader", reason="StorageSessionStalled") from None
+                raise Unavailable(
+                    "the node sent no heartbeat, or there is no leader", reason="StorageSessionStalled"
+                ) from None
             state = store.snapshot.state
             node = state.nodes.get(node_id)
             if node is None or not rules.role(state, node_id)[0] or rules.is_absent(node, store.now_ms()):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import operator
 import struct
 from collections.abc import Callable, Iterator
 from typing import Any, Final
@@ -94,9 +95,8 @@ def _refusal(state: State, index: int, change: ObjectChange, bucket: Bucket, inl
         return "QuotaExceeded"
     if bucket_excess(state, change.namespace, more_bytes=added.size_bytes) and not is_internal(change.bucket):
         return NAMESPACE_QUOTA
-    if blob is not None and blob.nodes and ticket_expired(blob.ticket, ledger_of(state).horizon):
-        return "TicketExpired"
-    if blob is not None and blob.nodes and restored_since(blob.ticket, index):
+    horizon = ledger_of(state).horizon
+    if blob is not None and blob.nodes and (ticket_expired(blob.ticket, horizon) or restored_since(blob.ticket, index)):
         return "TicketExpired"
     if added.inline_bytes > 0 and inline_bytes_of(state) + added.inline_bytes > inline_budget_bytes:
         return "InlineRefused"
@@ -180,14 +180,7 @@ def set_expiry_time(t: Transition, command: SetExpiryTime) -> ApplyResult:
 
 
 def _add_usage(t: Transition, usage: BucketUsage, added: BucketUsage) -> None:
-    total = BucketUsage(
-        usage.bucket_uid,
-        usage.objects + added.objects,
-        usage.versions + added.versions,
-        usage.uploads + added.uploads,
-        usage.size_bytes + added.size_bytes,
-        usage.inline_bytes + added.inline_bytes,
-    )
+    total = BucketUsage(usage.bucket_uid, *map(operator.add, _columns(usage)[1:], _columns(added)[1:]))
     t.rewrite(USAGE, t.state.table(BucketUsage).set(usage_key(usage.bucket_uid), total))
 
 

@@ -9,7 +9,6 @@ from typing import Final
 
 from cloudless.api.v1.bucket_pb2 import BucketTag
 from cloudless.api.v1.object_pb2 import Blob, Checksum, ObjectAttributes, PartRecord
-from cloudless.coordinator.storage.core.object_store import INLINE_OBJECT_BYTES_MAX
 from cloudless.coordinator.storage.objects.commands import PARTS_MAX, PackedBlob, PackedExtent
 from cloudless.errors import InvalidArgument
 
@@ -122,11 +121,6 @@ def packed(blob: Blob) -> PackedBlob:
 
 def pack_positions(positions: Sequence[int]) -> bytes:
     return struct.pack(f">{len(positions)}H", *positions)
-
-
-def may_be_inline(blob: PackedBlob) -> bool:
-    """Only the whole body of a small object may."""
-    return blob.part == 0 and len(blob.extents) == 1 and blob.extents[0].size <= INLINE_OBJECT_BYTES_MAX
 
 
 def _invalid(message: str, reason: str = "InvalidArgument") -> InvalidArgument:

@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import BucketTag
+from cloudless.coordinator.storage.core.object_store import INLINE_OBJECT_BYTES_MAX
 from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.objects import limits, records
 from cloudless.coordinator.storage.objects.commands import PackedBlob, StoredVersion
@@ -45,7 +46,8 @@ def add_blob(draft: ObjectEdits, blob: PackedBlob) -> None:
         if any(extent.chunk and len(extent.holders) // 2 < required for extent in blob.extents):
             raise refusal("TooFewCopies")
     draft.inline_bytes = sum(len(extent.inline) for extent in blob.extents)
-    if draft.inline_bytes and not limits.may_be_inline(blob):
+    small_object = blob.part == 0 and len(blob.extents) == 1 and blob.extents[0].size <= INLINE_OBJECT_BYTES_MAX
+    if draft.inline_bytes and not small_object:
         raise refusal("InlineRefused")
     draft.fields["blob"] = blob
 

@@ -133,7 +133,7 @@ def _status_of(member: Member) -> pb.HolderStatus:
     return pb.HolderStatus(
         node_id=holder.node_id,
         zone=holder.zone,
-        state="Online" if member.online else "Gone" if member.standing is Availability.GONE else "Away",
+        state="Online" if member.online else "Gone" if member.availability is Availability.GONE else "Away",
         absent_since_ms=member.absent_since_ms,
         gone_at_ms=member.gone_at_ms,
         refusing=holder.refusing,

@@ -48,11 +48,11 @@ _RETRY_S_MIN, _RETRY_S_MAX = 5.0, 1800.0
 # The rest between two surveys grows with their cost. Writes get the longer one, because they never stop.
 _CHUNKS_PER_REST_S: Final = 30_000
 _WRITE_REST_FACTOR: Final = 10
-_PAGE_REST_S: Final = 0.05  # about four times what a page takes
+_PAGE_PAUSE_S: Final = 0.05  # about four times what a page takes
 
 
 @dataclass(slots=True)
-class _Queued:
+class _QueuedChunk:
     asked: list[tuple[str, int]] = field(default_factory=list)  # node and position, in the last batches
     asked_after: int = 0  # a log index
     failed: list[str] = field(default_factory=list)
@@ -63,14 +63,14 @@ class RepairController(LeaderLoop):
     def __init__(self, store: Store[State], config: RepairConfig) -> None:
         super().__init__(store, "repair", period_s=TICK_S)
         self._store, self._config = store, config
-        self._repair: _Repair | None = None
+        self._repair: _RepairTerm | None = None
         self._last_cause = ""
 
     async def lead(self, term: int) -> float | None:
         if not self._publish_metrics():
             self._repair = None
             return None
-        self._repair = self._repair or _Repair(self._store, self._config, term)
+        self._repair = self._repair or _RepairTerm(self._store, self._config, term)
         await self._repair.step()
         self._last_cause = ""
         return 0
@@ -99,13 +99,13 @@ class RepairController(LeaderLoop):
         return used
 
 
-class _Repair:
+class _RepairTerm:
     """The queue and the surveys of one term."""
 
     def __init__(self, store: Store[State], config: RepairConfig, term: int) -> None:
         self._store, self._config, self._term = store, config, term
         self._now_s = asyncio.get_running_loop().time
-        self._queue: dict[bytes, _Queued] = {}
+        self._queue: dict[bytes, _QueuedChunk] = {}
         self._basis = b""  # of the last survey
         self._surveyed_s = -math.inf
         self._rest_s = 0.0
@@ -136,9 +136,9 @@ class _Repair:
         config, record, now_ms = self._config, maintenance_of(state), self._store.now_ms()
         due_ms = [record.marked_at_ms + config.collection_interval_ms] if record.garbage else []
         for member in fleet.members.values():
-            if member.standing is Availability.BRIEFLY_AWAY:
+            if member.availability is Availability.BRIEFLY_AWAY:
                 due_ms.append(member.absent_since_ms + config.urgent_delay_ms)
-            if member.standing in (Availability.BRIEFLY_AWAY, Availability.AWAY):
+            if member.availability in (Availability.BRIEFLY_AWAY, Availability.AWAY):
                 due_ms.append(member.gone_at_ms)
         return min([_QUIET_S_MAX, self._again_s - self._now_s(), *((each - now_ms) / 1000 for each in due_ms)])
 
@@ -178,14 +178,14 @@ class _Repair:
         complete, routine = True, basis[:-INDEX_BYTES] == self._basis[:-INDEX_BYTES] and not self._worked
         while after is not None:
             if after and routine:  # a survey at full speed doubles the latency of reads
-                await asyncio.sleep(_PAGE_REST_S)
+                await asyncio.sleep(_PAGE_PAUSE_S)
             seen = store.snapshot.index
             unreferenced, after = await store.tables.read(partial(read, after))
             complete &= await self._drop(unreferenced, seen)
         health, before = survey.health(state.table(Bucket).values(), basis), health_of(store.snapshot.state)
         if replace(health, revision=before.revision, surveyed_at_ms=before.surveyed_at_ms) != before:
             await self._propose(RecordStorageHealth(health))
-        self._queue = {name: self._queue.get(name) or _Queued() for name in survey.queue()}
+        self._queue = {name: self._queue.get(name) or _QueuedChunk() for name in survey.queue()}
         self._idle_surveys = 0 if self._worked or basis != self._basis else self._idle_surveys + 1
         retry_s = exponential_delay(self._idle_surveys, first=_RETRY_S_MIN, limit=_RETRY_S_MAX)
         self._basis, self._worked = basis, False
@@ -227,7 +227,7 @@ class _Repair:
             await self._propose(AssignRepair(node_id, tuple(tasks)))
         return True
 
-    def _plan(self, chunk: Chunk, queued: _Queued, fleet: Fleet, now_ms: int) -> Plan:
+    def _plan(self, chunk: Chunk, queued: _QueuedChunk, fleet: Fleet, now_ms: int) -> Plan:
         stored = {(copy.node_id, copy.position) for copy in chunk.copies if copy.written > queued.asked_after}
         queued.failed += [node_id for node_id, position in queued.asked if (node_id, position) not in stored]
         queued.asked.clear()

@@ -1,4 +1,4 @@
-"""Tells holders that are away from those that are gone, and gathers all that planning needs of the state. Pure."""
+"""Classifies holders as online, away or gone, and gathers the inputs of planning from the state. Pure."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ class Availability(enum.IntEnum):
 @dataclass(frozen=True, slots=True)
 class Member:
     holder: Holder
-    standing: Availability = Availability.ONLINE
+    availability: Availability = Availability.ONLINE
     disk_index: int = 0  # rows up to this log index are of an earlier disk
     absent_since_ms: int = 0
     gone_at_ms: int = 0
 
     @property
     def online(self) -> bool:
-        return self.standing is Availability.ONLINE
+        return self.availability is Availability.ONLINE
 
     @property
     def leaving(self) -> bool:
@@ -52,7 +52,7 @@ class Member:
 
     @property
     def stays(self) -> bool:
-        return self.standing is not Availability.GONE and not self.leaving
+        return self.availability is not Availability.GONE and not self.leaving
 
     @property
     def takes_chunks(self) -> bool:
@@ -80,7 +80,7 @@ class Fleet:
     def digest(self) -> bytes:
         """Changes when a plan might."""
         members = [
-            (name, int(m.standing), m.disk_index, m.leaving, m.takes_chunks, m.holder.refusing, m.holder.metered)
+            (name, int(m.availability), m.disk_index, m.leaving, m.takes_chunks, m.holder.refusing, m.holder.metered)
             for name, m in self.members.items()
         ]
         places = [(m.holder.stable, m.holder.zone, m.holder.machine) for m in self.members.values()]
@@ -103,14 +103,14 @@ def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
         since_ms = since.get(node_id, now_ms)
         longer_ms = config.delay_max_ms if node_id in together else usual_absence_ms(state.nodes[node_id].presence)
         gone_at_ms = since_ms + max(config.delay_ms, min(longer_ms, config.delay_max_ms))
-        standing = standing_of(now_ms, away_at_ms=since_ms + config.urgent_delay_ms, gone_at_ms=gone_at_ms)
-        members[node_id] = Member(holder, standing, disk_index, since_ms, gone_at_ms)
-    policies = {bucket.uid: policy_of(bucket) for bucket in state.table(Bucket).values()}
-    return Fleet(members, policies, any(members[node_id].standing is not Availability.GONE for node_id in together))
-
-
-def policy_of(bucket: Bucket) -> Redundancy:
-    return Redundancy(bucket.spec.replication_factor or REPLICATION_FACTOR, bucket.spec.storage_class == COLD)
+        away = Availability.AWAY if now_ms >= since_ms + config.urgent_delay_ms else Availability.BRIEFLY_AWAY
+        availability = Availability.GONE if now_ms >= gone_at_ms else away
+        members[node_id] = Member(holder, availability, disk_index, since_ms, gone_at_ms)
+    policies = {
+        bucket.uid: Redundancy(bucket.spec.replication_factor or REPLICATION_FACTOR, bucket.spec.storage_class == COLD)
+        for bucket in state.table(Bucket).values()
+    }
+    return Fleet(members, policies, any(members[node_id].availability is not Availability.GONE for node_id in together))
 
 
 def basis_of(state: State, fleet: Fleet) -> bytes:
@@ -119,13 +119,6 @@ def basis_of(state: State, fleet: Fleet) -> bytes:
     maintenance = maintenance_of(state)
     indexes = (maintenance.corrected, maintenance.sweep, ledger_of(state).references_index)
     return fleet.digest() + b"".join(index.to_bytes(INDEX_BYTES) for index in indexes)
-
-
-def standing_of(now_ms: int, *, away_at_ms: int, gone_at_ms: int) -> Availability:
-    """Of a holder that is offline."""
-    if now_ms >= gone_at_ms:
-        return Availability.GONE
-    return Availability.AWAY if now_ms >= away_at_ms else Availability.BRIEFLY_AWAY
 
 
 def usual_absence_ms(presence: NodePresence | None) -> int:

@@ -1,4 +1,4 @@
-"""Answers the workers of the holders, on any coordinator. A holder's word changes only its own rows."""
+"""Answers the workers of the holders, on any coordinator. A holder's report changes only its own rows."""
 
 from __future__ import annotations
 

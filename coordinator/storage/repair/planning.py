@@ -122,7 +122,7 @@ def plan(
     if ensure:
         if not urgent and survives([c for c in rows.online if not fleet.members[c.node_id].holder.metered]) < 0:
             return Plan(waiting="Metered" if degraded else "")
-        short = survives([c for c in rows.valid if fleet.members[c.node_id].standing is not Availability.GONE])
+        short = survives([c for c in rows.valid if fleet.members[c.node_id].availability is not Availability.GONE])
         leaving = any(fleet.members[copy.node_id].leaving for copy in rows.valid)
         work = REPAIR if short < promised(policy) or (urgent and not leaving) else MOVE if leaving else RECODE
         return Plan(work, ensure, urgent=urgent)
@@ -141,9 +141,9 @@ class _Rows:
 
         self.all = copies
         self.valid = [copy for copy in copies if valid(copy, fleet)]
-        self.valid.sort(key=lambda copy: fleet.members[copy.node_id].standing)
+        self.valid.sort(key=lambda copy: fleet.members[copy.node_id].availability)
         self.online = where(lambda member: member.online)
-        self.near = where(lambda member: member.standing <= Availability.BRIEFLY_AWAY)
+        self.near = where(lambda member: member.availability <= Availability.BRIEFLY_AWAY)
         self.staying = where(lambda member: member.stays)
 
 

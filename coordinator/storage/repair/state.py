@@ -215,4 +215,3 @@ COMMANDS: Final = (
     CommandType(RecordStorageHealth, record_storage_health, since=16),
 )
 TABLES: Final = (BATCHES, HEALTH, MAINTENANCE)
-DISK_TABLES: Final = ()

@@ -19,7 +19,7 @@ _CASES_MAX: Final = 5000
 
 
 @dataclass(slots=True)
-class _Case:
+class _ChunkGroup:
     """Chunks of the same buckets on the same nodes. There are few such cases, so each is planned once."""
 
     buckets: tuple[int, ...]
@@ -35,8 +35,8 @@ class Survey:
     def __init__(self, fleet: Fleet, now_ms: int) -> None:
         self._fleet, self._now_ms = fleet, now_ms
         self._disks = {node_id: member.disk_index for node_id, member in fleet.members.items()}
-        self._cases: dict[Hashable, _Case] = {}
-        self._needy: list[tuple[tuple[int, int], bytes]] = []
+        self._cases: dict[Hashable, _ChunkGroup] = {}
+        self._pending: list[tuple[tuple[int, int], bytes]] = []
         self._buckets: dict[int, Counter[str]] = defaultdict(Counter)
         self._survives: dict[int, tuple[int, int]] = {}
         self._holders: dict[str, Counter[str]] = defaultdict(Counter)
@@ -54,16 +54,16 @@ class Survey:
             elif (case := self._case(chunk)) is not None:
                 case.chunks += 1
                 if case.plan.work:
-                    self._needy.append((case.priority, chunk.name))
-        if len(self._needy) > 2 * QUEUE_MAX:
-            self._needy = sorted(self._needy)[:QUEUE_MAX]
+                    self._pending.append((case.priority, chunk.name))
+        if len(self._pending) > 2 * QUEUE_MAX:
+            self._pending = sorted(self._pending)[:QUEUE_MAX]
         if len(self._cases) > _CASES_MAX:
             self._count()
         return unreferenced
 
     def queue(self) -> list[bytes]:
         """The chunks to work on, those with the fewest copies first."""
-        return [name for _, name in sorted(self._needy)[:QUEUE_MAX]]
+        return [name for _, name in sorted(self._pending)[:QUEUE_MAX]]
 
     def health(self, buckets: Iterable[Bucket], basis: bytes) -> StorageHealth:
         self._count()
@@ -90,7 +90,7 @@ class Survey:
             **counts,
         )
 
-    def _case(self, chunk: Chunk) -> _Case | None:
+    def _case(self, chunk: Chunk) -> _ChunkGroup | None:
         disks, fleet = self._disks, self._fleet
         places = [(c.position, c.node_id, c.written > disks.get(c.node_id, c.written)) for c in chunk.copies]
         key = (chunk.size >= planning.RECODE_BYTES_MIN, *chunk.buckets, *places)
@@ -100,7 +100,7 @@ class Survey:
             copies = [copy for copy in chunk.copies if planning.valid(copy, fleet)]
             survives = planning.survives([copy for copy in copies if fleet.members[copy.node_id].online])
             priority = (planning.WORK.index(plan.work) if plan.work else 0, survives)
-            case = self._cases[key] = _Case(tuple(chunk.buckets), policy, copies, plan, survives, priority)
+            case = self._cases[key] = _ChunkGroup(tuple(chunk.buckets), policy, copies, plan, survives, priority)
         return case
 
     def _count(self) -> None:

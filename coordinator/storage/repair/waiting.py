@@ -11,7 +11,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import Compacted, WatchLagged
 
-_LOOK_INTERVAL_S: Final = 0.25  # bounds the cost under many writes
+_POLL_INTERVAL_S: Final = 0.25  # bounds the cost under many writes
 
 
 async def until(store: Store[State], condition: Callable[[], bool], timeout_s: float) -> None:
@@ -22,4 +22,4 @@ async def until(store: Store[State], condition: Callable[[], bool], timeout_s: f
                 with suppress(WatchLagged, Compacted), closing(store.watch()) as batches:
                     await anext(batches, None)
                 if not condition():
-                    await asyncio.sleep(_LOOK_INTERVAL_S)
+                    await asyncio.sleep(_POLL_INTERVAL_S)

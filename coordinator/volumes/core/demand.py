@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
@@ -22,9 +20,6 @@ class VolumeDemand:
     pinned_by: str = ""  # the name of a volume on that node
     new_bytes: int = 0  # to reserve for the volumes that placing the replica binds; see `inventory.free_bytes`
     clones: bool = False  # one of those starts from a snapshot
-
-
-NO_DEMAND: Final = VolumeDemand()
 
 
 def volume_demand(

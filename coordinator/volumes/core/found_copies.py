@@ -99,7 +99,7 @@ def _is_stale(t: Transition, volume: PersistentVolume, epoch: int) -> bool:
     status = volume.status
     if status.copy_of or not restored_since(0, t.index):
         return False
-    # A node's word stops running replicas only until an admin has accepted the restore.
+    # A node's report stops running replicas only until an admin has accepted the restore.
     if status.phase not in (VolumePhase.LOST, VolumePhase.UNCLAIMED) and not maintenance_of(t.state).suspended(t.index):
         return False
     # What happened to the present copy after the restore does not make it newer.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import TypeVar
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
@@ -11,19 +12,24 @@ from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_resu
 from cloudless.core.model import AssignedVolume, Node, Replica, WorkloadRecord
 from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
-from cloudless.core.replacing import replace
 from cloudless.core.spec import Volume, WorkloadSpec
 from cloudless.core.storage.volume_tasks import FEATURE
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+def grouped(pairs: Iterable[tuple[K, V]]) -> Mapping[K, tuple[V, ...]]:
+    found: dict[K, list[V]] = {}
+    for key, value in pairs:
+        found.setdefault(key, []).append(value)
+    return {key: tuple(values) for key, values in found.items()}
+
 
 @remembered
 def _by_node(volumes: Map[Key, PersistentVolume]) -> Mapping[str, tuple[PersistentVolume, ...]]:
-    found: dict[str, list[PersistentVolume]] = {}
-    for key in sorted(volumes):
-        if node_id := volumes[key].status.node_id:
-            found.setdefault(node_id, []).append(volumes[key])
-    return {node_id: tuple(held) for node_id, held in found.items()}
+    return grouped((each.status.node_id, each) for _, each in sorted(volumes.items()) if each.status.node_id)
 
 
 def volumes_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
@@ -108,14 +114,16 @@ def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
 
 def linked_volumes(state: State, namespace: str, names: Collection[str]) -> list[str]:
     """The volumes that must be on one node with these, because a chain of workloads uses them together."""
-    groups: dict[str, list[set[str]]] = {}
-    for record in _with_volumes(state, namespace) if names else ():
-        group = {name for _, name in claims(record.metadata.name, record.spec, None)}
-        for name in group:
-            groups.setdefault(name, []).append(group)
+    records = _with_volumes(state, namespace) if names else ()
+    return closure(names, ({name for _, name in claims(each.metadata.name, each.spec, None)} for each in records))
+
+
+def closure(names: Collection[str], groups: Iterable[set[str]]) -> list[str]:
+    """The names, and all that a chain of overlapping groups connects to them; sorted."""
+    by_name = grouped((name, group) for group in groups for name in group)
     found, unvisited = set(names), list(names)
     while unvisited:
-        for group in groups.get(unvisited.pop(), ()):
+        for group in by_name.get(unvisited.pop(), ()):
             unvisited += group - found
             found |= group
     return sorted(found)
@@ -147,9 +155,3 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
 def nodes_holding(state: State, keys: Iterable[Key]) -> set[str]:
     volumes = state.table(PersistentVolume)
     return {volumes[key].status.node_id for key in keys if key in volumes}
-
-
-def volume_view(state: State, volume: PersistentVolume) -> PersistentVolume:
-    """The volume as the API shows it."""
-    attachments = tuple(replica.id for replica in holders(state, volume))
-    return replace(volume, status=replace(volume.status, attachments=attachments))

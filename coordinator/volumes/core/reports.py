@@ -80,7 +80,7 @@ def report_of(
             )
         elif wanted and not seen.message:
             seen = replace(seen, message=QUOTA_USED_UP if left is not None and left < _MIB else CANNOT_GROW)
-        if more or _is_news(volume, seen) or (with_use and _use_changed(volume, seen)):
+        if more or _changes_status(volume, seen) or (with_use and _use_changed(volume, seen)):
             news.append(replace(seen, namespace="", name=""))
     return ReportVolumes(node_id, tuple(news[:OBSERVATIONS_MAX]), tuple(growth[:OBSERVATIONS_MAX])) if news else None
 
@@ -95,7 +95,7 @@ def _more_bytes(volume: PersistentVolume, seen: VolumeObservation) -> int:
     return min(max(1024 * _MIB, size // 2), VOLUME_BYTES_MAX - size)
 
 
-def _is_news(volume: PersistentVolume, seen: VolumeObservation) -> bool:
+def _changes_status(volume: PersistentVolume, seen: VolumeObservation) -> bool:
     status = volume.status
     match seen.presence:
         case VolumePresence.DELETED:

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.core.object_store import restored_since
-from cloudless.coordinator.volumes.core.inventory import takes_snapshots
+from cloudless.coordinator.volumes.core.inventory import grouped, takes_snapshots
 from cloudless.core.model import Node, NodeState
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
@@ -25,10 +25,8 @@ REPOSITORIES: Final = Table(kind="volumerepository", record=VolumeRepository, fi
 
 @remembered
 def _by_volume(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[Key, tuple[VolumeSnapshot, ...]]:
-    found: dict[Key, list[VolumeSnapshot]] = {}
-    for each in sorted(snapshots.values(), key=lambda s: (s.status.id, s.created_at_ms, s.metadata.name)):
-        found.setdefault((each.metadata.namespace, each.spec.volume), []).append(each)
-    return {key: tuple(listed) for key, listed in found.items()}
+    ordered = sorted(snapshots.values(), key=lambda s: (s.status.id, s.created_at_ms, s.metadata.name))
+    return grouped(((each.metadata.namespace, each.spec.volume), each) for each in ordered)
 
 
 def snapshots_of(state: State, namespace: str, volume: str) -> tuple[VolumeSnapshot, ...]:
@@ -38,12 +36,9 @@ def snapshots_of(state: State, namespace: str, volume: str) -> tuple[VolumeSnaps
 
 @remembered
 def _by_repository(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[str, tuple[VolumeSnapshot, ...]]:
-    found: dict[str, list[VolumeSnapshot]] = {}
-    for listed in _by_volume(snapshots).values():
-        for each in listed:
-            if each.status.phase in (SnapshotPhase.CAPTURING, SnapshotPhase.READY):
-                found.setdefault(each.status.repository, []).append(each)
-    return {repository: tuple(listed) for repository, listed in found.items()}
+    ordered = (each for listed in _by_volume(snapshots).values() for each in listed)
+    stored = (SnapshotPhase.CAPTURING, SnapshotPhase.READY)
+    return grouped((each.status.repository, each) for each in ordered if each.status.phase in stored)
 
 
 def stored_in(state: State, repository: str) -> tuple[VolumeSnapshot, ...]:

@@ -9,7 +9,7 @@ from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.volumes.core.inventory import takes_snapshots, volumes_on
+from cloudless.coordinator.volumes.core.inventory import grouped, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
@@ -39,10 +39,6 @@ def jobs_of(state: State, node_id: str) -> list[BoundTask]:
         task_id = f"prune-{name}-{repository.horizon}-{repository.prune_id}"
         found.append(BoundTask(VolumeTask(task_id, name, prune=prune), REPOSITORIES.key(repository)))
     return found
-
-
-def job_named(state: State, node_id: str, task_id: str) -> BoundTask | None:
-    return next((job for job in jobs_of(state, node_id) if job.task.id == task_id), None)
 
 
 def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
@@ -105,12 +101,8 @@ def _ref(snapshot: VolumeSnapshot) -> SnapshotRef:
 
 
 @remembered
-def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, list[VolumeRepository]]:
-    found: dict[str, list[VolumeRepository]] = {}
-    for key in sorted(repositories):
-        if repositories[key].pruner:
-            found.setdefault(repositories[key].pruner, []).append(repositories[key])
-    return found
+def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
+    return grouped((each.pruner, each) for _, each in sorted(repositories.items()) if each.pruner)
 
 
 def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change]) -> set[str]:

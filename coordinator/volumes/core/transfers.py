@@ -12,10 +12,10 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.inventory import (
     claims,
+    closure,
     has_volumes,
     holders,
     takes_snapshots,
-    volume_view,
     volumes_on,
 )
 from cloudless.coordinator.volumes.core.table import TRANSFER_SCHEMA
@@ -24,7 +24,14 @@ from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
 from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase
-from cloudless.resources.volume.transfer import FAILURES_MAX, UNDECIDED, TaskProgress, TransferKind, VolumeTransfer
+from cloudless.resources.volume.transfer import (
+    FAILURES_MAX,
+    UNDECIDED,
+    TaskProgress,
+    TransferKind,
+    TransferPhase,
+    VolumeTransfer,
+)
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 
@@ -32,6 +39,12 @@ def undecided(volume: PersistentVolume) -> VolumeTransfer | None:
     """The volume's transfer, if it can still fail."""
     transfer = volume.status.transfer
     return transfer if transfer is not None and transfer.phase in UNDECIDED else None
+
+
+def has_transfer(volume: PersistentVolume) -> bool:
+    """Whether a transfer of the volume has begun and not ended."""
+    transfer = volume.status.transfer
+    return transfer is not None and transfer.phase not in (TransferPhase.DONE, TransferPhase.FAILED)
 
 
 def failures_of(volume: PersistentVolume, kind: TransferKind) -> int:
@@ -102,30 +115,17 @@ def companions(state: State, volume: PersistentVolume, more: Iterable[set[str]] 
     groups = [*(names for _, _, names in consumers(state, namespace, node_id)), *more]
     placed = (each for each in state.replicas_on(node_id) if each.namespace == namespace and not each.stopping)
     groups += [{held.volume for held in each.volumes} for each in placed]
-    found = (state.table(PersistentVolume).get((namespace, name)) for name in _closure(volume.metadata.name, groups))
+    found = (state.table(PersistentVolume).get((namespace, name)) for name in closure([volume.metadata.name], groups))
     return [each for each in found if each is not None and each.status.node_id and not each.deleting]
-
-
-def _closure(name: str, groups: Iterable[set[str]]) -> list[str]:
-    by_name: dict[str, list[set[str]]] = {}
-    for group in groups:
-        for each in group:
-            by_name.setdefault(each, []).append(group)
-    found, unvisited = {name}, [name]
-    while unvisited:
-        for group in by_name.get(unvisited.pop(), ()):
-            unvisited += group - found
-            found |= group
-    return sorted(found)
 
 
 def shown(state: State, volume: PersistentVolume) -> PersistentVolume:
     """The volume as the API shows it."""
-    volume, transfer = volume_view(state, volume), undecided(volume)
-    if transfer is None:
-        return volume
-    transfer = replace(transfer, progress=_progress(state, volume.metadata.namespace, transfer))
-    return replace(volume, status=replace(volume.status, transfer=transfer))
+    status = replace(volume.status, attachments=tuple(replica.id for replica in holders(state, volume)))
+    if (transfer := undecided(volume)) is not None:
+        progress = _progress(state, volume.metadata.namespace, transfer)
+        status = replace(status, transfer=replace(transfer, progress=progress))
+    return replace(volume, status=status)
 
 
 def _progress(state: State, namespace: str, transfer: VolumeTransfer) -> TaskProgress | None:

@@ -16,13 +16,13 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import volumes_on
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA
+from cloudless.coordinator.volumes.core.transfers import has_transfer
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import plan_repository, plan_snapshots
 from cloudless.coordinator.volumes.snapshots.plan_transfers import plan_transfers
 from cloudless.coordinator.workloads.core.reconcile import Plan
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.remembered import remembered
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.resources.volume.transfer import TransferPhase
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 # What is planned, and its key. Snapshots and transfers are apart, so that a refusal of one does not delay the other.
@@ -82,11 +82,7 @@ def _of_volume(key: Key) -> Iterator[Subject]:
 
 @remembered
 def _in_transfer(volumes: Map[Key, PersistentVolume]) -> list[Key]:
-    over = (TransferPhase.DONE, TransferPhase.FAILED)
-    statuses = ((key, each.status) for key, each in volumes.items())
-    return [
-        key for key, status in statuses if status.copy_of or (status.transfer and status.transfer.phase not in over)
-    ]
+    return [key for key, each in volumes.items() if each.status.copy_of or has_transfer(each)]
 
 
 def volume_loop(store: Store[State], *, rng: random.Random) -> ReconcileLoop[State, Subject]:

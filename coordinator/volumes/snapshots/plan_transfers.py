@@ -12,7 +12,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core.inventory import free_bytes, users, volumes_on
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, snapshots_of
-from cloudless.coordinator.volumes.core.transfers import failures_of, leaves_on_drain, undecided
+from cloudless.coordinator.volumes.core.transfers import failures_of, has_transfer, leaves_on_drain, undecided
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.snapshots import rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, KeepVolumeCopy, TransferStep
@@ -44,12 +44,11 @@ def plan_transfers(state: State, key: Key, deadlines: Deadlines, *, index: int) 
     volume = state.table(PersistentVolume).get(key)
     if volume is None:
         return
-    transfer = volume.status.transfer
     if volume.status.copy_of:
         yield from _leftover(state, volume, index)
-    elif transfer is None or transfer.phase in (TransferPhase.DONE, TransferPhase.FAILED):
+    elif not has_transfer(volume):
         yield from _idle(state, volume, deadlines)
-    elif undecided(volume) and restored_since(transfer.id, index):
+    elif undecided(volume) and restored_since(transfer_of(volume).id, index):
         # It may have ended in either way since the backup, so either copy may have the newer writes.
         yield _command(volume, TransferStep.FAIL, "the coordinators were restored from a backup")
     elif (members := rules.members_of(state, volume))[0].metadata.name != key[1]:
@@ -109,7 +108,7 @@ def _command(volume: PersistentVolume, step: TransferStep, message: str = "", to
 def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
     kind, last = _wanted(state, volume), volume.status.transfer
     if kind is None:
-        if last is not None and last.failures and _is_at_rest(state, volume):
+        if last is not None and last.failures and _needs_no_transfer(state, volume):
             yield _command(volume, TransferStep.RESET)
         return
     failures = failures_of(volume, kind)
@@ -120,7 +119,7 @@ def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Itera
             return
     members = starts.group_of(state, volume)
     copying = sum(_is_copying(state, each) for each in volumes_on(state, volume.status.node_id))
-    if any(map(_is_busy, members)) or (kind is MOVE and copying >= COPYING_MAX):
+    if any(map(has_transfer, members)) or (kind is MOVE and copying >= COPYING_MAX):
         deadlines.passed(deadlines.now_ms + _POLL_MS)
         return
     if kind is MOVE:
@@ -141,16 +140,10 @@ def _wanted(state: State, volume: PersistentVolume) -> TransferKind | None:
     return MOVE if state.nodes[volume.status.node_id].draining and leaves_on_drain(volume) else None
 
 
-def _is_at_rest(state: State, volume: PersistentVolume) -> bool:
+def _needs_no_transfer(state: State, volume: PersistentVolume) -> bool:
     """Whether the cause of its failed transfer is over, also for the volumes that went with it."""
-    return all(_wanted(state, each) is None for each in rules.members_of(state, volume)) and rules.is_available(
-        state, volume
-    )
-
-
-def _is_busy(volume: PersistentVolume) -> bool:
-    transfer = volume.status.transfer
-    return transfer is not None and transfer.phase not in (TransferPhase.DONE, TransferPhase.FAILED)
+    members = rules.members_of(state, volume)
+    return all(_wanted(state, each) is None for each in members) and rules.is_available(state, volume)
 
 
 def _is_copying(state: State, volume: PersistentVolume) -> bool:

@@ -13,7 +13,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets.state import remove_internal
 from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, stored_in
-from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, job_named
+from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, jobs_of
 from cloudless.coordinator.volumes.snapshots import captures
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.core.model import Severity
@@ -27,14 +27,14 @@ from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeReposi
 
 PRUNE_FAILURES_MAX: Final = 10  # in a row; then a repository without snapshots is left as it is
 MESSAGE_MAX: Final = 512
-WORDS_MAX: Final = 64
+LABEL_MAX: Final = 64
 _AMOUNT_MAX: Final = 2**53
 _ROOT: Final = re.compile(r"[!-~]{1,128}")
 
 
 def assigned_job(state: State, node_id: str, task_id: str) -> BoundTask:
     """Raises NotFound (TaskNotAssigned)."""
-    job = job_named(state, node_id, task_id)
+    job = next((job for job in jobs_of(state, node_id) if job.task.id == task_id), None)
     if job is None:
         raise NotFound(f"node {node_id} has no volume task {task_id[:128]!r}", reason="TaskNotAssigned")
     return job
@@ -102,7 +102,7 @@ def _captured(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> None:
             return
         t.put(SNAPSHOTS, replace(snapshot, status=done))
         if (repository := t.state.table(VolumeRepository)[job.key[0], job.task.repository]).failures:
-            t.put(REPOSITORIES, replace(repository, failures=0))  # it is in reach again, so a prune need not wait
+            t.put(REPOSITORIES, replace(repository, failures=0))  # it is reachable again, so a prune need not wait
         text = f"snapshot {snapshot.metadata.name} is ready; replicas paused for {format_duration(status.pause_ms)}"
         captures.emit(t, snapshot, "snapshot_ready", text)
 
@@ -175,7 +175,7 @@ def _remove(t: Transition, repository: VolumeRepository) -> None:
 
 
 def _progress(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> TaskProgress:
-    before, step = progress_of(t.state, job), status.step[:WORDS_MAX]
+    before, step = progress_of(t.state, job), status.step[:LABEL_MAX]
     stalled = before is not None and (before.step, before.done_bytes) == (step, status.done_bytes)
     advanced_at_ms = before.advanced_at_ms if before is not None and stalled else t.now_ms
     message = status.message[:MESSAGE_MAX]
@@ -183,4 +183,4 @@ def _progress(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> TaskPr
 
 
 def _cause(status: VolumeTaskStatus) -> str:
-    return ": ".join(filter(None, (status.reason[:WORDS_MAX], status.message[:MESSAGE_MAX]))) or "no cause was given"
+    return ": ".join(filter(None, (status.reason[:LABEL_MAX], status.message[:MESSAGE_MAX]))) or "no cause was given"

@@ -103,7 +103,7 @@ class TargetRequirements:
         for name, record in self._everyone.items():
             if name not in running and (why := self._idle_obstacle(record, node)):
                 return f"{mounts.title(record)} could not run there: {why}"
-        everyone = (*self._users, *self._others_coming(node))
+        everyone = (*self._users, *self._other_arrivals(node))
         asked = (resources.fragment_of(record.spec) for record, count in everyone for _ in range(count))
         used = resources.plus(self._state.reserved.get(node.id, resources.NOTHING), resources.total(asked))
         if over := resources.exceeded(used, node.device.capacity):
@@ -120,7 +120,7 @@ class TargetRequirements:
                 return verdict.reasons[int(verdict.codes[row]) - 1]
         return ""
 
-    def _comes_along(self, record: WorkloadRecord, term: Affinity) -> bool:
+    def _moves_together(self, record: WorkloadRecord, term: Affinity) -> bool:
         return any(
             selects(term, owner=record.metadata.name, name=name, labels=replica_labels(other.metadata, other.spec))
             for name, other in self._everyone.items()
@@ -132,7 +132,7 @@ class TargetRequirements:
         affinity to other users of the volumes, which move with it."""
         if record.metadata.name not in self._boards:
             spec = replace(record.spec, volumes=tuple(each for each in record.spec.volumes if not each.persistent))
-            affinity = tuple(term for term in spec.placement.affinity if not self._comes_along(record, term))
+            affinity = tuple(term for term in spec.placement.affinity if not self._moves_together(record, term))
             spec = replace(spec, placement=replace(spec.placement, affinity=affinity))
             going = {each.id for each in attached(self._state, self._members)}
             self._boards[record.metadata.name] = Planner(
@@ -140,7 +140,7 @@ class TargetRequirements:
             )
         return self._boards[record.metadata.name]
 
-    def _others_coming(self, node: Node) -> Iterator[tuple[WorkloadRecord, int]]:
+    def _other_arrivals(self, node: Node) -> Iterator[tuple[WorkloadRecord, int]]:
         """The users of other transfers to the node, for which nothing is reserved yet."""
         volumes, ours = self._state.table(PersistentVolume), {id(each) for each in self._members}
         coming: dict[tuple[str, str], list[PersistentVolume]] = {}

@@ -21,7 +21,7 @@ from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
-from cloudless.coordinator.storage.buckets.internal import internal_bucket
+from cloudless.coordinator.storage.buckets.sealing import internal_bucket
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, results
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
@@ -45,9 +45,9 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
     results.check_status(job, status)
     status = replace(
         status,
-        step=status.step[: results.WORDS_MAX],
+        step=status.step[: results.LABEL_MAX],
         root=status.root[:128],
-        reason=status.reason[: results.WORDS_MAX],
+        reason=status.reason[: results.LABEL_MAX],
         message=status.message[: results.MESSAGE_MAX],
     )
     if status.state is VolumeTaskState.RUNNING:

@@ -76,9 +76,9 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
         _refuse(t, members, transfer, command.obstacle)
         return t.accepted("updated")
     for volume, name in zip(members, command.snapshots or ("",) * len(names), strict=True):
-        at_ms = _fitting(t.state, volume, name).status.started_at_ms if name else 0
+        at_ms = _snapshot_that_fits(t.state, volume, name).status.started_at_ms if name else 0
         _store(t, volume, replace(transfer, snapshot=name, snapshot_at_ms=at_ms))
-    members = _again(t, members)
+    members = _reloaded(t, members)
     if kind is FAILOVER:
         for each in members:
             wait, lost = format_duration(transfer.wait_ms // 1000 * 1000), loss(transfer_of(each), now_ms=t.now_ms)
@@ -100,7 +100,7 @@ def _startable(state: State, command: StartVolumeTransfer, name: str) -> Persist
     return volume
 
 
-def _fitting(state: State, volume: PersistentVolume, name: str) -> VolumeSnapshot:
+def _snapshot_that_fits(state: State, volume: PersistentVolume, name: str) -> VolumeSnapshot:
     snapshot = ready_snapshot(state, volume.metadata.namespace, name)
     if (needed_bytes := snapshot.status.volume_size_bytes) > volume.status.size_bytes:
         raise FailedPrecondition(
@@ -138,7 +138,7 @@ def _begin(t: Transition, members: Members, to_node: str) -> None:
             table.emit(t, volume, "moving", f"moves from {transfer.from_node} to {to_node}")
         elif kind is RESTORE:
             table.emit(t, volume, "restoring", f"is restored from snapshot {transfer.snapshot} on {to_node}")
-    members = _again(t, members)
+    members = _reloaded(t, members)
     if kind is MOVE:
         _copy(t, members)
     elif kind is RESTORE:
@@ -180,12 +180,12 @@ def advance_transfer(t: Transition, command: AdvanceVolumeTransfer) -> ApplyResu
     elif len(members) == len(transfer.volumes) and not any(each.deleting for each in members):
         if step is TransferStep.BEGIN and phase is TransferPhase.WAITING:
             _begin(t, members, command.to_node)
-        elif step is not None and phase in _STEPS.get(step, ((), None))[0] and _is_whole(t.state, members):
+        elif step is not None and phase in _STEPS.get(step, ((), None))[0] and _copies_exist(t.state, members):
             _STEPS[step][1](t, members)
     return t.accepted("unchanged" if t.state is before else "updated")
 
 
-def _is_whole(state: State, members: Members) -> bool:
+def _copies_exist(state: State, members: Members) -> bool:
     """Whether every new copy exists, and a move still has the old ones to read."""
     return all(
         copy_of(state, each) and (transfer_of(each).kind is not MOVE or each.status.phase is VolumePhase.READY)
@@ -196,7 +196,7 @@ def _is_whole(state: State, members: Members) -> bool:
 def _copy(t: Transition, members: Members) -> None:
     for volume in members:
         _capture(t, volume, stopped=False)
-    _enter(t, _again(t, members), TransferPhase.COPYING, rounds=transfer_of(members[0]).rounds + 1)
+    _enter(t, _reloaded(t, members), TransferPhase.COPYING, rounds=transfer_of(members[0]).rounds + 1)
 
 
 def _capture(t: Transition, volume: PersistentVolume, *, stopped: bool) -> None:
@@ -252,7 +252,7 @@ def _send(t: Transition, members: Members) -> None:
         t.put(TABLE, volume)
         if transfer_of(volume).kind is MOVE:
             _capture(t, volume, stopped=True)
-    _enter(t, _again(t, members), TransferPhase.SENDING)
+    _enter(t, _reloaded(t, members), TransferPhase.SENDING)
 
 
 def _switch(t: Transition, members: Members) -> None:
@@ -284,7 +284,7 @@ def _switch(t: Transition, members: Members) -> None:
             text = f"continues on {transfer.to_node}, and has lost {loss(transfer, now_ms=t.now_ms)}"
             text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""
             table.emit(t, replace(volume, status=new), "failed_over", text, Severity.WARNING)
-    _enter(t, _again(t, members), TransferPhase.STARTING, failures=0)
+    _enter(t, _reloaded(t, members), TransferPhase.STARTING, failures=0)
 
 
 def _retire(t: Transition, volume: PersistentVolume) -> str:
@@ -363,7 +363,7 @@ def _copy_record(t: Transition, volume: PersistentVolume) -> PersistentVolume:
     return t.state.table(PersistentVolume)[volume.metadata.namespace, transfer_of(volume).copy]
 
 
-def _again(t: Transition, members: Members) -> Members:
+def _reloaded(t: Transition, members: Members) -> Members:
     return [t.state.table(PersistentVolume)[TABLE.key(each)] for each in members]
 
 

@@ -1,9 +1,12 @@
-"""What the handlers take from the current call."""
+"""Reads the caller of the current call, and validates the fields of its request."""
 
 from __future__ import annotations
 
+from typing import Any
+
 from google.protobuf.message import Message
 
+from cloudless.aio import work_pool
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.workflows.api import repeats
@@ -14,6 +17,7 @@ from cloudless.core.model import Role
 from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import REQUEST_ID_METADATA
 from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.values import json_values
 
 
 def repeat_of(engine: RunEngine, request: Message) -> repeats.Request | None:
@@ -28,8 +32,8 @@ def repeat_of(engine: RunEngine, request: Message) -> repeats.Request | None:
     return repeats.Request(digest, engine.store.now_ms() - int((engine.store.seconds() - call.sent_s) * 1000))
 
 
-def target_of(engine: RunEngine, request: Message, namespace: str, run_id: int) -> Target:
-    return Target(namespace_or_default(namespace), run_id, current().caller.actor, repeat_of(engine, request))
+def target_of(engine: RunEngine, request: Any, run_id: int) -> Target:
+    return Target(namespace_or_default(request.namespace), run_id, current().caller.actor, repeat_of(engine, request))
 
 
 def person_in(namespace: str) -> Person:
@@ -38,8 +42,11 @@ def person_in(namespace: str) -> Person:
     return Person(caller.actor, caller.groups, operator, admin, viewer)
 
 
-def is_listed(namespace: str, *, asked: str, all_namespaces: bool, role: Role = Role.VIEWER) -> bool:
-    return current().caller.may(role, namespace) if all_namespaces else namespace == namespace_or_default(asked)
+def lists(request: Any, namespace: str, role: Role = Role.VIEWER) -> bool:
+    """Whether a list request covers the namespace."""
+    if request.all_namespaces:
+        return current().caller.may(role, namespace)
+    return namespace == namespace_or_default(request.namespace)
 
 
 def short_text(text: str, field: str) -> str:
@@ -54,3 +61,9 @@ def in_range(value: int, field: str, highest: int) -> int:
     if not 0 <= value <= highest:
         raise InvalidArgument(f"{field} must be 0 to {highest:,}", reason="BadValue")
     return value
+
+
+async def canonical_json(namespace: str, text: str, what: str) -> str:
+    """As `json_values.canonical`; a large value is read in the work pool."""
+    share = namespace_or_default(namespace)
+    return await work_pool.compute(share, json_values.canonical, text, what, size_bytes=len(text))

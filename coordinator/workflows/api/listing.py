@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.api.v1.run_pb2 import ListIncidentsRequest
+from cloudless.api.v1.task_pb2 import ListHumanTasksRequest
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import live_run
 from cloudless.coordinator.workflows.runs import tables
@@ -113,16 +115,14 @@ def count(view: View, wanted: RunFilter) -> int:
 async def tokens(
     engine: RunEngine,
     kind: str,
+    request: ListIncidentsRequest | ListHumanTasksRequest,
     *,
-    where: Callable[[Run, Token], bool] = lambda run, token: True,
     visible: Callable[[str], bool],
-    workflow: str = "",
-    run_id: int = 0,
-    limit: int,
-    page_token: str = "",
+    where: Callable[[Run, Token], bool] = lambda run, token: True,
 ) -> tuple[list[tuple[Graph, Run, Token]], str]:
     """One page of the tokens in the index buckets (kind, namespace) that `where` accepts."""
-    after = position(page_token, 2)
+    limit, after = page_size(request.page_size), position(request.page_token, 2)
+    workflow, run_id = request.workflow, request.run_id
     await engine.index.settle()
     state = engine.store.snapshot.state
 

@@ -55,17 +55,17 @@ async def start(
     """Only a start with a key reads the disk: a key lasts as long as its run."""
 
     def check(transaction: Transaction) -> None:
-        current = starts.require_version(transaction, request.namespace, request.workflow)
+        current = starts.version_in(transaction.state, request.namespace, request.workflow)
         if version not in (0, current.uid):
             raise FailedPrecondition(
                 f"version {version} of {request.workflow} is not the current one", reason="VersionNotCurrent"
             )
         graph = graph_of(current)
-        nodes = graph.nodes
-        internal = [each for each in request.at if each in nodes and (nodes[each].hidden or not each)]
+        nodes = [graph.nodes[each] for each in request.at if each in graph.nodes]
+        internal = [node.id for node in nodes if node.hidden or not node.id]
         if internal and request.cause != "inference":
             raise InvalidArgument(f"the workflow has no top-level step {internal[0]!r}", reason="StepNotFound")
-        if any(graph.root.dag or nodes[each].host for each in request.at if each in nodes and each not in internal):
+        if any(graph.root.dag or node.host for node in nodes if node.id not in internal):
             raise FailedPrecondition(
                 "a run cannot begin at a boundary event, or at a step that is ordered by `needs`",
                 reason="NotMovable",

@@ -74,7 +74,11 @@ class TaskSelector:
             if self.key in ("", run.step_key(token)) and person.may_see(token)
         ]
         if not found:
-            raise self.missing(run.header.origin.namespace, run.id)
+            raise NotFound(
+                f"run {run.id} has no {'such ' if self.token or self.step or self.key else ''}open human task",
+                reason="TaskNotFound",
+                remedy=f"list them with: cloudlessctl task list -n {run.header.origin.namespace}",
+            )
         if len(found) > 1:
             some = ", ".join(f"{token.node} (token {token.id})" for token in found[:5])
             raise InvalidArgument(
@@ -83,13 +87,6 @@ class TaskSelector:
                 remedy="name the task's step, token or key",
             )
         return found[0]
-
-    def missing(self, namespace: str, run_id: int) -> NotFound:
-        return NotFound(
-            f"run {run_id} has no {'such ' if self.token or self.step or self.key else ''}open task for a person",
-            reason="TaskNotFound",
-            remedy=f"list them with: cloudlessctl task list -n {namespace}",
-        )
 
 
 def _refusal(person: Person, token: Token) -> PermissionDenied | FailedPrecondition:
@@ -104,14 +101,17 @@ def _refusal(person: Person, token: Token) -> PermissionDenied | FailedPrecondit
     return PermissionDenied(f"task {token.node} is for {whom}, not for {person.actor}", reason="NotYourTask")
 
 
+_Decide = Callable[[Graph, Token], events.Event]
+
+
 async def _act(
-    engine: RunEngine, target: Target, choice: TaskSelector, person: Person, decide: Callable[[Token], events.Event]
+    engine: RunEngine, target: Target, choice: TaskSelector, person: Person, decide: _Decide
 ) -> OperationResult:
     """The answer is the task's token and step, with a space between them."""
 
     def act(transaction: Transaction, run: Run) -> str:
-        token = choice.of(transaction.graph(run), run, person)
-        transaction.send(target.namespace, run.id, decide(token))
+        token = choice.of(graph := transaction.graph(run), run, person)
+        transaction.send(target.namespace, run.id, decide(graph, token))
         return f"{token.id} {token.node}"
 
     return await operations.change(engine, target, act)
@@ -121,12 +121,12 @@ async def claim(
     engine: RunEngine, target: Target, choice: TaskSelector, person: Person, *, assignee: str = "", force: bool = False
 ) -> OperationResult:
     if len(assignee) > limits.NAME_CHARS_MAX or not assignee.isprintable() or assignee.startswith(GROUP):
-        raise InvalidArgument("the assignee must be the name of one person, such as user/alice", reason="BadAssignee")
+        raise InvalidArgument("the assignee must be the name of one user, such as user/alice", reason="BadAssignee")
     own = not assignee or person.is_named(assignee)
     if not own and not person.admin:
-        raise PermissionDenied("only an admin may assign a task to somebody else", reason="NotYourTask")
+        raise PermissionDenied("only an admin may assign a task to another user", reason="NotYourTask")
 
-    def decide(token: Token) -> events.Event:
+    def decide(_: Graph, token: Token) -> events.Event:
         name = assignee or person.actor
         if own and person.may_complete(token):
             name = token.holder if token.holder and not token.holder.startswith(GROUP) else name
@@ -150,21 +150,18 @@ def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
 
 
 async def release(engine: RunEngine, target: Target, choice: TaskSelector, person: Person) -> OperationResult:
-    def act(transaction: Transaction, run: Run) -> str:
-        graph = transaction.graph(run)
-        token = choice.of(graph, run, person)
+    def decide(graph: Graph, token: Token) -> events.Event:
         if not person.admin and not person.may_complete(token):
             raise _refusal(person, token)
         if not person.may_release(graph, token):
             raise FailedPrecondition(
                 f"task {token.node} has no candidates to give it back to",
                 reason="NoCandidates",
-                remedy="ask an admin to assign it to somebody else",
+                remedy="ask an admin to assign it to another user",
             )
-        transaction.send(target.namespace, run.id, events.Assign(token.id, "", actor=person.actor))
-        return f"{token.id} {token.node}"
+        return events.Assign(token.id, "", actor=person.actor)
 
-    return await operations.change(engine, target, act)
+    return await _act(engine, target, choice, person, decide)
 
 
 async def complete(
@@ -180,7 +177,7 @@ async def complete(
     """`output` is canonical JSON. With `approval`, no other type of task is accepted."""
     _check_comment(comment)
 
-    def decide(token: Token) -> events.Event:
+    def decide(_: Graph, token: Token) -> events.Event:
         if not person.may_complete(token):
             raise _refusal(person, token)
         if token.task_type == APPROVAL:

@@ -12,7 +12,6 @@ from cloudless.workflow.engine.history import HistoryRecord, Type
 from cloudless.workflow.engine.run import Failure, Role, Run, Status, StepState, Token
 from cloudless.workflow.engine.values import json_values
 
-PENDING: Final = "pending"
 _ENDED: Final[dict[str, str]] = {
     Type.STEP_SUCCEEDED: StepState.SUCCEEDED.value,
     Type.STEP_FAILED: StepState.FAILED.value,
@@ -38,7 +37,7 @@ _RANK: Final = {status: rank for rank, status in enumerate(_LIVE)}
 class Step:
     """The fields are those of `WorkflowRunStep`."""
 
-    state: str = PENDING
+    state: str = "pending"
     visits: int = 0
     token: int = 0
     attempt: int = 0

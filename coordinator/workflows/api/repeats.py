@@ -54,7 +54,7 @@ def once(transaction: Transaction, request: Request | None, act: Callable[[], st
         raise FailedPrecondition(
             "this request was first sent too long ago to tell whether it was done",
             reason="AnswerForgotten",
-            remedy="look at the workflow's runs, and send a new request if needed; a start with a key is always safe",
+            remedy="check the workflow's runs, and send a new request if needed; a start with a key is always safe",
         )
     answer = act()
     if len(answers) >= ANSWERS_PER_SLOT:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Any, Final
 
 from cloudless.aio import work_pool
@@ -11,7 +12,8 @@ from cloudless.api.v1 import run_pb2 as pb
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.workflows.api import callers, listing, operations, payloads, reading, retention, views
+from cloudless.coordinator.workflows.api import callers, listing, operations, reading, retention, views
+from cloudless.coordinator.workflows.api.callers import canonical_json
 from cloudless.coordinator.workflows.api.watching import Watches
 from cloudless.coordinator.workflows.runs import index
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -51,14 +53,14 @@ class RunService:
         self._watches = Watches(self._engine)
 
     def _target(self, request: Any) -> operations.Target:
-        return callers.target_of(self._engine, request, request.namespace, request.id)
+        return callers.target_of(self._engine, request, request.id)
 
     async def StartWorkflowRun(self, request: pb.StartWorkflowRunRequest, _: Any) -> pb.StartWorkflowRunResponse:
         call, dated = current(), request.HasField("date_ms")
         start = StartRequest(
             namespace_or_default(request.namespace),
             required(request.workflow, "workflow"),
-            await payloads.canonical(request.namespace, request.input_json, "the input"),
+            await canonical_json(request.namespace, request.input_json, "the input"),
             actor=call.caller.actor,
             key=callers.short_text(request.key or call.metadata.get(IDEMPOTENCY_KEY_METADATA, ""), "key"),
             date_ms=callers.in_range(request.date_ms, "date_ms", _DATE_MS_MAX) if dated else None,
@@ -161,17 +163,8 @@ class RunService:
         return pb.DeleteWorkflowRunResponse()
 
     async def ListIncidents(self, request: pb.ListIncidentsRequest, _: Any) -> pb.ListIncidentsResponse:
-        found, next_page_token = await listing.tokens(
-            self._engine,
-            index.INCIDENT,
-            visible=lambda each: callers.is_listed(
-                each, asked=request.namespace, all_namespaces=request.all_namespaces
-            ),
-            workflow=request.workflow,
-            run_id=request.run_id,
-            limit=listing.page_size(request.page_size),
-            page_token=request.page_token,
-        )
+        visible = partial(callers.lists, request)
+        found, next_page_token = await listing.tokens(self._engine, index.INCIDENT, request, visible=visible)
         shown = await work_pool.compute(current().caller.share, views.incidents, found)
         return pb.ListIncidentsResponse(incidents=shown, next_page_token=next_page_token)
 
@@ -193,7 +186,7 @@ class RunService:
         self, request: pb.SetWorkflowRunVariablesRequest, _: Any
     ) -> pb.SetWorkflowRunVariablesResponse:
         target = self._target(request)
-        variables = await payloads.canonical(request.namespace, request.variables_json, "the variables")
+        variables = await canonical_json(request.namespace, request.variables_json, "the variables")
         event = events.SetVariables(variables, request.token or ROOT_TOKEN, request.local, actor=target.actor)
         return pb.SetWorkflowRunVariablesResponse(run=await _brief(await operations.send(self._engine, target, event)))
 
@@ -209,6 +202,6 @@ class RunService:
             events.Move(cancelled, tuple(request.start_steps), request.scope, actor=target.actor),
             cancel_steps=_few(request.cancel_steps, "cancel_steps"),
             variables=request.variables_json
-            and await payloads.canonical(request.namespace, request.variables_json, "the variables"),
+            and await canonical_json(request.namespace, request.variables_json, "the variables"),
         )
         return pb.MoveWorkflowRunResponse(run=await _brief(done))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 from cloudless.aio import work_pool
@@ -12,8 +13,8 @@ from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
-from cloudless.coordinator.workflows.api import callers, listing, payloads, people, reading, views, workers
-from cloudless.coordinator.workflows.api.callers import in_range, person_in, short_text
+from cloudless.coordinator.workflows.api import callers, listing, people, reading, views, workers
+from cloudless.coordinator.workflows.api.callers import canonical_json, in_range, person_in, short_text
 from cloudless.coordinator.workflows.api.operations import OperationResult, Target
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, find_version
 from cloudless.coordinator.workflows.runs import index
@@ -95,7 +96,7 @@ class HumanTaskService:
         self._engine = engine_of(backend)
 
     def _acting(self, request: Any) -> tuple[Target, people.TaskSelector, people.Person]:
-        target = callers.target_of(self._engine, request, request.namespace, request.run_id)
+        target = callers.target_of(self._engine, request, request.run_id)
         return target, _choice(request), person_in(target.namespace)
 
     async def ListHumanTasks(self, request: pb.ListHumanTasksRequest, _: Any) -> pb.ListHumanTasksResponse:
@@ -109,18 +110,8 @@ class HumanTaskService:
                 persons[namespace] = person_in(namespace)
             return persons[namespace].may_complete(token) if request.mine else persons[namespace].may_see(token)
 
-        found, next_page_token = await listing.tokens(
-            self._engine,
-            index.HUMAN,
-            where=wanted,
-            visible=lambda each: callers.is_listed(
-                each, asked=request.namespace, all_namespaces=request.all_namespaces, role=Role.TASKS
-            ),
-            workflow=request.workflow,
-            run_id=request.run_id,
-            limit=listing.page_size(request.page_size),
-            page_token=request.page_token,
-        )
+        visible = partial(callers.lists, request, role=Role.TASKS)
+        found, next_page_token = await listing.tokens(self._engine, index.HUMAN, request, visible=visible, where=wanted)
         state = self._engine.store.snapshot.state  # that of the page, so it has the version of each run
         tasks = await work_pool.compute(current().caller.share, _tasks, found, persons, False)
         if request.with_process:
@@ -155,7 +146,7 @@ class HumanTaskService:
         return pb.ReleaseHumanTaskResponse(task=await _task_of(done))
 
     async def CompleteHumanTask(self, request: pb.CompleteHumanTaskRequest, _: Any) -> pb.CompleteHumanTaskResponse:
-        output = await payloads.canonical(request.namespace, request.output_json, "the output")
+        output = await canonical_json(request.namespace, request.output_json, "the output")
         done = await people.complete(self._engine, *self._acting(request), output, request.comment)
         return pb.CompleteHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
 
@@ -213,7 +204,7 @@ class WorkerService:
             if request.next.namespace not in ("", task.namespace) or request.next.wait_ms:
                 raise InvalidArgument("next can have no other namespace, and cannot wait", reason="BadValue")
             then = _poll(request.next, task.namespace)
-        output = await payloads.canonical(request.namespace, request.output_json, "the output")
+        output = await canonical_json(request.namespace, request.output_json, "the output")
         failure, leased = await workers.complete(self._engine, task, output, actor=current().caller.actor, then=then)
         rejection = "" if failure is None else f"{failure.code}: {failure.message}"
         return pb.CompleteTaskResponse(tasks=map(views.worker_task, leased), rejection=rejection)
@@ -230,10 +221,10 @@ class WorkerService:
             Failure(short_text(request.code, "code") or "WorkerError", request.message, request.business),
             retries=_optional(request, "retries", RETRIES_MAX),
             delay_ms=_optional(request, "delay_ms", LEASE_MS_MAX),
-            payload=await payloads.canonical(request.namespace, request.payload_json, "the payload"),
+            payload=await canonical_json(request.namespace, request.payload_json, "the payload"),
             actor=current().caller.actor,
         )
-        variables = request.variables_json and await payloads.canonical(
+        variables = request.variables_json and await canonical_json(
             request.namespace, request.variables_json, "the variables"
         )
         await workers.fail(self._engine, task, event, variables=variables)

@@ -130,10 +130,7 @@ class Telemetry:
         self._changed = asyncio.Event()
         engine.committer.on_commit.append(count)
         engine.index.on_run.append(lambda *_: self._changed.set())
-        engine.index.on_version.append(self._on_version)
-
-    def _on_version(self, namespace: str, workflow: str) -> None:
-        _labels(namespace, workflow)
+        engine.index.on_version.append(_labels)
 
     async def run(self) -> None:
         while True:

@@ -10,7 +10,7 @@ from cloudless.coordinator.workflows.api.progress import Progress, Step
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.polling import Leased
-from cloudless.coordinator.workflows.runs.summaries import NOT_DELIVERED
+from cloudless.coordinator.workflows.runs.summaries import NOT_DELIVERED, summary
 from cloudless.core import allowance
 from cloudless.errors import NotFound
 from cloudless.workflow.engine.graph import ROOT, Graph, Node
@@ -45,7 +45,12 @@ MESSAGE_UNITS: Final = 5  # of the allowance, for the message of one step, token
 
 def listed(row: StoredRun) -> run_pb2.WorkflowRun:
     error = run_pb2.StepError(code=row.error_code) if row.error_code else None
-    undelivered = row.error_code == NOT_DELIVERED and row.phase != Phase.FAILED
+    if error and row.error_code == NOT_DELIVERED and row.phase != Phase.FAILED:
+        return _run(row, undelivered=[error])
+    return _run(row, error=error)
+
+
+def _run(row: StoredRun, **more: Any) -> run_pb2.WorkflowRun:
     return run_pb2.WorkflowRun(
         namespace=row.namespace,
         id=row.id,
@@ -62,9 +67,8 @@ def listed(row: StoredRun) -> run_pb2.WorkflowRun:
         started_ms=row.started_ms,
         ended_ms=row.ended_ms,
         expires_ms=row.expires_ms,
-        error=None if undelivered else error,
-        undelivered=[error] if error and undelivered else (),
         warnings=row.warnings,
+        **more,
     )
 
 
@@ -74,28 +78,13 @@ def incidents_of(run: Run) -> list[Token]:
 
 def brief(graph: Graph, run: Run) -> run_pb2.WorkflowRun:
     """Without steps and values."""
-    header, origin = run.header, run.header.origin
+    header = run.header
     mask = mask_of(graph, run) if header.failure or header.undelivered else _NO_MASK
-    return run_pb2.WorkflowRun(
-        namespace=origin.namespace,
-        id=origin.id,
-        uid=origin.uid,
-        workflow=origin.workflow,
-        generation=origin.generation,
-        version=origin.version,
-        phase=header.phase.value,
-        cause=origin.cause,
-        actor=origin.actor,
-        key=origin.key,
-        parent=origin.parent.run if origin.parent else 0,
-        date_ms=origin.date_ms,
-        created_ms=header.created_ms,
-        started_ms=header.started_ms,
-        ended_ms=header.ended_ms,
-        expires_ms=header.ended_ms + graph.definition.retention_ms if run.done else 0,
+    return _run(
+        summary(graph, run),
+        uid=header.origin.uid,
         error=_error(header.failure, mask),
         undelivered=filter(None, (_error(each, mask) for each in header.undelivered)),
-        warnings=header.warnings,
         incidents=len(incidents_of(run)),
         sequence=header.sequence,
     )
@@ -127,14 +116,13 @@ def _error(failure: Failure | None, mask: Mask, chars_max: int | None = None) ->
 
 
 def _step(node: Node, step: Step, mask: Mask) -> run_pb2.WorkflowRunStep:
-    targets = (*(edge.to for edge in node.edges), *(catch.to for catch in node.catches if catch.to))
     return run_pb2.WorkflowRunStep(
         id=node.id,
         name=node.name,
         type=node.element or node.kind.value,
         scope=node.scope,
         needs=node.needs,
-        next=dict.fromkeys(targets),
+        next=dict.fromkeys(node.targets),
         host=node.host,
         state=step.state,
         visits=step.visits,

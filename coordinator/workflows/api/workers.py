@@ -35,27 +35,25 @@ class Attempt:
     key: str = ""
 
 
-def _is_for(node: Node, executor: Executor) -> bool:
-    return node.work is not None and node.work.executor is executor
+def _is_for_worker(node: Node) -> bool:
+    return node.work is not None and node.work.executor is Executor.WORKER
 
 
-def _token(transaction: Transaction, task: Attempt, executor: Executor) -> Token:
+def _token(transaction: Transaction, task: Attempt) -> Token:
     run = transaction.run(task.namespace, task.run_id)
     token = None if run is None else run.tokens.get(task.token)
     if run is None or token is None or task.key not in ("", run.step_key(token)):
         raise NotFound(f"task {task.token} of run {task.run_id} has ended, or never existed", reason="TaskNotFound")
-    if token.role is Role.BODY or not _is_for(transaction.graph(run).nodes[token.node], executor):
+    if token.role is Role.BODY or not _is_for_worker(transaction.graph(run).nodes[token.node]):
         raise FailedPrecondition(f"token {token.id} of run {run.id} is not a task for a worker", reason="NotATask")
     return token
 
 
-async def renew(
-    engine: RunEngine, task: Attempt, *, lease_ms: int, retries: int | None = None, executor: Executor = Executor.WORKER
-) -> int:
+async def renew(engine: RunEngine, task: Attempt, *, lease_ms: int, retries: int | None = None) -> int:
     """Returns the end of the lease. Without `lease_ms` it stays."""
 
     def decide(transaction: Transaction) -> int:
-        token = _token(transaction, task, executor)
+        token = _token(transaction, task)
         if task.attempt not in (0, token.attempt):
             raise FailedPrecondition(f"this attempt of step {token.node} has ended", reason="AttemptEnded")
         if retries is not None:
@@ -69,18 +67,12 @@ async def renew(
 
 
 async def complete(
-    engine: RunEngine,
-    task: Attempt,
-    output: str,
-    *,
-    actor: str,
-    then: Poll | None = None,
-    executor: Executor = Executor.WORKER,
+    engine: RunEngine, task: Attempt, output: str, *, actor: str, then: Poll | None = None
 ) -> tuple[Failure | None, list[Leased]]:
     """Why the output was rejected, if it was, and the tasks that the same entry has leased for `then`."""
 
     def decide(transaction: Transaction) -> tuple[Failure | None, list[Leased]]:
-        _token(transaction, task, executor)
+        _token(transaction, task)
         transaction.send(task.namespace, task.run_id, events.Complete(task.token, task.attempt, output, actor=actor))
         rejection = _failure(transaction.runs[task.run_id].history[0])
         return rejection, [] if then is None else engine.polls.lease_ready(transaction, then)
@@ -88,20 +80,18 @@ async def complete(
     try:
         return await engine.transact(decide, namespace=task.namespace)
     except (NotFound, FailedPrecondition) as error:
-        for record in await _reports(engine, task, executor, error):
+        for record in await _reports(engine, task, error):
             failure = _failure(record)
             if failure is None or (task.attempt and failure.code in _REJECTIONS):
                 return failure, []
         raise
 
 
-async def fail(
-    engine: RunEngine, task: Attempt, event: events.Fail, *, variables: str = "", executor: Executor = Executor.WORKER
-) -> None:
+async def fail(engine: RunEngine, task: Attempt, event: events.Fail, *, variables: str = "") -> None:
     """`variables` are set on the task first."""
 
     def decide(transaction: Transaction) -> None:
-        _token(transaction, task, executor)
+        _token(transaction, task)
         if variables:
             local = events.SetVariables(variables, task.token, local=True, actor=event.actor)
             transaction.send(task.namespace, task.run_id, local)
@@ -110,14 +100,12 @@ async def fail(
     try:
         await engine.transact(decide, namespace=task.namespace)
     except (NotFound, FailedPrecondition) as error:
-        failures = map(_failure, await _reports(engine, task, executor, error) if task.attempt else ())
+        failures = map(_failure, await _reports(engine, task, error) if task.attempt else ())
         if not any(failure is not None and failure.code == event.failure.code for failure in failures):
             raise
 
 
-async def _reports(
-    engine: RunEngine, task: Attempt, executor: Executor, error: CloudlessError
-) -> Iterable[HistoryRecord]:
+async def _reports(engine: RunEngine, task: Attempt, error: CloudlessError) -> Iterable[HistoryRecord]:
     """The records of what a worker has reported about the attempt, if `error` says that it has ended."""
     if error.reason not in _TOO_LATE:
         return ()
@@ -127,7 +115,7 @@ async def _reports(
         return ()
     records = await engine.store.tables.read(lambda view: reading.token_history(view, task.run_id, task.token))
     started = next((record for record in records if record.type == Type.STEP_STARTED), None)
-    if started is None or not _is_for(graph_of(version).nodes[started.node], executor):
+    if started is None or not _is_for_worker(graph_of(version).nodes[started.node]):
         return ()
     if task.key not in ("", json_values.decode(started.detail)["key"]):
         return ()

@@ -51,9 +51,7 @@ class Inference:
             traceparent=tracing.traceparent(),
             at=(_ENTRY + provider,),
         )
-        run = (
-            await operations.start(self._engine, start, version=0, repeat=callers.repeat_of(self._engine, request))
-        ).run
+        run = (await operations.start(self._engine, start, repeat=callers.repeat_of(self._engine, request))).run
         async with aclosing(self._watches.states(namespace, run.id)) as states:
             async for run, progress in states:  # noqa: B007
                 # Nobody would get the answer after an operator has resolved it.

@@ -16,7 +16,7 @@ from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.method import READ, Method
 from cloudless.coordinator.workflows.api.views import outline
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, find_version
-from cloudless.coordinator.workflows.definitions.preparation import Preparation
+from cloudless.coordinator.workflows.definitions.preparation import WorkflowAdmission
 from cloudless.coordinator.workflows.definitions.state import TABLE, DeleteWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.errors import InvalidArgument, NotFound
@@ -38,10 +38,10 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
 
     def __init__(self, backend: Backend) -> None:
         super().__init__(backend)
-        self._preparation = Preparation(backend)
+        self._admission = WorkflowAdmission(backend)
 
     async def put(self, request: PutRequest, context: Any) -> Message:
-        put, warnings = await self._preparation.command(request)
+        put, warnings = await self._admission.command(request)
         result, state = await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
         response = await self.put_response(put.metadata, put.spec, result, state)
         response.warnings.extend(warnings)

@@ -30,7 +30,7 @@ from cloudless.workflow import step_jobs
 from cloudless.workflow.engine import graph, limits
 
 
-class Preparation:
+class WorkflowAdmission:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._admissions = Admissions(backend)

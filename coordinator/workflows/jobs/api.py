@@ -11,11 +11,13 @@ from cloudless.coordinator.rpc.access import AGENT, in_namespace, operate
 from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
-from cloudless.coordinator.workflows.jobs import jobs, logs, reports
+from cloudless.coordinator.workflows.jobs import logs, reports
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on
 from cloudless.coordinator.workflows.jobs.state import StepLog
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.errors import FailedPrecondition
+from cloudless.workflow.engine.run import task_input
+from cloudless.workflow.engine.values import json_values
 
 
 class StepJobs(BaseHandlers):
@@ -30,7 +32,9 @@ class StepJobs(BaseHandlers):
         token = None if live is None else live[1].tokens.get(step.token)
         if live is None or token is None or token.attempt != step.attempt:
             raise FailedPrecondition("the attempt has ended", reason="AttemptEnded")
-        return pb.GetStepInputResponse(input=jobs.step_input(live[1], token))
+        return pb.GetStepInputResponse(
+            input=json_values.encode(json_values.decode(task_input(live[1], token))["input"])
+        )
 
     async def ReportStepResult(self, request: pb.ReportStepResultRequest, context: Any) -> pb.ReportStepResultResponse:
         await reports.report(engine_of(self._backend), await self._node(request), from_proto(request, StepResult))

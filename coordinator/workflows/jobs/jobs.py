@@ -64,10 +64,6 @@ def put_job(state: State, version: WorkflowVersion, run: Run, token: Token, *, n
     return admitted(state, put, version.author, lambda: version.author_role, lambda: now_ms)
 
 
-def step_input(run: Run, token: Token) -> str:
-    return json_values.encode(json_values.decode(task_input(run, token))["input"])
-
-
 _workflow_spec: Final = lru_cache(64)(partial(decode, cls=WorkflowSpec, message_type=workflow_pb2.WorkflowSpec))
 
 

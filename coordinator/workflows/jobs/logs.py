@@ -111,7 +111,7 @@ async def _pieces(backend: Backend, attempt: _Attempt, request: Any) -> AsyncGen
                     raise
                 if _replica(backend, attempt) != replica:
                     continue
-        if (note := _why_none(backend, replica, running=running)) != told:
+        if (note := _missing_log_reason(backend, replica, running=running)) != told:
             yield (told := note)
         if not (request.follow and running):
             return
@@ -140,7 +140,7 @@ def _is_ready(backend: Backend, node_id: str) -> bool:
     return node is not None and node.state is NodeState.READY
 
 
-def _why_none(backend: Backend, replica: Replica | None, *, running: bool) -> str:
+def _missing_log_reason(backend: Backend, replica: Replica | None, *, running: bool) -> str:
     if replica is not None and replica.node_id and not _is_ready(backend, replica.node_id):
         return f"the log is on node {replica.node_id}, which is unreachable"
     if not running:

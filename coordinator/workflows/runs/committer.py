@@ -48,6 +48,11 @@ class Outcome:
     written: bool = False
     interruption: Deferred | Held | None = None  # `commit` returns none of these
 
+    def result(self) -> Any:
+        if self.error is not None:
+            raise self.error
+        return self.value
+
 
 @dataclass(slots=True, eq=False)
 class _Operation:
@@ -72,7 +77,7 @@ class _Decided:
     deferred: Deferred | None = None  # then the transaction only reserves run ids
 
 
-class _Waiting:
+class _OperationQueue:
     """The operations that wait for a round. Namespaces alternate."""
 
     def __init__(self) -> None:
@@ -120,7 +125,7 @@ class Committer:
         self.on_commit: list[Callable[[PendingRun], None]] = []
         self._store, self._index, self._member, self._rng = store, index, member, rng
         self._observers, self._extend = observers, extend
-        self._waiting = _Waiting()
+        self._waiting = _OperationQueue()
         self._deferring = work_pool.Turns(WAITING_MAX)
         self._held: dict[int, Memo] = {}
         self._task: asyncio.Task[None] | None = None

@@ -14,7 +14,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, live_run
 from cloudless.coordinator.workflows.runs import previous, starts
-from cloudless.coordinator.workflows.runs.committer import Committer, Outcome
+from cloudless.coordinator.workflows.runs.committer import Committer
 from cloudless.coordinator.workflows.runs.decoding import version_of
 from cloudless.coordinator.workflows.runs.effects import Publisher
 from cloudless.coordinator.workflows.runs.index import RunIndex
@@ -67,7 +67,7 @@ class RunEngine:
         if linearizable and not outcome.written:
             await self.store.read_barrier()
             outcome = await self.committer.commit(decide, namespace=namespace)
-        return cast(T, _result(outcome))
+        return cast(T, outcome.result())
 
     async def transact_on(
         self, lookup: Callable[[View], L], decide: Callable[[Transaction, L], T], *, namespace: str = ""
@@ -83,7 +83,7 @@ class RunEngine:
                 read_index=read_index,
             )
             if outcome.written or (caught_up and not isinstance(outcome.error, Outdated)):
-                return cast(T, _result(outcome))
+                return cast(T, outcome.result())
             await self.store.read_barrier()
             caught_up = True
 
@@ -106,12 +106,6 @@ class RunEngine:
 
 def _no_publisher(*_: object) -> None:
     raise Internal("messages need a TriggerLoop on this engine")
-
-
-def _result(outcome: Outcome) -> object:
-    if outcome.error is not None:
-        raise outcome.error
-    return outcome.value
 
 
 _ENGINES: weakref.WeakKeyDictionary[object, RunEngine] = weakref.WeakKeyDictionary()

@@ -52,8 +52,8 @@ class RunIndex:
         self.cache = RunCache()
         self.tally = RunCounts()
         self.on_run: list[Callable[[str, int, Collection[Entry]], None]] = []
-        self.on_record: list[Callable[[str, str], None]] = []
-        self.on_version: list[Callable[[str, str], None]] = []
+        self.on_record: list[Callable[[str, str], object]] = []
+        self.on_version: list[Callable[[str, str], object]] = []
         self._store = store
         self._buckets: dict[Bucket, OrderedDict[Member, None]] = {}
         self._entries: dict[Key, tuple[Entry, ...]] = {}

@@ -147,10 +147,8 @@ class RunScheduler(LeaderLoop):
         finally:
             if rests and self._rest is None:
                 self._rest = loop.call_later(min(REST_FACTOR * (loop.time() - began_s), REST_MAX_S), self._end_rest)
-            self._busy.discard(key)
-            self._sending.discard(key)
-            self._turns.discard(key)
-            self._long_turns.discard(key)
+            for keys in (self._busy, self._sending, self._turns, self._long_turns):
+                keys.discard(key)
             self._engine.index.restore_timer(*key)
             self._note_outbox(key)
             self.wake()

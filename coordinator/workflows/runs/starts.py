@@ -41,7 +41,7 @@ class StartRequest:
 
 def start(transaction: Transaction, request: StartRequest) -> Run:
     """Starts a run on the current version. It does not look for an earlier run with the key: see `start_once`."""
-    version = require_version(transaction, request.namespace, request.workflow)
+    version = version_in(transaction.state, request.namespace, request.workflow)
     transaction.admit(request.namespace, called=request.parent is not None)
     date_ms = transaction.now_ms if request.date_ms is None else request.date_ms
     offset_ms = request.utc_offset_ms
@@ -74,10 +74,6 @@ def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
     if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
         return 0
     return cron.utc_offset_ms(schedule.time_zone, date_ms)
-
-
-def require_version(transaction: Transaction, namespace: str, workflow: str) -> WorkflowVersion:
-    return version_in(transaction.state, namespace, workflow)
 
 
 def version_in(state: State, namespace: str, workflow: str) -> WorkflowVersion:

@@ -51,7 +51,7 @@ VERSIONS: Final = DiskTable(
     key=("uid",),
     indexes=(("namespace", "name"),),
 )
-# The end of the log of each container of a job step's attempt. `stepjob` writes it; it is deleted with its run.
+# The end of the log of each container of a job step's attempt. `jobs.state` writes it; it is deleted with its run.
 STEP_LOGS: Final = DiskTable(
     "workflow_step_logs",
     {"run": int, "token": int, "attempt": int, "position": int}

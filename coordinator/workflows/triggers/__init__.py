@@ -6,6 +6,5 @@ schedules, timers, backfills  start runs at times; `dates` finds the runs that a
 queueing, deadlines           `maxActiveRuns` and `due`
 messages, correlation         publish, buffer and deliver messages
 datasets, lineage             last writes and freshness; the graph of datasets
-cleanup                       removes the records that the current version of a workflow does not need
 loop                          connects these to an engine, and does what is due on the leader
 """

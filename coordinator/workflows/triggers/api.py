@@ -18,7 +18,8 @@ from cloudless.coordinator.rpc.access import in_filter, in_namespace, namespace_
 from cloudless.coordinator.rpc.backend import Backend, derived_id, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.coordinator.workflows.api import payloads
+from cloudless.coordinator.workflows.api import callers
+from cloudless.coordinator.workflows.api.callers import canonical_json
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -165,9 +166,7 @@ class Triggers:
 
 def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTriggers:
     state, schedule = backend.state, schedules.schedule_of(version)
-    data = records.data_of(state, version, records.SCHEDULE)
-    position = records.decode(data, records.ScheduleState) if data else records.ScheduleState()
-    position = schedules.for_version(position, version)
+    position = schedules.for_version(schedules.stored_state(state, version), version)
     times = []
     if schedule is not None and position.timing:
         times.append(cron.next_due(schedule, position.until_ms))
@@ -188,7 +187,7 @@ def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTrigge
 
 
 def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion:
-    return starts.require_version(transaction, known.namespace, known.name)
+    return starts.version_in(transaction.state, known.namespace, known.name)
 
 
 async def _backfill_options(request: pb.CreateBackfillRequest) -> dict[str, Any]:
@@ -197,7 +196,7 @@ async def _backfill_options(request: pb.CreateBackfillRequest) -> dict[str, Any]
     if not 0 <= request.max_active_runs <= backfills.ACTIVE_RUNS_MAX:
         cause = f"a backfill has 1 to {backfills.ACTIVE_RUNS_MAX} active runs at a time"
         raise InvalidArgument(cause, reason="InvalidBackfill")
-    text = await payloads.canonical(request.namespace, request.input_json, "the input")
+    text = await canonical_json(request.namespace, request.input_json, "the input")
     if json_values.size(text) > backfills.INPUT_BYTES_MAX:
         raise InvalidArgument("the input of a backfill has at most 16 KiB", reason="ValueTooLarge")
     reprocess = Reprocess(request.reprocess or Reprocess.NONE)
@@ -215,7 +214,7 @@ async def _message(request: pb.CorrelateMessageRequest | pb.PublishMessageReques
         namespace_or_default(request.namespace),
         request.name,
         request.correlation_key,
-        await payloads.canonical(request.namespace, request.payload_json, "the message's payload"),
+        await canonical_json(request.namespace, request.payload_json, "the message's payload"),
         request=derived_id("message", length=20),
         actor=current().caller.actor,
         traceparent=tracing.traceparent(),
@@ -234,13 +233,8 @@ class Datasets:
     async def _lineage(
         self, request: lineage_pb2.GetLineageRequest | lineage_pb2.ListDatasetsRequest
     ) -> lineage.Lineage:
-        caller, namespace = current().caller, namespace_or_default(request.namespace)
         await self._engine.index.settle()
-        return lineage.Lineage(
-            self._backend.state,
-            loop.catalog_of(self._engine),
-            lambda each: caller.may(Role.VIEWER, each) if request.all_namespaces else each == namespace,
-        )
+        return lineage.Lineage(self._backend.state, loop.catalog_of(self._engine), partial(callers.lists, request))
 
     async def ListDatasets(
         self, request: lineage_pb2.ListDatasetsRequest, context: Any
@@ -250,7 +244,9 @@ class Datasets:
         rest = names[bisect.bisect_right(names, request.page_token) :]
         page = _described(known, rest[:size])
         token = page[-1].name if len(page) < len(rest) else ""
-        return lineage_pb2.ListDatasetsResponse(datasets=page, next_page_token=token, now_ms=self._now_ms())
+        return lineage_pb2.ListDatasetsResponse(
+            datasets=page, next_page_token=token, now_ms=self._engine.store.now_ms()
+        )
 
     async def GetLineage(self, request: lineage_pb2.GetLineageRequest, context: Any) -> lineage_pb2.GetLineageResponse:
         if request.depth < 0:
@@ -275,11 +271,8 @@ class Datasets:
             downstream=downstream[: lineage.EDGES_MAX],
             related=related,
             truncated=len(edges) < len(upstream) + len(downstream) or len(related) < len(others),
-            now_ms=self._now_ms(),
+            now_ms=self._engine.store.now_ms(),
         )
-
-    def _now_ms(self) -> int:
-        return self._backend.store.now_ms()
 
 
 def _described(known: lineage.Lineage, names: list[str]) -> list[lineage_pb2.Dataset]:

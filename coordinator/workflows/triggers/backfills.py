@@ -102,7 +102,7 @@ def listed(state: State, catalog: Catalog, current: WorkflowVersion) -> list[Bac
 
 def create(transaction: Transaction, catalog: Catalog, planned_on: WorkflowVersion, backfill: Backfill) -> Backfill:
     """A repeated request gets the backfill that it has created."""
-    current = starts.require_version(transaction, planned_on.namespace, planned_on.name)
+    current = starts.version_in(transaction.state, planned_on.namespace, planned_on.name)
     store = Records(transaction, current)
     last_id = int(store.text(BACKFILLS) or 0)
     indexed = [int(item) for item in catalog.items(current, BACKFILL)]

@@ -19,7 +19,7 @@ _Order: TypeAlias = tuple[int, tuple[int, int], int]  # log index, position, num
 FABRIC: Final = "*"  # the key of the totals, beside those of the namespaces
 
 
-class _Held(NamedTuple):
+class _BufferedMessage(NamedTuple):
     envelope: Envelope
     order: _Order
     size_bytes: int
@@ -28,7 +28,7 @@ class _Held(NamedTuple):
 class Buffer:
     def __init__(self) -> None:
         self.messages, self.bytes, self.receipts = Counter[str](), Counter[str](), Counter[str]()
-        self._held: dict[tuple[str, int], _Held] = {}
+        self._held: dict[tuple[str, int], _BufferedMessage] = {}
         self._topics: dict[Topic, list[_Order]] = {}
         self._receipts: set[tuple[str, str]] = set()
 
@@ -54,7 +54,7 @@ class Buffer:
             return None if before is None else before.envelope
         envelope, payload = records.decode(record.data, Envelope), table[namespace, f"{records.PAYLOAD}{number}"]
         # A payload is written once, so its revision is the index of the publication.
-        held = _Held(envelope, (payload.revision, envelope.position, number), json_values.size(payload.data))
+        held = _BufferedMessage(envelope, (payload.revision, envelope.position, number), json_values.size(payload.data))
         self._held[namespace, number] = held
         bisect.insort(self._topics.setdefault((namespace, envelope.name, envelope.key), []), held.order)
         self._count(namespace, 1, held.size_bytes)

@@ -20,6 +20,7 @@ from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import MESSAGE, PHASE, Entry
+from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import metrics, records
 from cloudless.coordinator.workflows.triggers.agenda import CLEANUP, EXPIRY, FRESHNESS, TOPIC, Agenda, Subject
 from cloudless.coordinator.workflows.triggers.buffer import FABRIC, Buffer
@@ -166,7 +167,8 @@ class Catalog:
             self._on_workflow_record(namespace, name, parsed, record)
         elif name.startswith(records.MESSAGE):
             envelope = self.buffer.update_message(self._state, namespace, int(name.removeprefix(records.MESSAGE)))
-            metrics.buffered(self.buffer.messages[FABRIC], self.buffer.bytes[FABRIC])
+            metrics.BUFFERED.set(self.buffer.messages[FABRIC])
+            metrics.BUFFERED_BYTES.set(self.buffer.bytes[FABRIC])
             if envelope is not None:
                 self._expire(namespace, name, None if record is None else envelope.expires_ms)
                 topic = (namespace, envelope.name, envelope.key)
@@ -228,3 +230,16 @@ def _unlist(lists: dict[K, set[V]], keys: Iterable[K], member: V) -> None:
         lists[key].discard(member)
         if not lists[key]:
             del lists[key]
+
+
+def clean_up(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
+    """Removes the records of a deleted workflow, and those for steps and datasets that a new version no longer has."""
+    current = current_version(transaction.state, subject.namespace, subject.name)
+    for names in catalog.workflow(subject.namespace, subject.name).records.values():
+        for name in names:
+            if transaction.full:
+                return transaction.now_ms
+            if (parsed := records.parse(name)) is not None and not is_needed(current, parsed):
+                transaction.record(subject.namespace, name)  # a version that is unknown here may have written it again
+                transaction.put_record(subject.namespace, name, "")
+    return None

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from msgspec.structs import asdict
+
 from cloudless.api.v1 import lineage_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -76,12 +78,5 @@ class Lineage:
 
 
 def _write(key: Key, write: records.Write) -> pb.DatasetWrite:
-    return pb.DatasetWrite(
-        step=pb.DatasetStep(namespace=key[0], workflow=key[1], step=write.step),
-        run=write.run,
-        time_ms=write.time_ms,
-        date_ms=write.date_ms,
-        passed=write.passed,
-        warned=write.warned,
-        failed=write.failed,
-    )
+    step = pb.DatasetStep(namespace=key[0], workflow=key[1], step=write.step)
+    return pb.DatasetWrite(**asdict(write) | {"step": step})

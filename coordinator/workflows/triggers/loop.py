@@ -19,7 +19,6 @@ from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import (
     agenda,
     backfills,
-    cleanup,
     correlation,
     datasets,
     deadlines,
@@ -30,7 +29,7 @@ from cloudless.coordinator.workflows.triggers import (
     timers,
 )
 from cloudless.coordinator.workflows.triggers.agenda import Subject
-from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.coordinator.workflows.triggers.catalog import Catalog, clean_up
 from cloudless.core import shares
 from cloudless.errors import CloudlessError
 from cloudless.workflow.engine.run import PublishMessage, Run
@@ -140,6 +139,6 @@ class TriggerLoop(LeaderLoop):
             agenda.TOPIC: lambda transaction: correlation.decide(transaction, catalog, subject),
             agenda.EXPIRY: lambda transaction: messages.expire(transaction, subject),
             agenda.FRESHNESS: lambda transaction: datasets.decide_freshness(transaction, catalog, subject),
-            agenda.CLEANUP: lambda transaction: cleanup.decide(transaction, catalog, subject),
+            agenda.CLEANUP: lambda transaction: clean_up(transaction, catalog, subject),
         }
         return await engine.transact(decisions[subject.kind], namespace=subject.namespace, linearizable=False)

@@ -79,10 +79,10 @@ def publish(transaction: Transaction, catalog: Catalog, message: Message) -> tup
     workflows = tuple(sorted(catalog.started_by.get((namespace, message.name), ())))
     envelope = Envelope(message.name, message.key, 0, message.actor, message.traceparent, starts=workflows)
     envelope, receivers = correlation.offer(envelope, message.payload)
-    if message.must_correlate and not receivers and not correlation.cut_short:
-        raise correlation.refusal or _no_subscription(message, held=bool(envelope.starts))
     if message.must_correlate and not receivers:
-        raise ResourceExhausted("older messages are being delivered", reason="SlowDown", remedy="retry")
+        if correlation.cut_short:
+            raise ResourceExhausted("older messages are being delivered", reason="SlowDown", remedy="retry")
+        raise correlation.refusal or _no_subscription(message, held=bool(envelope.starts))
     number = transaction.batch.rng.randrange(1, 2**53)  # exact in every JSON parser
     if ttl_ms := max(message.ttl_ms, OVERFLOW_KEPT_MS if correlation.cut_short else 0):
         _require_room(catalog.buffer.messages, namespace, 1, MESSAGES_MAX, f"{MESSAGES_MAX:,} buffered messages")

@@ -15,17 +15,12 @@ _BY_KIND: Final = {
     records.OVERDUE: Gauge("cloudless_workflow_runs_overdue", "Unfinished runs that are past their `due`.", _LABELS),
     records.STALE: Gauge("cloudless_workflow_datasets_stale", "Datasets that are past their `freshness`.", _LABELS),
 }
-_MESSAGES = Gauge("cloudless_workflow_messages_buffered", "Messages that are kept for later subscriptions.")
-_MESSAGE_BYTES = Gauge("cloudless_workflow_messages_buffered_bytes", "The payloads of the buffered messages.")
+BUFFERED = Gauge("cloudless_workflow_messages_buffered", "Messages that are kept for later subscriptions.")
+BUFFERED_BYTES = Gauge("cloudless_workflow_messages_buffered_bytes", "The payloads of the buffered messages.")
 PUBLISHED = from_zero(
     Counter("cloudless_workflow_messages_total", "Messages that clients published, by outcome.", ["outcome"]),
     *("delivered", "buffered", "dropped", "duplicate"),
 )
-
-
-def buffered(messages: int, size_bytes: int) -> None:
-    _MESSAGES.set(messages)
-    _MESSAGE_BYTES.set(size_bytes)
 
 
 def count_records(kind: str, namespace: str, workflow: str, count: int) -> None:

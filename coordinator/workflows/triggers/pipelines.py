@@ -27,8 +27,7 @@ _LAST_OUTCOME: Final = (
 
 def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> pb.Pipeline | None:
     """All but the failed run, which is on disk. None without an active schedule or a stale dataset."""
-    data = records.data_of(engine.store.snapshot.state, current, records.SCHEDULE)
-    state = records.decode(data, records.ScheduleState) if data else records.ScheduleState()
+    state = schedules.stored_state(engine.store.snapshot.state, current)
     schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
     stale = sorted(catalog.items(current, records.STALE))[:STALE_LISTED_MAX]
     if schedule is None and not stale:

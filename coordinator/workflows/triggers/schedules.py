@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from cloudless.coordinator.core.fabric_time import FAR_MS, ClockStability
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -20,7 +21,7 @@ from cloudless.coordinator.workflows.triggers import dates
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import no_input
-from cloudless.coordinator.workflows.triggers.records import SCHEDULE, Records, ScheduleState
+from cloudless.coordinator.workflows.triggers.records import SCHEDULE, Records, ScheduleState, data_of, decode
 from cloudless.coordinator.workloads.core.reconcile import cron as rules
 from cloudless.coordinator.workloads.core.records.runs import UNFINISHED_MAX
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
@@ -42,6 +43,11 @@ def schedule_of(version: WorkflowVersion) -> Schedule | None:
 
 def state_of(transaction: Transaction, current: WorkflowVersion) -> ScheduleState:
     return Records(transaction, current).get(ScheduleState, SCHEDULE) or ScheduleState()
+
+
+def stored_state(state: State, current: WorkflowVersion) -> ScheduleState:
+    data = data_of(state, current, SCHEDULE)
+    return decode(data, ScheduleState) if data else ScheduleState()
 
 
 def for_version(state: ScheduleState, current: WorkflowVersion) -> ScheduleState:

@@ -128,7 +128,7 @@ class AcmeClient:
                     self._validate(acme, messages.Authorization.from_json(read(each).json()), order)
             if order.status == messages.STATUS_INVALID:
                 detail = _describe(order.error) if order.error else "it expired"
-                raise AcmeFailure(f"the CA gave up the order: {detail}", "a new order follows", order_lost=True)
+                raise AcmeFailure(f"the CA invalidated the order: {detail}", "a new order follows", order_lost=True)
             return Progress(retry_after_ms=self._delay_ms(network.retry_after))
 
     def _validate(self, acme: client.ClientV2, authorization: messages.Authorization, order: messages.Order) -> None:

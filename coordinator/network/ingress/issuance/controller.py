@@ -54,7 +54,7 @@ ATTEMPTS: Final = Counter(
 
 ACTOR: Final = "system/certificates"
 FABRIC_TTL_MS: Final = 30 * 24 * 3_600_000
-LOOK_INTERVAL_S: Final = 0.2
+POLL_INTERVAL_S: Final = 0.2
 _NODES_INTERVAL_MS: Final = 1_000  # nodes change too often to recheck every host each time
 _RETRY_MS: Final = 60_000  # for local steps; nothing is written unless the outcome differs
 _POLL_DELAYS_MS: Final = (250, 500, 1_000, 2_000, 4_000, 8_000, *(15_000,) * 40)
@@ -69,7 +69,7 @@ log = structlog.get_logger(__name__)
 
 class CertificateController(LeaderLoop):
     def __init__(self, backend: Backend) -> None:
-        super().__init__(backend.store, "certificates", period_s=LOOK_INTERVAL_S, first_s=LOOK_INTERVAL_S)
+        super().__init__(backend.store, "certificates", period_s=POLL_INTERVAL_S, first_s=POLL_INTERVAL_S)
         self._backend = backend
         self._issuance: _Issuance | None = None
 
@@ -97,13 +97,13 @@ class _Issuance:
         self._polls: dict[str, int] = {}
         self._pacer: OrderPacer | None = None
         self._writes = asyncio.Semaphore(_WRITES_MAX)
-        self._turns: WeakValueDictionary[tuple[str, bool], asyncio.Semaphore] = WeakValueDictionary()
+        self._semaphores: WeakValueDictionary[tuple[str, bool], asyncio.Semaphore] = WeakValueDictionary()
         self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default executor
         self._account: tuple[int, AcmeClient] | None = None  # by the revision of its secret
         self._opening = asyncio.Lock()
         self._seen: tuple[object, ...] = ()
         self._nodes: object = None
-        self._looked_at_ms = 0
+        self._planned_at_ms = 0
         self._wake_at_ms: float = 0
 
     async def step(self) -> None:
@@ -127,11 +127,11 @@ class _Issuance:
         now_ms = self._store.now_ms()
         if now_ms >= self._wake_at_ms or any(a is not b for a, b in zip(self._inputs(), self._seen, strict=True)):
             return True
-        return self._backend.state.nodes is not self._nodes and now_ms >= self._looked_at_ms + _NODES_INTERVAL_MS
+        return self._backend.state.nodes is not self._nodes and now_ms >= self._planned_at_ms + _NODES_INTERVAL_MS
 
     async def _start_work(self) -> None:
         state, now_ms = self._backend.state, self._store.now_ms()
-        self._seen, self._nodes, self._looked_at_ms = self._inputs(), state.nodes, now_ms
+        self._seen, self._nodes, self._planned_at_ms = self._inputs(), state.nodes, now_ms
         self._wake_at_ms = now_ms + _RETRY_MS  # for the names of S3 gateways; a task that ends meanwhile lowers it
         held = dict(self._held)
         hosts, work, wake_at_ms = await work_pool.run(
@@ -190,7 +190,7 @@ class _Issuance:
         host = step.record.host
         self._held.pop(host, None)
         try:
-            async with self._turn(step):
+            async with self._semaphore_for(step):
                 if step.action in (Action.COPY, Action.SIGN):
                     assert wanted is not None
                     await self._issue_locally(step, before, wanted)
@@ -211,12 +211,12 @@ class _Issuance:
             self._busy.remove(host)
             self._wake_at_ms = 0
 
-    def _turn(self, step: Step) -> asyncio.Semaphore:
+    def _semaphore_for(self, step: Step) -> asyncio.Semaphore:
         """Limits each namespace to one round of work queued for the shared threads and writes, so that its backlog does
         not delay other namespaces."""
         asks_ca = step.action in (Action.ORDER, Action.ADVANCE)
         turn = asyncio.Semaphore(_ACME_THREADS if asks_ca else _WRITES_MAX)
-        return self._turns.setdefault((step.record.namespace, asks_ca), turn)
+        return self._semaphores.setdefault((step.record.namespace, asks_ca), turn)
 
     def _hold(self, step: Step, delay_ms: int) -> None:
         self._held[step.record.host] = step, self._store.now_ms() + delay_ms

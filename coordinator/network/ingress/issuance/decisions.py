@@ -22,7 +22,7 @@ _DAY_MS: Final = 24 * _HOUR_MS
 HOURLY_FAILURES: Final = 72  # later attempts are daily
 EDIT_DELAY_MS: Final = 15 * 60_000  # after a failure, before an edit of the ingress brings another attempt
 RETRY_AFTER_MS_MAX: Final = 8 * _DAY_MS  # the longest rate-limit window is a week
-NODES_PATIENCE_MS: Final = 30_000  # before the status names the nodes that do not answer a challenge
+NODES_REPORT_MS: Final = 30_000  # before the status names the nodes that do not answer a challenge
 NODES_WAIT_MS: Final = 120_000  # before validation proceeds without them
 
 
@@ -177,8 +177,8 @@ def _from_acme(record: HostCertificate, wanted: Wanted, issuers: Issuers, now_ms
     deadline_ms = order.created_at_ms + NODES_WAIT_MS
     if not silent or (now_ms >= deadline_ms and len(silent) < len(issuers.nodes)):
         return Step(_problem(record), Action.ADVANCE, directory)
-    if now_ms < order.created_at_ms + NODES_PATIENCE_MS:
-        return Step(_problem(record), wake_at_ms=order.created_at_ms + NODES_PATIENCE_MS)
+    if now_ms < order.created_at_ms + NODES_REPORT_MS:
+        return Step(_problem(record), wake_at_ms=order.created_at_ms + NODES_REPORT_MS)
     what = f"the CA's challenge is not answered yet by {', '.join(silent[:5])}"
     remedy = f"repair the proxy there, or remove the label {INGRESS_LABEL}"
     return Step(_problem(record, what, remedy), wake_at_ms=deadline_ms if now_ms < deadline_ms else None)
@@ -195,7 +195,7 @@ def _acme_refusal(host: str, issuers: Issuers) -> tuple[str, str] | None:
         )
     if not issuers.terms_agreed:
         return (
-            "the CA's terms of service are not agreed",
+            "the CA's terms of service have not been accepted",
             "read them, then set acme.agree_to_terms on every coordinator",
         )
     return None

@@ -40,7 +40,7 @@ class OrderPacer:
         used = Counter(counter for _, counters in self._placed for counter in counters)
         wake_at_ms = min([now_ms, *(time_ms for time_ms, _ in self._placed)]) + WINDOW_MS
         steps = []
-        for step in _in_turns(orders):
+        for step in _interleaved(orders):
             if obstacle := _obstacle(step.record, used):
                 waiting = replace(step.record, problem=f"waiting for its turn: {obstacle}", remedy=_REMEDY)
                 steps.append(Step(waiting, wake_at_ms=wake_at_ms))
@@ -75,7 +75,7 @@ def _is_renewal(record: HostCertificate) -> bool:
     return record.stored is not None and record.stored.issuer == ACME
 
 
-def _in_turns(orders: Iterable[Step]) -> list[Step]:
+def _interleaved(orders: Iterable[Step]) -> list[Step]:
     """Renewals first. Namespaces alternate, and within each the names that failed least are first."""
     taken, turns = Counter[tuple[bool, str]](), []
     for step in sorted(orders, key=lambda step: step.record.backoff.failures if step.record.backoff else 0):

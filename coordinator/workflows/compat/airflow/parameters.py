@@ -148,8 +148,8 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The parameters of one list. `orders` are the values of `order_by`, the default first; `aliases` has the field of
-    those that are not its name."""
+    """The parameters of one list. `orders` are the values of `order_by`, the default first; `aliases` maps some of
+    them to the field that they sort by."""
 
     filters: Mapping[str, Filter]
     orders: tuple[str, ...]

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import uuid
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any, Final
 
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.graph import Graph, Node, Trigger
 from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.expressions.iso8601 import EPOCH
 
 Body = dict[str, Any]
 
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _TRIGGER_RULES: Final = {
     Trigger.ALL_SUCCEEDED: "all_success",
     Trigger.ALL_DONE: "all_done",
@@ -31,7 +31,7 @@ NO_CURSORS: Final = dict.fromkeys(("total_entries_limit", "next_cursor", "previo
 
 
 def time(time_ms: int | None) -> str | None:
-    return None if time_ms is None else (_EPOCH + timedelta(milliseconds=time_ms)).isoformat().replace("+00:00", "Z")
+    return None if time_ms is None else (EPOCH + timedelta(milliseconds=time_ms)).isoformat().replace("+00:00", "Z")
 
 
 def duration_ms(each: Any) -> int | None:
@@ -92,8 +92,7 @@ def _delta(duration_ms: int) -> Body:
 
 
 def downstream(graph: Graph, node: Node) -> list[str]:
-    targets = (*(edge.to for edge in node.edges), *(catch.to for catch in node.catches if catch.to))
-    return sorted({*targets, *(each.id for each in graph.dependents.get(node.id, ()))})
+    return sorted({*node.targets, *(each.id for each in graph.dependents.get(node.id, ()))})
 
 
 def task(graph: Graph, node: Node, owner: str) -> Body:

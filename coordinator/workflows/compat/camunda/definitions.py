@@ -163,14 +163,10 @@ async def deploy(exchange: Exchange) -> Reply:
     nothing = dict.fromkeys(("processDefinition", "decisionDefinition", "decisionRequirements", "form", "resource"))
     deployed: list[Item] = []
     for name, workflow in stored.items():
-        process = {
-            "processDefinitionId": workflow.spec.bpmn.process_id,
-            "processDefinitionKey": str(workflow.version),
-            "processDefinitionVersion": workflow.generation,
-            "resourceName": workflows[name][0],
-            "tenantId": TENANT,
-        }
-        deployed.append({**nothing, "processDefinition": process})
+        process = process_fields(
+            workflow.spec.bpmn.process_id, version=workflow.version, generation=workflow.generation
+        )
+        deployed.append({**nothing, "processDefinition": {**process, "resourceName": workflows[name][0]}})
         for form_id in sorted(workflow.spec.bpmn.forms):
             form = form_fields(form_id, version=workflow.version, generation=workflow.generation)
             deployed.append({**nothing, "form": {**form, "resourceName": forms[form_id]}})
@@ -179,16 +175,8 @@ async def deploy(exchange: Exchange) -> Reply:
 
 
 async def search(exchange: Exchange) -> Reply:
-    sortable = ("name", "processDefinitionId", "processDefinitionKey", "version")
-    wanted = await searching.read(
-        exchange,
-        sortable,
-        name=str,
-        processDefinitionId=str,
-        processDefinitionKey=str,
-        version=int,
-        isLatestVersion=bool,
-    )
+    sortable = {"name": str, "processDefinitionId": str, "processDefinitionKey": str, "version": int}
+    wanted = await searching.read(exchange, tuple(sortable), **sortable, isLatestVersion=bool)
     filters = dict(wanted.filter)
     latest, name, definitions = filters.pop("isLatestVersion", False), workflow_in(wanted), Definitions(exchange)
 

@@ -266,8 +266,8 @@ async def search_variables(exchange: Exchange) -> Reply:
 
 async def search_incidents(exchange: Exchange) -> Reply:
     names = ("incidentKey", "processInstanceKey", "processDefinitionId", "processDefinitionKey", "elementId")
-    names_too = ("elementInstanceKey", "jobKey", "errorType", "state")
-    wanted = await searching.read(exchange, (*names, *names_too), **dict.fromkeys((*names, *names_too), str))
+    filters = dict.fromkeys((*names, "elementInstanceKey", "jobKey", "errorType", "state"), str)
+    wanted = await searching.read(exchange, tuple(filters), **filters)
     if wanted.filter.get("state", "ACTIVE") != "ACTIVE":
         raise unsupported("a search of incidents that are not ACTIVE")
     definitions = Definitions(exchange)
@@ -277,10 +277,8 @@ async def search_incidents(exchange: Exchange) -> Reply:
             namespace=exchange.namespace, workflow=workflow_in(wanted), run_id=run_in(wanted), page_size=1000
         )
         async for incident in searching.listed(exchange, RUNS + "ListIncidents", request, "incidents"):
-            fields, element = (
-                (await definitions.by_key(incident.version)).fields,
-                keys.element(incident.run_id, incident.token),
-            )
+            fields = (await definitions.by_key(incident.version)).fields
+            element = keys.element(incident.run_id, incident.token)
             del fields["processDefinitionVersion"]
             kind = "UNHANDLED_ERROR_EVENT" if incident.business else _ERROR_TYPES.get(incident.error.code, "UNKNOWN")
             yield fields | {

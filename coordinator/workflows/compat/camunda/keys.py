@@ -33,7 +33,7 @@ def split(text: object, what: str) -> tuple[int, int]:
     key = number(text, what)
     run_id, within = divmod(key - _INNER, 2**_NUMBER_BITS)
     if key < _INNER or not within:
-        raise NotFound(f"there is nothing with the {what} {key}", reason="KeyUnknown")
+        raise NotFound(f"no resource has the {what} {key}", reason="KeyUnknown")
     return run_id, within
 
 

@@ -44,9 +44,9 @@ def test_the_reports_of_the_nodes_decide(reports, summary, reasons):
     fabric.apply(PutService(Metadata("dns", "default"), spec, network="10.192.0.0/16"))
     for number, (host, state) in enumerate(reports):
         command = port_reports.command_of(f"n{number}", service_pb2.NodePortReport(host=host, ports={KEY: state}))
-        assert port_reports.is_news(fabric.state, command)
+        assert port_reports.needs_entry(fabric.state, command)
         fabric.apply(command)
-        assert not port_reports.is_news(fabric.state, command)
+        assert not port_reports.needs_entry(fabric.state, command)
     service = fabric.state.table(Service)["default", "dns"]
     message = to_proto(service, service_pb2.Service)
     message.publication.nodes.extend(port_reports.publication(fabric.state, service))

@@ -17,7 +17,7 @@ from cloudless.coordinator.core.commands import (
     ReportReplicas,
 )
 from cloudless.coordinator.fsm.machine import Applied
-from cloudless.coordinator.network.core.address_owners import nodes_touched, residents_of
+from cloudless.coordinator.network.core.address_owners import address_owners_of, nodes_touched
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, entry_of, services_touched
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus
@@ -141,14 +141,14 @@ def test_addresses_outside_of_the_fabric_serve_beside_replicas(fabric: Fabric) -
 def test_a_node_speaks_for_its_own_subnets_alone(fabric: Fabric) -> None:
     (first,) = (replica.id for replica in fabric.replicas("web") if replica.node_id == "n1")
     fabric.join("n3")
-    assert residents_of(fabric.state, "n3") is None
+    assert address_owners_of(fabric.state, "n3") is None
     for address, known in (("10.160.0.9", True), ("10.160.1.9", False), ("10.160.0.9; flush ruleset", False)):
         say(fabric, first, address=address)
-        found = residents_of(fabric.state, "n1")
+        found = address_owners_of(fabric.state, "n1")
         assert found is not None
         assert (address in found.replicas) is known
         assert set(found.replicas.values()) <= {NAMESPACE}
-    assert residents_of(fabric.state, "gone") is None
+    assert address_owners_of(fabric.state, "gone") is None
 
 
 def test_no_service_leads_to_an_address_that_is_not_of_the_replicas_own_node(fabric: Fabric) -> None:
@@ -184,7 +184,7 @@ def test_whatever_happens_the_touched_services_and_nodes_are_those_that_changed(
     fabric.settle()
     known = {key: entry_of(fabric.state, each) for key, each in fabric.state.table(Service).items()}
     before = fabric.state
-    residents = {node_id: residents_of(before, node_id) for node_id in before.nodes}
+    residents = {node_id: address_owners_of(before, node_id) for node_id in before.nodes}
     selection = Selection(before)
 
     def follow(applied: Applied) -> None:
@@ -197,9 +197,9 @@ def test_whatever_happens_the_touched_services_and_nodes_are_those_that_changed(
             else:
                 known[key] = entry_of(applied.state, service_now, selection)
         for node_id in nodes_touched(before, applied.state, applied.changes):
-            residents[node_id] = residents_of(applied.state, node_id)
+            residents[node_id] = address_owners_of(applied.state, node_id)
         before = applied.state
-        assert residents == {node_id: residents_of(before, node_id) for node_id in before.nodes}
+        assert residents == {node_id: address_owners_of(before, node_id) for node_id in before.nodes}
         assert known == {key: entry_of(before, each) for key, each in before.table(Service).items()}
 
     fabric.observers.append(follow)

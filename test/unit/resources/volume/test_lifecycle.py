@@ -3,8 +3,9 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.volumes.core.inventory import assigned_volumes, volume_view
+from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.reports import UNCLAIMED_MAX, report_of
+from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.core.model import NodeState, VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
@@ -41,7 +42,7 @@ def test_a_workload_waits_for_its_volume_which_is_bound_in_the_entry_that_places
     assert [each.create for each in assigned_volumes(fabric.state, replica.node_id)] == [True]
     fabric.settle()
     assert [each.create for each in assigned_volumes(fabric.state, replica.node_id)] == [False]
-    assert volume_view(fabric.state, fabric.volume("data")).status.attachments == (replica.id,)
+    assert shown(fabric.state, fabric.volume("data")).status.attachments == (replica.id,)
 
 
 def test_sharers_follow_the_volume(fabric):
