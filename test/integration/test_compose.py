@@ -22,8 +22,7 @@ PACKAGES = tuple("containerd runc mount nftables iproute2 tini e2fsprogs xfsprog
 COMPILER = ("gcc", "libc6-dev", "libpython3-dev")
 SINGLE = ("-f", "docker-compose.yml")
 THREE = (*SINGLE, "-f", "docker-compose.ha.yml")
-
-
+STATUS = ("--stale", "cluster", "status", "-o", "json")
 PORTS = {"coordinator": 8443, "coordinator-2": 8453, "coordinator-3": 8463}  # of coordinators, on the machine itself
 
 
@@ -36,16 +35,17 @@ class Cluster:
     def compose(self, *arguments, files=SINGLE):
         return self.docker.compose(*files, "-p", "fabric", *arguments, environment={"BASE_IMAGE": BASE})
 
-    def ctl(self, *arguments, stdin=None):
+    def ctl(self, *arguments, stdin=None, context=None):
         """The machine's own cloudlessctl, through the published ports."""
         program = str(Path(sys.executable).with_name("cloudlessctl"))
-        return self.docker.beside(program, *arguments, environment={"CLOUDLESS_CONFIG": str(self.context)}, stdin=stdin)
+        environment = {"CLOUDLESS_CONFIG": str(context or self.context)}
+        return self.docker.beside(program, *arguments, environment=environment, stdin=stdin)
 
-    def import_context(self, *coordinators):
+    def import_context(self, *coordinators, context=None):
         written = self.context.with_name("admin.yaml")
         self.docker("cp", "fabric_coordinator_1:/etc/cloudless/admin.yaml", str(written))
         reached = [f"--coordinator=127.0.0.1:{PORTS[name]}" for name in coordinators]
-        self.ctl("config", "import", str(written), *reached)
+        self.ctl("config", "import", str(written), *reached, context=context)
 
     def get(self, *arguments):
         return json.loads(self.ctl("get", *arguments, "-o", "json"))["items"]
@@ -64,7 +64,7 @@ class Cluster:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("docker")
-    with running_docker(directory) as docker:
+    with running_docker(directory, daemons=8) as docker:
         archive = directory / "base.tar"
         with archive.open("wb") as out:
             write_base(out, PACKAGES + COMPILER)
@@ -97,11 +97,11 @@ def wait_for(condition, what, *, timeout_s=60.0):
     deadline = time.monotonic() + timeout_s
     while not (answer := condition()):
         assert time.monotonic() < deadline, f"gave up waiting for {what}"
-        time.sleep(0.2)
+        time.sleep(1)  # each poll starts a process or two
     return answer
 
 
-def test_three_devices_of_three_kinds_join_and_no_token_is_in_clear(cluster):
+def test_three_devices_join_and_no_token_is_in_logs_or_inspect(cluster):
     nodes = wait_for(lambda: len(found := cluster.ready()) == 3 and found, "three ready nodes")
     assert {name: node["device"]["deviceClass"] for name, node in nodes.items()} == {
         "vps": "vps",
@@ -117,7 +117,7 @@ def test_three_devices_of_three_kinds_join_and_no_token_is_in_clear(cluster):
         assert token not in told + logs
 
 
-def test_the_images_have_the_parts_in_c(cluster):
+def test_the_images_have_the_c_extensions(cluster):
     """All works without them, several times slower: no other test would tell."""
     found = cluster.docker(
         "exec", "fabric_coordinator_1", "find", "/opt/cloudless", "-path", "*-packages/cloudless/*.so"
@@ -132,7 +132,7 @@ def test_an_ingress_answers_at_its_address_with_nothing_configured(cluster, hell
     assert "node: " in cluster.docker.fetch(f"http://{address}")
 
 
-def test_a_page_is_on_each_device_and_moves_from_one_that_is_lost(cluster, hello):
+def test_replicas_spread_over_the_devices_and_leave_a_lost_one(cluster, hello):
     assert cluster.pages() == ["gateway", "laptop", "vps"], cluster.ctl("explain", "placement", "hello")
     assert "node: vps" in cluster.docker.fetch("http://127.0.0.1:8080")
     cluster.docker("kill", "fabric_laptop_1")
@@ -141,7 +141,7 @@ def test_a_page_is_on_each_device_and_moves_from_one_that_is_lost(cluster, hello
     wait_for(lambda: "laptop" in cluster.ready(), "the laptop to be back")
 
 
-def test_one_looks_into_a_container_that_is_not_root(cluster, hello, tmp_path):
+def test_exec_and_cp_reach_a_non_root_container(cluster, hello, tmp_path):
     """The kernel shows such a process to who may trace it alone."""
     container = {
         "name": "main",
@@ -189,31 +189,34 @@ def test_an_s3_client_on_the_machine_stores_on_three_devices_with_nothing_config
 
 def test_one_coordinator_becomes_three_and_each_may_be_lost(cluster, hello):
     cluster.compose("up", "-d", files=THREE)
-    wait_for(lambda: voters(cluster) == {"c1", "c2", "c3"}, "three coordinators that vote")
     cluster.import_context(*PORTS)
+    for name in PORTS:
+        cluster.import_context(name, context=cluster.context.with_name(f"{name}.yaml"))
+    wait_for(lambda: all(has_caught_up(cluster, name, 0) for name in PORTS), "three coordinators that vote")
     wait_for(lambda: len(cluster.pages()) == 3, "the pages to be there again")
     for name in PORTS:
         cluster.docker("kill", f"fabric_{name}_1")
         for count in (2, 3):
             cluster.ctl("scale", "workload/hello", "--replicas", str(count))
             wait_for(lambda count=count: len(cluster.pages()) == count, f"{count} pages without {name}")
+        missed = int(json.loads(cluster.ctl(*STATUS))["appliedIndex"])
         cluster.docker("start", f"fabric_{name}_1")
-        wait_for(lambda: voters(cluster) == {"c1", "c2", "c3"}, f"{name} to be back")
+        wait_for(lambda name=name, missed=missed: has_caught_up(cluster, name, missed), f"{name} to be back")
+    assert "c3" in cluster.docker("exec", "fabric_coordinator_1", "cloudlessctl", "cluster", "status")
 
 
-def voters(cluster):
-    """Coordinators that vote, and answered the leader within the last second."""
-    status = ("cloudlessctl", "cluster", "status", "-o", "json")
+def has_caught_up(cluster, name, index):
+    """Whether this coordinator itself reports a leader, three voters, and that it has applied the entry."""
     try:
-        told = json.loads(cluster.docker("exec", "fabric_coordinator_1", *status))["coordinators"]
+        status = json.loads(cluster.ctl(*STATUS, context=cluster.context.with_name(f"{name}.yaml")))
     except subprocess.CalledProcessError:
-        return set()
-    there = [each for each in told if each["role"] == "leader" or 0 <= int(each["contactAgeMs"]) < 1_000]
-    return {each["coordinator"]["id"] for each in there if each["role"] in ("leader", "voter")}
+        return False
+    voters = {each["coordinator"]["id"] for each in status["coordinators"] if each["role"] in ("leader", "voter")}
+    return voters == {"c1", "c2", "c3"} and status["leaderId"] and int(status["appliedIndex"]) >= index
 
 
 @pytest.mark.parametrize("files", [SINGLE, THREE], ids=["single", "three"])
-def test_what_watches_the_cluster_is_well_formed(files):
+def test_the_observe_profile_is_well_formed(files):
     """These images are not built here, so that nothing of them runs."""
     settings = ("--env-file", "deployments/docker/observe.env")
     command = [program("docker-compose"), *files, *settings, "config"]
