@@ -12,9 +12,8 @@ from importlib import metadata
 from pathlib import Path
 
 import pytest
-from packaging.requirements import Requirement
-from packaging.utils import canonicalize_name
 
+from cloudless.testing import installed
 from cloudless.testing.console_client import console_client
 from cloudless.testing.coordinator import running_coordinator
 
@@ -57,20 +56,16 @@ def python(sdist, tmp_path_factory) -> Path:
     with zipfile.ZipFile(build("wheel", sdist, scratch / "dist")) as wheel:
         wheel.extractall(site)
     (ours,) = metadata.distributions(path=[str(site)])
-    for needed in required_by(ours, {""}, {}).values():
-        for file in needed.files or ():
-            if file.parts[0] != ".." and not (site / file).exists():
-                (site / file).parent.mkdir(parents=True, exist_ok=True)
-                (site / file).symlink_to(needed.locate_file(file))
+    for needed in installed.distributions(ours.requires).values():
+        files = {file for file in needed.files if file.parts[0] != ".."}
+        # A directory without __init__.py, such as google/, may also hold the packages of extras.
+        whole = {file.parent for file in files if file.name == "__init__.py"}
+        for path in {next((each for each in reversed(file.parents) if each in whole), file) for file in files}:
+            if not (site / path).exists():
+                (site / path).parent.mkdir(parents=True, exist_ok=True)
+                (site / path).symlink_to(needed.locate_file(path))
+    installed.write_bytecode(ROOT / "cloudless", site / "cloudless")
     return scratch / "venv/bin/python"
-
-
-def required_by(distribution, extras: set[str], found: dict) -> dict:
-    for requirement in map(Requirement, distribution.requires or ()):
-        if requirement.marker is None or any(requirement.marker.evaluate({"extra": extra}) for extra in extras):
-            needed = found[canonicalize_name(requirement.name)] = metadata.distribution(requirement.name)
-            required_by(needed, {"", *requirement.extras}, found)
-    return found
 
 
 def run(python: Path, code: str, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -84,7 +79,7 @@ def test_the_sdist_holds_what_operators_need(sdist):
     assert os.access(sdist / "deployments/install", os.X_OK)
 
 
-def test_the_sdist_holds_the_sources_of_the_parts_in_c(sdist):
+def test_the_sdist_holds_the_sources_of_the_c_extensions(sdist):
     wanted = {path.name for name in ("agent", "coordinator", "cloudless") for path in (ROOT / name).rglob("*.[ch]")}
     assert {path.name for path in sdist.rglob("*.[ch]")} == wanted
 
