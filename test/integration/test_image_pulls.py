@@ -73,6 +73,12 @@ class Node:
     async def pull(self, image):
         return await self.runtime.pull_image(image, tell=self.tell)
 
+    async def until_received(self, layer, *, megabytes):
+        """`ctr` runs in a thread, because the pull needs this event loop."""
+        async with asyncio.timeout(60):
+            while f"{layer}\t{megabytes}." not in "".join(await asyncio.to_thread(self.place.ctr, "content", "active")):
+                await asyncio.sleep(0.2)
+
     def tell(self, reason, message):
         self.told.append((reason, message))
 
@@ -95,7 +101,7 @@ class Node:
         await self.runtime.start_container(sandbox, container, attempt=attempt)
         async with asyncio.timeout(60):
             while (await self.runtime.list())[0].containers[0].state is not ContainerState.EXITED:
-                await asyncio.sleep(0.01)
+                await asyncio.sleep(0.05)
         return self.runtime.log_path("r1", "main").read_text()
 
 
@@ -166,7 +172,7 @@ async def test_basic_auth(node, tmp_path):
         assert refused.reason == "CredentialsExposed"
 
 
-async def test_token_auth_with_a_token_that_ends_in_the_middle(node, tmp_path):
+async def test_token_auth_with_a_token_that_expires_during_the_pull(node, tmp_path):
     tokens = TokenServer(tmp_path / "auth")
     try:
         registry = DebianRegistry(tmp_path / "registry", auth=tokens.auth)
@@ -197,7 +203,7 @@ async def test_token_auth_with_a_token_that_ends_in_the_middle(node, tmp_path):
 
 
 @pytest.mark.parametrize("media_type", [registries.INDEX, registries.DOCKER_LIST])
-async def test_an_index_gives_what_this_device_runs(node, registry, media_type):
+async def test_an_index_resolves_to_this_platform(node, registry, media_type):
     own, other = says("own"), make_image([make_layer({"x": b"other"})], architecture="s390x")
     images = {"linux/s390x": other, f"linux/{registries.ARCHITECTURE}": own}
     name = registry.push_index(
@@ -217,7 +223,7 @@ async def test_an_index_gives_what_this_device_runs(node, registry, media_type):
     assert "linux/s390x" in refused.message
 
 
-async def test_an_index_may_leave_it_open_what_is_for_which_platform(node, registry):
+async def test_an_index_without_platforms_is_resolved_by_image_config(node, registry):
     own, other = says("found"), make_image([make_layer({"x": b"other"})], architecture="s390x")
     images = {"linux/s390x": other, f"linux/{registries.ARCHITECTURE}": own}
     name = registry.push_index("team/unstated", "1", images, stated=False)
@@ -250,7 +256,7 @@ async def test_a_layer_and_a_manifest_that_were_altered_are_refused(node, regist
     assert await node.output(lying) == "altered manifest"
 
 
-async def test_a_connection_that_is_cut_goes_on_where_it_was(node, registry):
+async def test_a_download_resumes_after_a_dropped_connection(node, registry):
     image = says("cut", extra=random.Random(1).randbytes(6 * 2**20))
     name = registry.push("team/cut", "1", image)
     size = sum(len(image.blobs[layer]) for layer in image.layers)
@@ -275,9 +281,7 @@ async def test_an_attempt_that_failed_is_continued_by_the_next_agent(node, regis
     try:
         await node.open(insecure=plain)
         pulling = asyncio.ensure_future(node.pull(through))
-        async with asyncio.timeout(60):
-            while not any(f"{image.layers[-1]}\t3." in line for line in node.place.ctr("content", "active")):
-                await asyncio.sleep(0.02)
+        await node.until_received(image.layers[-1], megabytes=3)
         await node.open(insecure=plain)  # the agent ends and comes again
         await asyncio.gather(pulling, return_exceptions=True)
         assert node.place.ctr("images", "list", "-q") == []
@@ -289,7 +293,7 @@ async def test_an_attempt_that_failed_is_continued_by_the_next_agent(node, regis
         proxy.close()
 
 
-async def test_the_registry_is_away(node, tmp_path):
+async def test_cached_images_start_while_the_registry_is_down(node, tmp_path):
     registry = DebianRegistry(tmp_path / "registry")
     with running(registry):
         pinned = registry.push("team/app", "1", says("pinned"))
@@ -356,7 +360,7 @@ async def test_replicas_share_one_pull_and_images_their_layers(node, registry):
     assert [await node.output(name) for name in names] == ["one", "two"]
 
 
-async def test_mirrors_are_asked_first_and_passed_over(node, registry, tmp_path):
+async def test_mirrors_are_tried_first_and_skipped_on_failure(node, registry, tmp_path):
     image = says("mirrored")
     name = registry.push("team/mirrored", "1", image)
     dead = f"127.0.0.1:{registries.free_port()}"
@@ -379,7 +383,7 @@ async def test_plain_http_and_unchecked_tls_only_when_stated(node, registry):
     assert "registries.insecure" in refused.remedy
 
 
-async def test_what_nothing_uses_is_removed_the_least_recently_used_first(node, registry):
+async def test_unused_images_are_pruned_least_recently_used_first(node, registry):
     await node.open(insecure=(f"http://{registry.address}",))
     words = ("old", "runs", "wanted", "pinned", "new")
     names = {word: registry.push("team/prune", word, says(word, extra=word.encode() * 100)) for word in words}
@@ -414,16 +418,14 @@ async def test_what_nothing_uses_is_removed_the_least_recently_used_first(node, 
     assert node.place.ctr("snapshots", "--snapshotter", node.place.snapshotter, "list")[1:] == []
 
 
-async def test_what_a_pull_left_half_done_goes_when_room_is_made(node, registry):
+async def test_pruning_removes_abandoned_partial_downloads(node, registry):
     image = says("half", extra=random.Random(4).randbytes(6 * 2**20))
     name = registry.push("team/half", "1", image)
     proxy = CuttingProxy(("127.0.0.1", registry.port), stall_after=3 * 2**20)
     try:
         await node.open(insecure=(f"http://{proxy.address}",))
         pulling = asyncio.ensure_future(node.pull(name.replace(registry.address, proxy.address)))
-        async with asyncio.timeout(60):
-            while not any(f"{image.layers[-1]}\t2." in line for line in node.place.ctr("content", "active")):
-                await asyncio.sleep(0.02)
+        await node.until_received(image.layers[-1], megabytes=2)
         assert await node.runtime.prune_images(frozenset(), unused_for_ms=0) == []
         assert node.place.ctr("content", "active")[1:] != []  # it is under way
         pulling.cancel()
@@ -464,9 +466,7 @@ async def test_containerd_that_is_killed_in_the_middle_costs_one_attempt(node, r
     try:
         await node.open(insecure=(f"http://{proxy.address}",))
         pulling = asyncio.ensure_future(refusal(node.prepare(through)))
-        async with asyncio.timeout(60):
-            while not any(f"{image.layers[-1]}\t3." in line for line in node.place.ctr("content", "active")):
-                await asyncio.sleep(0.02)
+        await node.until_received(image.layers[-1], megabytes=3)
         await asyncio.to_thread(machine.daemon.kill)
         proxy.stall_after = 0
         proxy.hang_up()
@@ -486,7 +486,7 @@ async def test_containerd_that_is_killed_in_the_middle_costs_one_attempt(node, r
 
 
 @pytest.mark.parametrize("compression", ["zstd", "none"])
-async def test_layers_may_be_packed_otherwise(node, registry, compression):
+async def test_zstd_and_uncompressed_layers_are_pulled(node, registry, compression):
     layers = [registries.shell_layer(), make_layer({"etc/word": compression.encode()})]
     image = make_image(layers, command=("/bin/cat", "/etc/word"), compression=compression)
     await node.open(insecure=(f"http://{registry.address}",))
@@ -502,9 +502,7 @@ async def test_wrong_bytes_of_an_earlier_attempt_are_fetched_again(node, registr
         await node.open(insecure=(f"http://{proxy.address}",))
         through = name.replace(registry.address, proxy.address)
         pulling = asyncio.ensure_future(node.pull(through))
-        async with asyncio.timeout(60):
-            while not any(f"{image.layers[-1]}\t5." in line for line in node.place.ctr("content", "active")):
-                await asyncio.sleep(0.02)
+        await node.until_received(image.layers[-1], megabytes=5)
         pulling.cancel()
         await asyncio.gather(pulling, return_exceptions=True)
         registry.damage(image.layers[-1])  # the bit turns back
@@ -520,7 +518,7 @@ def sign(registry, signers, image, *, repository, digest="", name=""):
     registry.push(repository, signature_tag(image.digest), signatures_image(said))
 
 
-async def test_only_what_is_signed_starts(node, tmp_path):
+async def test_only_signed_images_start(node, tmp_path):
     ours, theirs = ImageSigner(), ImageSigner("ed25519")
     keys = [ours.public_pem]
     signed, other = says("signed"), says("other")
@@ -564,7 +562,7 @@ async def test_only_what_is_signed_starts(node, tmp_path):
     assert node.place.ctr("content", "list", "-q") == []  # the signatures went with it
 
 
-async def test_of_an_index_the_index_is_signed(node, registry, tmp_path):
+async def test_a_multi_platform_image_is_verified_by_its_index(node, registry, tmp_path):
     ours = ImageSigner("rsa")
     own = says("own")
     name = registry.push_index("team/index-signed", "1", {f"linux/{registries.ARCHITECTURE}": own})
