@@ -3,6 +3,7 @@
 import asyncio
 import importlib.util
 import sys
+import zlib
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest_asyncio
 
 from cloudless.testing.containers.runtime_provider import CAPABILITIES
 from cloudless.testing.missing import missing
+from cloudless.testing.soak import repetitions
 
 NAMES = ("fake", "process", "containerd")
 
@@ -44,12 +46,21 @@ def _marks(provider):
     return [pytest.mark.containerd, pytest.mark.xdist_group(provider.name)]
 
 
+def _take_turns(providers, test):
+    """Each test runs on the selected series of containerd and on one of the others; a soak runs it on all."""
+    further = [p for p in providers if p.name.startswith("containerd-")]
+    first = zlib.crc32(test.encode())
+    taken = [further[(first + turn) % len(further)] for turn in range(repetitions(len(further)))]
+    return [p for p in providers if p not in further or p in taken]
+
+
 def pytest_generate_tests(metafunc):
     if "provider" in metafunc.fixturenames:
         marker = metafunc.definition.get_closest_marker("needs")
         needed = set(marker.args if marker else ())
         assert needed <= CAPABILITIES
         chosen = [p for p in PROVIDERS if needed <= p.capabilities]
+        chosen = _take_turns(chosen, metafunc.definition.name)
         metafunc.parametrize(
             "provider",
             [pytest.param(p, id=p.name, marks=_marks(p)) for p in chosen],
