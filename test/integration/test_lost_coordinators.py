@@ -116,9 +116,10 @@ async def test_quorum_recovery_is_refused_while_other_members_run(cluster: Clust
 
 async def test_a_member_restored_from_an_old_copy_exits_with_log_outdated(tmp_path: Path) -> None:
     """Only the leader that got the acknowledgements can tell, so no stall of this machine may cause an election."""
-    async with running_coordinators(tmp_path, 3, raft__election_ms=60_000) as cluster:
+    async with running_coordinators(tmp_path, 3, store__raft__election_ms=60_000) as cluster:
         await cluster.members["c1"].store.membership.transfer("c2")
         leader, config = cluster.members["c2"], cluster.members["c1"].config
+        assert config.store.raft.election_ms == 60_000  # an unknown setting would be ignored
         await eventually(lambda: leader.store.leading, what="c2 to lead")
         # The founder learns the addresses of the others only after they have joined.
         await eventually(lambda: len(join.remembered_others(config)) == 2, what="c1 to store the others' addresses")
