@@ -97,7 +97,7 @@ def wait_for(condition, what, *, timeout_s=60.0):
     deadline = time.monotonic() + timeout_s
     while not (answer := condition()):
         assert time.monotonic() < deadline, f"gave up waiting for {what}"
-        time.sleep(1)  # each poll starts a process or two
+        time.sleep(0.5)
     return answer
 
 
