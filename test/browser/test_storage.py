@@ -87,7 +87,7 @@ def test_an_object_is_uploaded_replaced_downloaded_and_deleted(
     expect(page.get_by_role("row").filter(has_text="harbour.jpg")).to_be_visible()
 
 
-def test_a_snapshot_is_taken_and_deleted(visit: Visit) -> None:
+def test_a_snapshot_is_taken_and_deleted(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/volumes/default/db-data", user="olga")
     page.get_by_role("button", name="Take snapshot").click()
     name = page.get_by_role("textbox", name="Name")
@@ -98,7 +98,12 @@ def test_a_snapshot_is_taken_and_deleted(visit: Visit) -> None:
     name.fill("from-the-console")
     name.press("Enter")
     row = page.get_by_role("row").filter(has_text="from-the-console")
-    expect(row).to_contain_text(re.compile("Ready|Failed"))  # a stall can exceed the longest pause
+    expect(row).to_contain_text("Ready")
+    (snapshot,) = fabric.wait_for(
+        lambda: fabric.get("volumesnapshot", "from-the-console"), what="the snapshot", retry=(FailedPrecondition,)
+    )
+    rows_bytes = sum(len(f"{number}\n") for number in range(1, 50_001))  # as the seeded database writes them
+    assert int(snapshot["status"]["sizeBytes"]) == rows_bytes
     row.get_by_role("button", name="Delete").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(row).to_have_count(0)

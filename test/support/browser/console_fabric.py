@@ -67,7 +67,7 @@ stringData: {{password: not-a-real-password}}
 apiVersion: cloudless.dev/v1
 kind: Volume
 metadata: {{name: db-data}}
-spec: {{size: 64Mi, node: nas}}
+spec: {{size: 64Mi, node: nas, snapshots: {{maxPause: 5m}}}}  # a busy machine may exceed the default
 ---
 apiVersion: cloudless.dev/v1
 kind: Workload
