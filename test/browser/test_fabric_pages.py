@@ -12,7 +12,7 @@ from playwright.sync_api import Locator, Page, Route, WebSocketRoute, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.browser.console_browser import SIZES, TIMEOUT_MS, axe_violations, overflows
+from cloudless.testing.browser.console_browser import SIZES, TIMEOUT_MS, overflows, violations_in_both_themes
 from cloudless.testing.browser.console_fabric import IMAGE
 
 Visit = Callable[..., Page]
@@ -48,14 +48,6 @@ def row(page: Page, text: str) -> Locator:
 
 def button(within: Page | Locator, name: str) -> Locator:
     return within.get_by_role("button", name=name, exact=True)
-
-
-def violations_in_both_themes(page: Page) -> list[str]:
-    found = []
-    for theme in ("dark", "light"):
-        page.emulate_media(color_scheme=theme)
-        found += [f"{page.url} ({theme}): {violation}" for violation in axe_violations(page)]
-    return found
 
 
 @pytest.fixture

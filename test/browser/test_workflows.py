@@ -15,7 +15,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.browser.console_browser import axe_violations
+from cloudless.testing.browser.console_browser import violations_in_both_themes
 from cloudless.testing.browser.console_fabric import IMAGE, context_file
 from cloudless.testing.browser.console_workflows import SHIPPING
 
@@ -90,9 +90,7 @@ def alert(page: Page) -> Locator:
 
 
 def accessible(page: Page) -> None:
-    for theme in ("dark", "light"):
-        page.emulate_media(color_scheme=theme)
-        assert axe_violations(page) == [], theme
+    assert violations_in_both_themes(page) == []
 
 
 def shows_as_text(part: Locator, times: int = 1) -> None:

@@ -12,7 +12,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
@@ -30,6 +30,7 @@ SIZES: Final = {"desktop": (1280, 800), "phone": (390, 844)}
 Theme = Literal["light", "dark"]
 _PAUSES_MS: Final = (500, 2000, 5000, 15_000)
 _AXE: Final = Path(__file__).parents[3] / "console" / "node_modules" / "axe-core" / "axe.min.js"
+_COLOR_RULES: Final = ("color-contrast", "link-in-text-block")
 # Playwright's own flags turn off background networking. With this rule, no name resolves either.
 _FLAGS: Final = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu")
 # In case links kept the other theme's colours after `emulate_media`. A real violation outlasts this.
@@ -43,7 +44,8 @@ _REPORT_VIOLATIONS: Final = """addEventListener("securitypolicyviolation", (even
 
 @contextmanager
 def chromium() -> Iterator[Browser]:
-    program = shutil.which("chromium")
+    # The full browser renders its own user interface for each profile, even when it is headless.
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
         missing("chromium is not installed: run scripts/setup --dev --system")
     expect.set_options(timeout=TIMEOUT_MS)
@@ -163,23 +165,33 @@ def overflows(page: Page) -> bool:
     return _lasting(page, lambda: bool(page.evaluate("document.documentElement.scrollWidth > innerWidth")))
 
 
-def axe_violations(page: Page) -> list[str]:
-    """The serious and critical ones, each with its first elements."""
+def violations_in_both_themes(page: Page) -> list[str]:
+    """Leaves the page in the light theme. The themes differ only in colours, so other rules are checked once."""
+    page.emulate_media(color_scheme="dark")
+    dark = axe_violations(page, rules=_COLOR_RULES)
+    page.emulate_media(color_scheme="light")
+    found = {"dark": dark, "light": axe_violations(page)}
+    return [f"{page.url} ({theme}): {each}" for theme, violations in found.items() for each in violations]
+
+
+def axe_violations(page: Page, *, rules: Sequence[str] = ()) -> list[str]:
+    """The serious and critical ones, each with its first elements. Without `rules`, axe's default rules apply."""
 
     def find() -> list[str]:
-        if found := _run_axe(page):
+        if found := _run_axe(page, rules):
             page.evaluate(_RESTYLE)
         return found
 
     return _lasting(page, find)
 
 
-def _run_axe(page: Page) -> list[str]:
+def _run_axe(page: Page, rules: Sequence[str]) -> list[str]:
     if not _AXE.exists():
         missing("axe-core is not installed: run scripts/setup --dev")
     if not page.evaluate("'axe' in window"):
         page.evaluate(_AXE.read_text() + ";0")
-    found = page.evaluate("axe.run({resultTypes: ['violations'], preload: false}).then((result) => result.violations)")
+    options = {"resultTypes": ["violations"], "preload": False, **({"runOnly": list(rules)} if rules else {})}
+    found = page.evaluate("(options) => axe.run(options).then((result) => result.violations)", options)
     return [
         f"{each['id']}: {each['help']}: {json.dumps([node['html'][:160] for node in each['nodes'][:3]])}"
         f" {each['nodes'][0].get('failureSummary', '')}"
