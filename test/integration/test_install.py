@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.testing import installed
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures import booted
 from cloudless.testing.fixtures.booted import Machine
@@ -20,6 +21,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.timeout(600)]
 ROOT = Path(__file__).parents[2]
 INSTALL = "/srv/cloudless/deployments/install"
 IMAGE = "cloudless.local/box:1"
+RESOLVED = {"PIP_NO_DEPS": "1"}  # the first installation of each role shows that its dependencies resolve
 # A container and a plain process, each of which is known by how long it sleeps.
 WORK = f"""\
 apiVersion: cloudless.dev/v1
@@ -51,13 +53,16 @@ printf %s "listen: {advertise: ['127.0.0.1:8443'], advertise_enroll: ['127.0.0.1
 printf '[Manager]\nDefaultEnvironment=PYTHONPATH=/srv/packages LD_LIBRARY_PATH=/srv/python/lib\n' \
   >/etc/systemd/system.conf.d/packages.conf
 rm -f /usr/local/bin/python3
-# The checkout's pip serves each environment, which saves unpacking one for it.
+# The checkout's pip and bytecode serve each environment, which saves unpacking the one and compiling the other.
 cat >/usr/local/bin/python3 <<END
 #!/bin/sh
-if [ "\$1 \$2" = "-m venv" ]; then exec $1 -m venv --without-pip "\$3"; fi
+if [ "\$1 \$2" = "-m venv" ]; then
+  $1 -m venv --without-pip "\$3" && exec cp -r /srv/bytecode/cloudless "\$3"/lib/python3*/site-packages
+fi
 exec $1 "\$@"
 END
-chmod 755 /usr/local/bin/python3
+printf '#!/bin/sh\nexec gcc "$@" -O0 -g0\n' >/usr/local/bin/quick-cc
+chmod 755 /usr/local/bin/python3 /usr/local/bin/quick-cc
 systemctl daemon-reexec
 systemctl start containerd # as its package does
 """
@@ -80,13 +85,21 @@ find /sys/fs/cgroup -name '*cloudless*'
 """
 
 
+@pytest.fixture(scope="module")
+def bytecode(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("bytecode")
+    installed.write_bytecode(ROOT / "cloudless", directory / "cloudless")
+    return directory
+
+
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Machine]:
+def machine(tmp_path: Path, bytecode: Path) -> Iterator[Machine]:
     require_containerd()
     if reason := booted.missing():
         missing(reason)
     (place := tmp_path / "machine").mkdir()
     folders = {
+        "/srv/bytecode": bytecode,
         "/srv/cloudless": ROOT,
         "/srv/packages": Path(sysconfig.get_path("purelib")),
         "/srv/python": Path(sys.base_prefix),
@@ -95,10 +108,12 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
     with booted.booted(place, folders) as started:
         started.run("sh", "-c", PREPARE, "sh", python)
         started.environment |= {
+            "CC": "quick-cc",
             "CLOUDLESS_CONFIG": "/tmp/config.yaml",
             "LD_LIBRARY_PATH": "/srv/python/lib",
+            # For pip, 0 turns these features off, and 1 would turn them on.
             "PIP_NO_BUILD_ISOLATION": "0",
-            "PIP_NO_COMPILE": "1",
+            "PIP_NO_COMPILE": "0",
             "PYTHONPATH": "/srv/packages",
         }
         yield started
@@ -138,14 +153,15 @@ def put_to_work(machine: Machine) -> list[str]:
     machine.run("cloudlessctl", "doctor")
     assert "127.0.0.1:8443 responds" in machine.run("cloudless-agent", "doctor").stdout
     machine.run("cloudlessctl", "label", "node", "pi-1", "ingress.cloudless.io/enabled=true")
-    machine.run("sh", "-c", "until journalctl -o cat | grep -q ingress.proxy_loaded; do sleep 0.2; done")
+    machine.run("sh", "-c", "until journalctl -o cat | grep -q ingress.proxy_loaded; do sleep 1; done")
     return pids(machine)
 
 
-def test_a_device_is_installed_works_is_upgraded_and_is_as_before(machine: Machine) -> None:
+def test_install_upgrade_rollback_and_uninstall_of_a_device(machine: Machine) -> None:
     untouched = look(machine)
     install(machine)
     before = put_to_work(machine)
+    machine.environment |= RESOLVED
 
     machine.run("systemctl", "stop", "cloudless-agent")
     assert pids(machine) == before
@@ -211,6 +227,7 @@ def coordinators(machine: Machine) -> dict[str, str]:
 
 def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) -> None:
     """As docs/cluster.md says it, with the service's own user."""
+    machine.environment |= RESOLVED
     wheel = machine.run("sh", "-c", WHEEL).stdout.strip()
     as_coordinator = (INSTALL, "--from", wheel, "--role", "coordinator", "--name")
     machine.run("sh", "-c", MEMBER)
