@@ -31,14 +31,14 @@ class NodePorts:
     def __init__(self) -> None:
         self.name_servers: frozenset[str] = frozenset()
         self._held: dict[Entrance, socket.socket] = {}
-        self._refused: dict[Entrance, str] = {}  # why
+        self._refused: dict[Entrance, str] = {}  # the reason for each
         self._absent: frozenset[Entrance] = frozenset()
         self._report: NodePortReport | None = None
         self._reported = asyncio.Event()  # replaced when set
 
     def hold(self, wanted: frozenset[Entrance]) -> frozenset[Entrance]:
-        """Takes these ports and releases all others; returns those that it has. A port that is in use is tried again
-        each time, and logged once. Raises OSError."""
+        """Reserves these ports and releases all others; returns the reserved ones. A port that is in use is retried on
+        each call, and logged once. Raises OSError."""
         for gone in self._held.keys() - wanted:
             self._held.pop(gone).close()
         refused, warned = {}, 0
@@ -69,7 +69,7 @@ class NodePorts:
         return before != (self._refused, self._absent, self.name_servers)
 
     def report(self, failure: str = "") -> None:
-        """Call it after the kernel has been told to forward the ports. `failure`: why it does not."""
+        """Call after the kernel's forwarding rules are written. `failure`: why the ports are not forwarded."""
         states = dict.fromkeys(self._held, failure or OPEN) | self._refused | dict.fromkeys(self._absent, ABSENT)
         report = NodePortReport(host=_host(), ports={port_key(*each): state for each, state in states.items()})
         if report != self._report:
@@ -91,7 +91,7 @@ class NodePorts:
 
 @functools.cache
 def _host() -> str:
-    """Equal for agents that share their ports; empty: unknown."""
+    """Identifies the host: equal for agents that share their ports; empty if unknown."""
     try:
         boot, network = Path("/proc/sys/kernel/random/boot_id").read_text(), Path("/proc/self/ns/net").readlink()
     except OSError:

@@ -157,7 +157,7 @@ def ruleset(
 
 
 class HostPorts:
-    """The host ports of one agent. Not for several threads at once."""
+    """The host ports of one agent. Not thread-safe."""
 
     def __init__(self, bridge: str, *networks: IPv4Network) -> None:
         self.shares = True  # whether the kernel can share a port between replicas
@@ -215,13 +215,13 @@ class HostPorts:
         return frozenset(forward.host_port for forward in self._wanted() if forward.protocol == "udp")
 
     def set_serving(self, replica_ids: frozenset[str]) -> bool:
-        """Which replicas get new connections. True: the table must be written again."""
+        """Sets the replicas that get new connections. True: the table must be rewritten."""
         before = self._wanted()
         self._serving = replica_ids
         return self._wanted() != before
 
     def table(self) -> str:
-        """The script for `nft.run` that brings this into the kernel."""
+        """The table as a script for `nft.run`."""
         wanted = self._wanted()
         shares = any(forward.host_port == reservations.DNS_PORT for forward in wanted)
         servers = reservations.name_servers() if shares else ()

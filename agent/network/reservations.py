@@ -1,6 +1,6 @@
 """Reserves a port of this host with a socket that is bound and never listens.
 
-Port 53 is shared. Local name servers have it on single addresses: the agent's resolver on the bridge, systemd-resolved
+Port 53 is shared. Local name servers bind it on single addresses: the agent's resolver on the bridge, systemd-resolved
 on 127.0.0.53, libvirt's and LXD's on their bridges. They keep those addresses, and must be able to bind them again
 after a restart. So that port is reserved on the loopback address alone, and forwarding spares theirs.
 """
@@ -33,7 +33,7 @@ def reserve(protocol: str, port: int, address: str = "") -> socket.socket:
 
 
 def name_servers() -> frozenset[str]:
-    """The addresses of this host's bridges at which a program has port 53. Raises OSError."""
+    """The addresses of this host's bridges on which a program has bound port 53. Raises OSError."""
     found = set()
     for address in _addresses(bridges=True):
         try:

@@ -58,7 +58,7 @@ def limit(link: str, shaper: str, *, bits_per_second: int) -> None:
 
 
 def remove(shaper: str) -> None:
-    """Removes the device. Idempotent."""
+    """Idempotent."""
     subprocess.run(["ip", "link", "delete", shaper], capture_output=True, check=False, timeout=_TIMEOUT_S)
 
 

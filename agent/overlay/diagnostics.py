@@ -129,7 +129,6 @@ def line_bytes(endpoint: Endpoint) -> int:
 
 
 def _forwards() -> bool:
-    """Whether IP forwarding is enabled."""
     try:
         return _FORWARD.read_text().strip() != "0"
     except OSError:

@@ -114,7 +114,7 @@ class FastPath:
         self._library.close(self._path)
 
     def route(self, owners: Mapping[int, str], *, here: str) -> None:
-        """Which node has each block of addresses (`routing.owners`)."""
+        """Sets the node that owns each block of addresses (`routing.owners`)."""
         self._nodes.setdefault(here, 0)
         nodes = [self._nodes.setdefault(name, len(self._nodes)) for name in owners.values()]
         array = ctypes.c_uint32 * len(owners)

@@ -120,7 +120,7 @@ class Mesh:
 
     @property
     def neighbours(self) -> Mapping[str, PeerState]:
-        """The peers, whether there is a session with them or not."""
+        """All peers, with or without a session."""
         return self._roster.neighbours
 
     def close(self) -> None:
@@ -153,8 +153,6 @@ class Mesh:
         while True:
             await asyncio.sleep(_MAINTENANCE_S)
             self.look()
-
-    # Packets of this node's replicas
 
     def carry(self, batch: Iterable[bytes]) -> None:
         """Sends packets to the nodes that their destinations are on."""
@@ -193,8 +191,6 @@ class Mesh:
             return False
         session.connection.send_datagram_frame(packet)
         return True
-
-    # Datagrams from the network
 
     def read(self) -> None:
         """Processes the datagrams waiting on the socket."""
@@ -269,8 +265,6 @@ class Mesh:
         for neighbour in self._roster.at(path):
             if neighbour.current is None:
                 self._dialler.dial(neighbour, now)
-
-    # Session events
 
     def _handle_events(self, session: Session, now: float) -> bool:
         """Handles the session's events, and returns whether any was not a received packet."""
@@ -405,8 +399,6 @@ class Mesh:
             self._put(session, neighbour.backlog.popleft())
         if came_back:
             self._changed()
-
-    # Session maintenance
 
     def look(self) -> None:
         """Pings, replaces and ends sessions as their condition requires."""

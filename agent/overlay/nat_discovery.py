@@ -127,8 +127,6 @@ class NatTraversal:
             log.info("mesh.outside", addresses=[format_endpoint(*each) for each in addresses])
             self.learnt(addresses)
 
-    # Relays
-
     @property
     def has_relays(self) -> bool:
         """Whether a relay may be usable shortly."""
@@ -154,8 +152,6 @@ class NatTraversal:
         since = time.monotonic() - relay.LIFETIME_S
         known = [(server.rtt_s, endpoint) for endpoint, server in self._servers.items() if server.admitted_at > since]
         return [Path(*endpoint, relay.alias(node_id)) for _, endpoint in sorted(known)]
-
-    # Datagrams
 
     def take(self, datagram: bytes, source: Endpoint) -> tuple[bytes, Path] | None:
         """Unwraps a relayed datagram, and returns it with the path back to its sender. Returns None for a STUN

@@ -57,8 +57,6 @@ class Session:
 
 
 class PeerState:
-    """A peer, and the paths to it."""
-
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
         self.sessions: list[Session] = []  # established ones; at most one begun by each side
@@ -79,7 +77,7 @@ class PeerState:
 
     @property
     def kind(self) -> Kind | None:
-        """How it is reached; None: there is no session with it."""
+        """The type of path to the peer; None without a session."""
         return None if self.current is None else self.kind_of(self.current)
 
     def kind_of(self, session: Session) -> Kind:
@@ -87,11 +85,10 @@ class PeerState:
 
     @property
     def is_relayed(self) -> bool:
-        """Whether packets for it go through a relay."""
         return self.current is not None and bool(self.current.path.alias)
 
     def path(self) -> NetworkPath | None:
-        """How it is reached now; None: there is no session with it."""
+        """The current path to the peer; None without a session."""
         if (session := self.current) is None:
             return None
         found = NetworkPath(begun_by=session.begun_by, kind=self.kind_of(session).value)

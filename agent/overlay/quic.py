@@ -161,7 +161,6 @@ def answer_in_batches(connection: QuicConnection) -> None:
 
 
 def next_number(connection: QuicConnection) -> int:
-    """The next packet number."""
     return connection._packet_number
 
 

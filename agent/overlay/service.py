@@ -109,7 +109,7 @@ class Overlay:
             self._mesh.meet(node_id)
 
     async def path(self, node_id: str) -> NetworkPath:
-        """How a peer is reached. Raises as `present`, and as `Mesh.path`."""
+        """The path to a peer. Raises as `present` and `Mesh.path` do."""
         return await self.present().path(node_id)
 
     def present(self) -> Mesh:

@@ -107,7 +107,7 @@ def write_pause(path: Path, *, until_ms: int | None) -> None:
 
 
 def stated_in(path: Path) -> dict[str, Any]:
-    """The keys of the file with their values as typed; none without a file. Raises InvalidArgument, as `read_terms`."""
+    """The file's keys and their values as written; empty without a file. Raises InvalidArgument, as `read_terms`."""
     if not path.exists():
         return {}
     read_terms(OwnerConfig(), path)

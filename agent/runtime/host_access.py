@@ -63,7 +63,7 @@ def _resolved(entries: tuple[str, ...]) -> list[str]:
 
 
 def _may_be_planted(path: str, entries: Iterable[str]) -> bool:
-    """Whether a directory on the way to this path is one that containers may write to."""
+    """Whether containers may write to any parent directory of this path."""
     writable = [os.path.realpath(root) for root, read_only in map(split_entry, entries) if not read_only]
     return any(is_within(os.path.realpath(parent), root) for parent in Path(path).parents for root in writable)
 

@@ -24,7 +24,7 @@ class Bounds:
 
     @property
     def pids_of_unlimited(self) -> int:
-        """Half of all, so that a fork bomb leaves the other containers able to start processes."""
+        """Half of the total, so that other containers can still start processes after a fork bomb."""
         return self.pids // 2 or PIDS_WITHOUT_PARENT
 
     def oom_score_adj(self, limit_bytes: int) -> int:

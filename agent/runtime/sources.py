@@ -27,7 +27,7 @@ def facts_of(sandbox: Sandbox, node: NodeFacts, *, address: str) -> ReplicaFacts
 
 
 def mounted_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
-    """Each once. Raises InvalidArgument (UnknownVolume)."""
+    """Without duplicates. Raises InvalidArgument (UnknownVolume)."""
     volumes = {volume.name: volume for volume in sandbox.spec.volumes}
     for mount in container.volume_mounts:
         if mount.name not in volumes:

@@ -129,7 +129,7 @@ def _expand(variables: Iterable[EnvVar], known: Mapping[str, str], *, beside: Ma
 
 
 def _counted(name: str, value_bytes: int, *, total_bytes: int) -> int:
-    """`total_bytes` with this variable. Refusals give no size, from which a viewer could work out that of a secret."""
+    """`total_bytes` with this variable added. Errors omit sizes, which could reveal a secret's length."""
     size_bytes = len(_encoded(name)) + len("=") + value_bytes + len("\0")
     if size_bytes > VARIABLE_BYTES_MAX:
         what = f"environment variable {name} exceeds the limit of {VARIABLE_BYTES_MAX >> 10} KiB for one variable"

@@ -27,7 +27,7 @@ In = TypeVar("In")
 _CLOSE_TIMEOUT_S = 2.0
 _RENEWAL_TIMEOUT_S = 15.0
 _SECRET_DATA_TIMEOUT_S = 20.0  # 1 MiB over a slow link
-_SECRETS_TIMEOUT_S = 4.0  # shorter than a start from a cached image waits for the registry
+_SECRETS_TIMEOUT_S = 4.0  # below the registry timeout of a start from a cached image
 
 
 class Connection:

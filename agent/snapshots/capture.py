@@ -1,6 +1,6 @@
 """Takes a crash-consistent snapshot of a volume that is in use.
 
-1. While the workload runs, upload the files that hold still, in rounds, until little is left.
+1. While the workload runs, upload the files that are not changing, in rounds, until little is left.
 2. Freeze the file system, list every file, and set aside the data that is not uploaded yet.
 3. Thaw, and upload the rest.
 
@@ -88,7 +88,7 @@ class _Capture:
 
     def __post_init__(self) -> None:
         self._entries: list[Entry] = []
-        self._inodes: dict[int, int] = {}  # the index of the first entry of each
+        self._inodes: dict[int, int] = {}  # by inode: the index of its first entry
 
     def upload_idle_files(self, *, stopped: bool) -> list[Found]:
         """Uploads the files that are not changing, and returns those known to remain."""

@@ -5,7 +5,7 @@ which three kinds of write do not: one that is already under way, one through a 
 one in the same tick of the clock. Freezing the file system ends the first two. So a file is remembered only if its
 ctime is older than a `barrier`: a time at which the file system was frozen or had no user.
 
-After a power cut, data may be newer than its ctime. The cache therefore ends with the boot.
+After a power cut, data may be newer than its ctime. A reboot therefore invalidates the cache.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Holds every writer of a volume for a bounded time, by freezing its file system.
+"""Pauses every writer of a volume for a bounded time, by freezing its file system.
 
 Freezing the cgroups of its replicas would miss `cp`, a replica that starts meanwhile and asynchronous writes, and would
 fail their probes. A frozen file system has finished all writes, synced them and write-protected all mapped pages, and
@@ -28,7 +28,7 @@ def thaw(mount: Path) -> bool:
 
 
 class Freezer:
-    """Of the file system whose root is the descriptor `top`. `pause_ms_max` 0: no limit. Blocks; `close` it."""
+    """Freezes the file system whose root is the descriptor `top`. `pause_ms_max` 0: no limit. Blocks; `close` it."""
 
     def __init__(self, top: int, *, pause_ms_max: int) -> None:
         self.longest_pause_ms = 0

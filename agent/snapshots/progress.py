@@ -13,7 +13,7 @@ class Progress:
     transferred_bytes: int = 0  # uploaded by a capture, or downloaded by a restore
     size_bytes: int = 0  # of the snapshot's files, without holes; for a prune, the bytes that it freed
     files: int = 0
-    pause_ms: int = 0  # the longest time for which writes were held
+    pause_ms: int = 0  # the longest pause of writes
     root: str = ""  # the digest of a finished capture
     reason: str = ""  # why the task failed; empty: it has not
     message: str = ""

@@ -27,8 +27,8 @@ _WATCH_INTERVAL_S: Final = 0.05
 
 
 class Clones:
-    """On the file system of the descriptor `top`. Rewritten blocks take space twice while a clone exists, so the
-    clones are given up before the workload could run out of it. `close` it."""
+    """File clones on the file system of the descriptor `top`. Rewritten blocks take space twice while a clone exists,
+    so the clones are given up before the workload could run out of it. `close` it."""
 
     def __init__(self, top: int) -> None:
         self._top = top

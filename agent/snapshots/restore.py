@@ -108,7 +108,7 @@ class _Restore:
                 os.unlink(name, dir_fd=directory)
 
     def remove(self, parents: Parents, name: bytes) -> None:
-        """A directory that has only files, if it exists."""
+        """Removes a directory that contains only files, if it exists."""
         with contextlib.suppress(FileNotFoundError):
             for child in self.tree.names((*parents, name)):
                 os.unlink(child, dir_fd=self.tree.directory((*parents, name)))

@@ -1,4 +1,4 @@
-"""Sets the changed data of a frozen volume aside, in a file without a name on the node's own disk."""
+"""Copies the changed data of a frozen volume to an unnamed file on the node's own disk."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Stage:
 
 
 def runs(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
-    """Groups without a hole in them."""
+    """Groups the segments into contiguous runs."""
     first = 0
     for index in range(1, len(segments) + 1):
         if index == len(segments) or segments[index].start != segments[index - 1].end:

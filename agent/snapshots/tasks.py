@@ -39,7 +39,7 @@ PAUSE_SECONDS: Final = Histogram(
     buckets=(0.01, 0.05, 0.25, 1, 2.5, 10, 60),
 )
 
-WORKERS_MAX: Final = 3  # of tasks for which no replica waits
+WORKERS_MAX: Final = 3  # excludes tasks that a replica waits for
 REPORT_INTERVAL_S: Final = 2.0
 _RETRY_S: Final = 0.5
 

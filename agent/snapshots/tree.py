@@ -24,7 +24,7 @@ Range = tuple[int, int]  # start, end
 
 
 class Tree:
-    """Below the descriptor `top`. It keeps the directories of the last path open. For one thread; `close` it."""
+    """The tree below the descriptor `top`. Keeps the directories of the last path open. Not thread-safe; `close` it."""
 
     def __init__(self, top: int) -> None:
         self.top = top
@@ -53,7 +53,7 @@ class Tree:
         return os.stat(name, dir_fd=self.directory(parents), follow_symlinks=False)
 
     def open(self, parents: Parents, name: bytes, flags: int = os.O_RDONLY) -> int:
-        """A regular file."""
+        """Opens a regular file."""
         descriptor = os.open(name, flags | _SAFELY, 0o600, dir_fd=self.directory(parents))
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             os.close(descriptor)
@@ -102,7 +102,7 @@ def data_ranges(descriptor: int, size: int) -> list[Range]:
 
 
 def without(ranges: list[Range], removed: list[Range]) -> list[Range]:
-    """Both are in order and have no overlaps."""
+    """Both inputs must be sorted and free of overlaps."""
     left, index = [], 0
     for first, end in ranges:
         start = first

@@ -1,4 +1,4 @@
-"""One run of the storage process, as the agent sees it."""
+"""The agent's handle on one run of the storage process."""
 
 from __future__ import annotations
 

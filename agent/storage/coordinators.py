@@ -41,7 +41,7 @@ class Connection:
         self._methods: dict[str, Any] = {}
 
     def method(self, name: str) -> Any:
-        """The callable for "Service/Method". Whoever made the request has imported the service's descriptor."""
+        """The callable for "Service/Method". The caller must have imported the service's descriptor."""
         if (found := self._methods.get(name)) is None:
             rpc = descriptor_pool.Default().FindMethodByName(_PACKAGE + name.replace("/", "."))
             kind = self._channel.stream_stream if rpc.client_streaming else self._channel.unary_unary

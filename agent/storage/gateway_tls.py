@@ -45,7 +45,7 @@ class GatewayTls:
         self._files = (certificate_file, key_file or certificate_file) if certificate_file else None
         self._files_changed: object = None
         self._key = new_private_key()
-        self._names: set[str] = set()  # that the fabric's certificate covers
+        self._names: set[str] = set()  # the names that the fabric's certificate covers
         self._asked: object = None
         self._answered: object = None
         self._renew_at_ms = 0
@@ -53,7 +53,7 @@ class GatewayTls:
             self._load_files(*self._files)
 
     def usable(self, endpoints: Sequence[str]) -> list[str]:
-        """Those of the URLs at which a client can verify the gateway."""
+        """The endpoint URLs at which a client can verify the gateway."""
         if self._files is not None:
             return list(endpoints)
         return [url for url in endpoints if url.startswith("http:") or urlsplit(url).hostname in self._names]

@@ -1,4 +1,4 @@
-"""What the parts of the storage process need of each other. The simulator provides the same interfaces."""
+"""The interfaces between the parts of the storage process. The simulator implements them too."""
 
 from __future__ import annotations
 

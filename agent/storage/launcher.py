@@ -45,13 +45,13 @@ FAILURES = Counter("cloudless_storage_process_failures_total", "Times that the s
 
 _LOOK_INTERVAL_S: Final = 0.5
 _HEALTHY_AFTER_S: Final = 60.0
-_FAILURES_REPORTED: Final = 4  # in a row; then the node's features say that it has no storage process
+_FAILURES_REPORTED: Final = 4  # consecutive; the node's features then report that it has no storage process
 _DISK_THRESHOLD_BYTES_MAX: Final = 2**30
 
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """What the launcher needs to know of the rest of the agent, as of now."""
+    """The current agent state that the launcher needs."""
 
     credentials: Credentials
     coordinators: Sequence[str]
@@ -204,7 +204,7 @@ class StorageLauncher:
             return self._local[host]
 
     def _public(self, facts: NodeFacts) -> dict[str, str]:
-        """The addresses to listen on, by role. A holder that lends no more keeps serving what it has."""
+        """The addresses to listen on, by role. A holder that no longer lends space still serves its chunks."""
         config = self._config.storage
         holds = facts.capacity_bytes > 0 or (self._config.data_dir / layout.DIRECTORY / layout.FORMAT_FILE).exists()
         addresses = {

@@ -70,7 +70,7 @@ def advertised(bound: tuple[str, int], configured: Sequence[str], own: Sequence[
 
 
 def split(address: str) -> tuple[str, int]:
-    """Of HOST:PORT or HOST; the port is then 0."""
+    """Parses HOST:PORT, or HOST with port 0."""
     host, _, port = address.rpartition(":")
     if not port.isdigit() or not host or (":" in host and not host.endswith("]")):
         host, port = (address, "0") if host or not port.isdigit() else ("", port)

@@ -33,7 +33,7 @@ class Orders(msgspec.Struct, frozen=True):
     key_pem: bytes
     chain_pem: bytes
     bundle_pem: bytes
-    coordinators: tuple[str, ...]  # that of the agent's session first
+    coordinators: tuple[str, ...]  # the coordinator of the agent's session first
     capacity_bytes: int
     resting: str  # see `interfaces.Terms`
     addresses: tuple[str, ...]  # host:port of the chunk server

@@ -1,4 +1,4 @@
-"""Checks that the holders which the coordinators name can be reached from this node. A holder that nobody reaches would
+"""Checks that the holders which the coordinators name can be reached from this node. An unreachable holder would
 otherwise count for write quorums and never get a copy."""
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Prober:
 
     @property
     def reached(self) -> list[str]:
-        """Those that the map calls unreachable although they answer."""
+        """The holders that the map lists as unreachable although they answer."""
         doubted = (node_id for node_id in self._view.probe if self._doubted(node_id))
         return [node_id for node_id in doubted if self._failures.get(node_id) == 0 and self._recent(node_id)]
 

@@ -1,4 +1,4 @@
-"""The storage process's entry point. Only the agent starts it, and speaks to it as `orders` describes."""
+"""The storage process's entry point. Only the agent starts it; `orders` defines their protocol."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _THREADS: Final = 96  # more than the pools of asyncio, gRPC and the chunk store
 
 
 class _OwnMetrics:
-    """Those that the agent does not have itself."""
+    """The metrics that the agent does not export itself."""
 
     def collect(self) -> Iterator[Metric]:
         return (each for each in REGISTRY.collect() if each.name.startswith(("cloudless_storage_", "cloudless_s3_")))
@@ -46,7 +46,7 @@ def _send(**message: str) -> None:
 
 def _tune(agent_pid: int) -> None:
     libc = ctypes.CDLL(None)
-    # The end of the input stops a process that works. This also stops one that hangs.
+    # EOF on its input stops a responsive process. This also stops one that hangs.
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != agent_pid:
         sys.exit(0)

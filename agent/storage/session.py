@@ -1,4 +1,4 @@
-"""The storage process's session: sends reports, receives the map, and moves on when its coordinator fails."""
+"""The storage process's session: sends reports, receives the map, and fails over when its coordinator fails."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ _ACCEPT_RETRY_S: Final = 0.05
 
 
 class TlsListener:
-    """Create it in the running loop. It takes over `listener`, which listens already."""
+    """Create it in the running loop. It takes ownership of `listener`, a listening socket."""
 
     def __init__(self, listener: socket.socket, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext) -> None:
         self._protocol, self._tls = protocol, tls

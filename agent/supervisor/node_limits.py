@@ -1,4 +1,4 @@
-"""Keeps the parent cgroup at what the node's owner lends.
+"""Keeps the parent cgroup's limits at the capacity that the node's owner lends.
 
 Lowering a memory limit below the current use would have the kernel kill at once (cgroup v2) or refuse (v1). So the
 limit first only stops growth, and replicas are evicted gracefully until the rest fits.

@@ -73,8 +73,6 @@ class Volumes:
         self._reported = asyncio.Event()
         self._changed = asyncio.Event()  # set and cleared at once, to wake the starts that wait
 
-    # For the supervisor
-
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
         assigned = {volume.uid: volume for volume in volumes}
         if assigned != self._assigned:
@@ -144,8 +142,6 @@ class Volumes:
             self._uploads.remove(uid)
             self.replicas_changed()
 
-    # For snapshot tasks
-
     async def changed(self) -> None:
         await self._changed.wait()
 
@@ -158,8 +154,6 @@ class Volumes:
         written = uid in self._uploads or (assigned is not None and rules.in_use(assigned, self.replicas()))
         return rules.task_obstacle(task, assigned, self._stored.get(uid), written=written, error=self._error(uid))
 
-    # For the session
-
     def reports(self) -> Sequence[VolumeObservation]:
         """Empty until the disk has been scanned."""
         return self._reports
@@ -168,8 +162,6 @@ class Volumes:
         while self.version <= version:
             self._reported.clear()
             await self._reported.wait()
-
-    # Reconciling
 
     async def run(self, ready: asyncio.Event) -> None:
         """Until cancelled. `ready` is set once `replicas` is complete."""

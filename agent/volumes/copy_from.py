@@ -1,8 +1,8 @@
 """Copies the files of a file volume into a persistent one (`copyFrom`).
 
 A file is copied when it is new or has changed in the source, unless the application has changed, created or deleted it
-in the volume. Nothing is deleted. The digests of the copied files are kept in the volume, out of containers' sight; a
-file that has none of them is the application's.
+in the volume. Nothing is deleted. The digests of the copied files are kept in the volume, hidden from containers; a
+file that matches none belongs to the application.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ def _is_open_for_writing(root: int, name: str) -> bool:
 
 @contextmanager
 def _file(root: int, name: str) -> Iterator[int]:
-    """A regular file, reached through no link."""
+    """Opens a regular file without following links."""
     names, here = parts(name), root
     with ExitStack() as stack:
         for depth, each in enumerate(names, 1):
@@ -164,7 +164,7 @@ def _file(root: int, name: str) -> Iterator[int]:
 
 
 def _place(root: int, name: str, file: Path, *, uid: int, gid: int) -> bool:
-    """Through the unpacker, which follows no link and replaces a file in one step."""
+    """Uses the unpacker, which follows no links and replaces a file atomically."""
     content, status = file.read_bytes(), file.stat()
     mode = stat.S_IMODE(status.st_mode) | stat.S_IRUSR | stat.S_IWUSR
     entry = Entry(name, Kind.FILE, mode, len(content), int(status.st_mtime), uid=uid, gid=gid)

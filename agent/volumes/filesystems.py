@@ -102,7 +102,7 @@ def is_mounted(target: Path) -> bool:
 
 
 def grow_mounted(kind: str, device: str, target: Path) -> None:
-    """To the size of the device. Idempotent."""
+    """Grows the file system to the size of the device. Idempotent."""
     if kind == XFS:
         _run("xfs_growfs", "-d", str(target))
     else:
@@ -110,6 +110,6 @@ def grow_mounted(kind: str, device: str, target: Path) -> None:
 
 
 def grow_unmounted(device: str) -> None:
-    """ext4, to the size of the device."""
+    """Grows an ext4 file system to the size of the device."""
     check(EXT4, device, force=True)
     _run("resize2fs", device)

@@ -281,7 +281,7 @@ class VolumeStore:
             self._grow_filesystem(uid, self._record(uid), may_unmount=not in_use)
 
     def _grow_filesystem(self, uid: str, record: _Record, *, may_unmount: bool) -> None:
-        """To the size of the image."""
+        """Grows the file system to the size of the image."""
         directory = self.root / uid
         size_bytes = (directory / _IMAGE).stat().st_size
         _mount(directory, record)

@@ -95,8 +95,6 @@ class Containers:
         finally:
             self._starting.discard(container_id)
 
-    # Records
-
     async def record(self, replica_id: str, container: str) -> containers_pb2.Container:
         """Raises NotFound."""
         record = await self._tasks.find(labels.container_id(replica_id, container))
@@ -113,8 +111,6 @@ class Containers:
                 f"container {container} of {replica_id} is not running", reason="ContainerNotRunning"
             )
         return record, task
-
-    # Views
 
     async def of(self, replica_id: str) -> Sequence[ContainerView]:
         views = []

@@ -181,7 +181,6 @@ def _why_no_services() -> str:
 
 
 def _unless(name: str, why_not: str, detail: str) -> Feature:
-    """A feature that is available unless there is a reason against it."""
     return Feature(name, not why_not, why_not or detail)
 
 

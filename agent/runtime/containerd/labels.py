@@ -78,8 +78,6 @@ class SandboxRecord:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Exit:
-    """How an attempt ended."""
-
     code: int
     finished_at_ms: int
     oom_killed: bool

@@ -189,7 +189,7 @@ def _finish_seed(data: Path) -> bool:
 
 
 def apply_group_once(root: Path, gid: int, marker: Path, *, force: bool = False) -> None:
-    """Once for each replica: an application may then narrow the modes, as PostgreSQL does, and keep running while
+    """Runs once per replica: an application may then restrict the modes, as PostgreSQL does, and keep running while
     another container of the replica starts. Raises OSError."""
     if force or not (marker.exists() or fs_group.is_applied(root, gid)):
         fs_group.apply(root, gid)

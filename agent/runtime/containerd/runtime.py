@@ -178,8 +178,6 @@ class ContainerdRuntime:
         await asyncio.to_thread(self._app_armor.ensure_loaded)
         self._host = await asyncio.to_thread(self._detect)
 
-    # connection
-
     async def start(self) -> None:
         """Also raises FailedPrecondition(reason="NetworkUnavailable") if the bridge cannot be created."""
         if self._connection is not None:
@@ -259,8 +257,6 @@ class ContainerdRuntime:
             return RuntimeInfo(self.name, "", False, error.message), features
         return RuntimeInfo(self.name, answer.version, True), features
 
-    # sandboxes
-
     async def list(self) -> Sequence[SandboxView]:
         client = self._client
         records = await list_records(client)
@@ -307,8 +303,6 @@ class ContainerdRuntime:
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
         self._connected()
         await self._sandboxes.set_serving(replica_ids)
-
-    # containers
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         self._connected()
@@ -386,8 +380,6 @@ class ContainerdRuntime:
             if names is not None:
                 yield RuntimeEvent(names[0], names[1], kind)
 
-    # images
-
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         if not container.image:
             return ""
@@ -421,8 +413,6 @@ class ContainerdRuntime:
 
     async def image_blob(self, repository: str, digest: str) -> ImageBlob:
         return await self._images.exporter.blob(repository, digest)
-
-    # helpers
 
     def _connected(self) -> _Connection:
         if self._connection is None:

@@ -171,7 +171,7 @@ class Cgroups:
             _write(path / "memory.memsw.limit_in_bytes", limit_bytes)
 
     def usage(self, group: str) -> Usage:
-        """What the group's controllers account; None for what they do not."""
+        """The group's usage; None for a value that no controller accounts."""
         paths = self._paths(group)
         cpu_us = memory_bytes = pids = None
         if "cpu" in self.unified:

@@ -31,7 +31,7 @@ def find(folder: Path) -> Path | None:
 
 
 def ensure(folder: Path, *, other_user: bool) -> Path:
-    """Idempotent. `other_user`: the replica reaches it by its real path as another user than the agent's, so only the
+    """Idempotent. `other_user`: the replica accesses it by its real path, and not as the agent's user, so only the
     random name protects it. Raises FailedPrecondition (FeatureMissing)."""
     if (directory := find(folder)) is not None:
         return directory

@@ -128,7 +128,6 @@ class ReplicaDirectory:
 
     @property
     def address(self) -> str:
-        """The address of the replica's ports, as given to `create`."""
         return records.one(records.read(self.path / "sandbox") or {}, "address", ADDRESS)
 
     @property

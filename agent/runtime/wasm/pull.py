@@ -107,7 +107,7 @@ class ModulePuller:
         return layer
 
     async def _fetch(self, reference: Reference, layer: Mapping[str, Any], path: Path, progress: Progress) -> None:
-        """The layer, from the first host that has the right bytes."""
+        """Downloads the layer from the first host that serves the right bytes."""
         hosts = list(self._registry.hosts(reference))
         while True:
             continued = await asyncio.to_thread(path.exists)
@@ -187,7 +187,7 @@ def _append(path: Path, piece: bytes) -> None:
 
 
 def unpack(layer: Path, into: Path) -> None:
-    """The one .wasm file of an image's layer, a tar that may be packed with gzip. Blocks. Raises BadDocument."""
+    """Extracts the only .wasm file of a layer (a tar, optionally gzipped). Blocks. Raises BadDocument."""
     # Borrowed from the containerd runtime, and imported only for such an image.
     from cloudless.agent.runtime.containerd.image_store.tarindex import read_index
 

@@ -211,8 +211,6 @@ class WasmRuntime(ProcessRuntime):
             "cannot exec in a WebAssembly module", reason="FeatureMissing", remedy="read its logs instead"
         )
 
-    # --- modules ---
-
     def _images(self) -> ImageManager:
         self._ready()
         assert self._manager is not None

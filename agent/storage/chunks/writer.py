@@ -33,7 +33,7 @@ _COMMIT_ATTEMPTS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class WriteTarget:
-    """What writing needs to know of a bucket."""
+    """The bucket settings that a write needs."""
 
     cipher: ChunkCipher
     replication_factor: int

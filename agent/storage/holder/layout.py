@@ -53,7 +53,7 @@ def read_disk_id(root: Path, trust_domain: str = "") -> str:
 
 
 def remove(root: Path) -> None:
-    """The description goes first, so that what an interruption leaves counts as another disk."""
+    """Deletes the description first, so that the remains of an interrupted removal count as another disk."""
     (root / FORMAT_FILE).unlink(missing_ok=True)
     if root.is_dir():
         for entry in root.iterdir():  # the directory itself may be a mount point

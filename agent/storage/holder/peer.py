@@ -46,7 +46,7 @@ class Peer:
         self._closed = False
 
     def forgive(self) -> None:
-        """The next request tries to connect, whatever happened before."""
+        """Clears the last failure, so that the next request tries to connect."""
         self._failure = None
 
     def close(self) -> None:
@@ -100,7 +100,7 @@ class Peer:
             self._idle.append((connection, self._loop.time()))
 
     async def _connection(self) -> _Connection:
-        """One search at a time. It outlives its callers, so that the next ones learn at once that the node is dead."""
+        """One connection attempt at a time. It outlives its callers, so that later ones fail fast on a dead node."""
         self.close_idle()
         while not self._idle:
             if self._closed:

@@ -53,7 +53,7 @@ class Trash:
         return (f"{self._root}/{hour}/{name.hex()}" for hour in reversed(self._hours()))
 
     def purge(self, size: int) -> None:
-        """Deletes at least so many bytes, or everything."""
+        """Deletes at least `size` bytes, or everything."""
         for hour in self._hours():
             if size > 0:
                 size -= self._delete(hour, size)

@@ -30,7 +30,7 @@ CONCURRENCY: Final = 4
 
 
 class Batch:
-    """`suspect` is told of files that the metadata lists on this node, and that are not there."""
+    """`suspect` is called for files that the metadata lists on this node but that are missing."""
 
     def __init__(
         self,

@@ -54,8 +54,6 @@ class Cache(Generic[V]):
 
 @dataclass(slots=True)
 class _TokenBucket:
-    """A token bucket."""
-
     burst: int
     per_s: float
     used: float = 0.0

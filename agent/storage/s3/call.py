@@ -1,4 +1,4 @@
-"""One authenticated request, as the operations see it."""
+"""The context that an operation gets for one authenticated request."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Call:
     has_slot: bool = False
 
     async def bucket(self, name: str = "", *, fresh: bool = False) -> OpenBucket:
-        """The bucket of the request, or another. An answer that rests on it alone must ask for a fresh one."""
+        """The request's bucket, or the named one. Pass `fresh` if the response depends on the bucket alone."""
         name = name or self.request.bucket
         return await self.backend.access.bucket(key_id=self.key_id, name=name, fresh=fresh or self.fresh)
 

@@ -113,7 +113,7 @@ class Connection(web.RequestHandler):
 
     @contextlib.contextmanager
     def busy(self, namespace: str) -> Iterator[None]:
-        """For the time of an authenticated request. Raises S3Error if the namespace has its share of connections."""
+        """Wraps an authenticated request. Raises S3Error if the namespace is at its connection limit."""
         connections = self._connections
         own = connections.busy.get(namespace, set())
         if not shares.room(CONNECTIONS_MAX, used=len(connections.open) - len(connections.idle), own=len(own)):

@@ -16,7 +16,7 @@ WAIT_S: Final = 30.0
 
 
 class Slots:
-    """A free slot goes to the waiting namespace that holds the fewest, and there to the oldest request."""
+    """A free slot goes to the oldest request of the waiting namespace that holds the fewest."""
 
     def __init__(self, work: str, count: int | None = None) -> None:
         self._work, self._count = work, count or SLOTS

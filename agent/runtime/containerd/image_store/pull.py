@@ -39,7 +39,7 @@ _REF = "containerd.io/gc.ref.content"
 
 @dataclass(frozen=True, slots=True)
 class _Found:
-    """An image as its documents describe it. `chain` runs from the index, if there is one, to the manifest."""
+    """A resolved image. `chain` runs from the index, if there is one, to the manifest."""
 
     chain: tuple[Document, ...]
     config: Document

@@ -18,7 +18,7 @@ UNAVAILABLE: Final = "DeviceUnavailable"
 FILE_BYTES_MAX: Final = 4 * 2**20
 HOOKS: Final = ("prestart", "createRuntime", "createContainer", "startContainer", "poststart", "poststop")
 
-# The type of each key of each kind of entry, and the keys that it must have. A list holds texts.
+# For each kind of entry: the type of each key, and the required keys. Lists hold strings.
 _NODE: Final = {"path": str, "hostPath": str, "type": str, "permissions": str} | dict.fromkeys(
     ("major", "minor", "fileMode", "uid", "gid"), int
 )
@@ -29,7 +29,7 @@ _EDITS: Final = ("env", "deviceNodes", "mounts", "hooks", "additionalGids")
 
 @dataclass(frozen=True, slots=True)
 class Edits:
-    """Changes of a container, with the keys of the specification."""
+    """Edits to a container, with the keys of the CDI specification."""
 
     env: tuple[str, ...] = ()
     nodes: tuple[Mapping[str, Any], ...] = ()

@@ -14,7 +14,7 @@ def unified(root: Path = ROOT) -> bool:
 
 
 def hybrid(root: Path = ROOT) -> bool:
-    """True: version 2 is mounted inside of version 1's directory, as older systemd does it."""
+    """Whether version 2 is mounted inside version 1's directory, as older systemd does."""
     return not unified(root) and (root / "unified" / "cgroup.controllers").exists()
 
 

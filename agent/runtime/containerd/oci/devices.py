@@ -85,7 +85,7 @@ def _apply(spec: dict[str, Any], edits: cdi.Edits) -> None:
         added = {"destination": mount["containerPath"], "source": mount["hostPath"]}
         added |= {key: mount[key] for key in ("type", "options") if key in mount}
         spec["mounts"] = [*(each for each in spec["mounts"] if each["destination"] != added["destination"]), added]
-    if edits.mounts:  # a directory before what is mounted in it
+    if edits.mounts:  # parents before their submounts
         spec["mounts"].sort(key=lambda mount: len(Path(mount["destination"]).parts))
     for hook in edits.hooks:
         stage = spec.setdefault("hooks", {}).setdefault(hook["hookName"], [])

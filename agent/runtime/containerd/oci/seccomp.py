@@ -66,7 +66,7 @@ class Profile:
 
 
 def parse(text: str | bytes, *, name: str = "the profile") -> Profile:
-    """A profile, checked. Raises InvalidArgument(reason="BadProfile") that says what is wrong with `name`."""
+    """Parses and validates a profile. Raises InvalidArgument(reason="BadProfile") with `name` and the defect."""
     try:
         if len(text) > PROFILE_BYTES_MAX:
             raise _Bad(f"it is larger than {PROFILE_BYTES_MAX} bytes")

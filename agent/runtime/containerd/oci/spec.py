@@ -25,7 +25,7 @@ from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityC
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# the name is ours so that no other program's profile is used by chance
+# a name of our own, so that no other program's profile is used by accident
 APP_ARMOR_PROFILE = "cloudless-default"
 SELINUX_FILE_TYPE = "cloudless_file_t"
 CONTROLLERS = frozenset({"cpu", "memory", "pids"})  # the cgroup controllers that enforce limits
@@ -98,7 +98,7 @@ def build(
     host: Host,
     provided: SandboxResources,
 ) -> dict[str, Any]:
-    """The spec of one container. Raises InvalidArgument where it can never start, FailedPrecondition where another
+    """The spec of one container. Raises InvalidArgument if it can never start, FailedPrecondition if another
     node could start it."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     privileged = bool(context.privileged)
@@ -428,7 +428,7 @@ def _mounts(
     of_host = {volume.name for volume in sandbox.spec.volumes if volume.host_path is not None}
     targets = {mount_target(wanted.mount_path): wanted for wanted in container.volume_mounts}
     mounts = [each for each in mounts if each["destination"] not in targets]
-    for target, wanted in sorted(targets.items()):  # a directory before those in it
+    for target, wanted in sorted(targets.items()):  # parents before their submounts
         if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")
         source = provided.mounts.get(target) or provided.volumes[wanted.name]

@@ -73,7 +73,7 @@ def create(folder: Path, files: Files, owner: Ownership, *, mountpoints: Mapping
 
 
 def update(folder: Path, files: Files, owner: Ownership, *, mountpoints: Collection[Parts]) -> bool:
-    """Whether the tree in `folder` has changed. One that does not follow its sources, or does not exist, never does."""
+    """Whether the tree in `folder` changed. Always False if it does not exist or does not follow its sources."""
     root = next(folder.glob(f"{_ROOT}*"), None)
     return root is not None and (root / _DATA).is_symlink() and _publish(root, files, owner, mountpoints)
 

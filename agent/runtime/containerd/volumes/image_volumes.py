@@ -36,9 +36,9 @@ class Seed:
 
 
 def declared(image_config: Mapping[str, Any], container: Container) -> list[str]:
-    """The image's `VOLUME`s that need a volume of their own, parents first. Those at or below a mount of the manifest
-    do not, nor do those where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument
-    for too many."""
+    """The image's `VOLUME`s that need a volume of their own, parents first. Skips those at or below a mount of the
+    manifest, and those where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument for
+    too many."""
     volumes = image_config.get("Volumes")
     if not isinstance(volumes, Mapping):
         return []
@@ -58,7 +58,7 @@ def declared(image_config: Mapping[str, Any], container: Container) -> list[str]
 
 
 def with_kept(image_config: Mapping[str, Any], spec: WorkloadSpec, container: Container) -> Container:
-    """The container without those mounts of earlier images' `VOLUME`s that would hide files of this image. Raises
+    """Drops the container's mounts of earlier images' `VOLUME`s if they would hide files of this image. Raises
     VolumesRequested if a `VOLUME` is to be kept and has no volume yet, and as `declared` does."""
     added = keeping.added(spec)
     if not added and not keeping.keeps(spec):

@@ -1,7 +1,7 @@
 """Mounts a file or directory within a volume that containers can write to.
 
 A container can replace any part of the path with a symbolic link at any moment, so the runtime never gets that path.
-The agent opens one name after the other without following links, and binds the open file to a place of its own. The
+The agent opens one name after the other without following links, and bind-mounts the open file at a private path. The
 runtime mounts that, and the bind is released once the container has started.
 
 The binds lead into users' data, so nothing here deletes recursively, and they are outside every directory that is.

@@ -32,7 +32,7 @@ def failed(header: str) -> S3Error:
 
 
 def of_write(headers: Mapping[str, str]) -> WriteCondition | None:
-    """The coordinator decides it when the write commits."""
+    """The coordinator evaluates it when the write commits."""
     if "if-unmodified-since" in headers:
         raise not_implemented("If-Unmodified-Since on a write")
     if "if-match" not in headers and "if-none-match" not in headers:
