@@ -49,7 +49,7 @@ def snapshot(index, term=1, configuration=b"") -> StoredSnapshot:
     return StoredSnapshot(index, term, f"{index} {term}".encode(), configuration)
 
 
-def allow_storage_ports(disk, host=None, **kwargs) -> Storage:
+def open_storage(disk, host=None, **kwargs) -> Storage:
     disk.make_dir(DIR)
     parts = EngineParts(
         directory=DIR,
@@ -78,7 +78,7 @@ def append(storage, found) -> None:
 
 
 def test_where_terms_begin(disk):
-    log = allow_storage_ports(disk).wal
+    log = open_storage(disk).wal
     assert log.term_runs() == ()
     for found in (entries(1, 5), entries(6, 6, term=4), entries(7, 20, term=5)):
         log.append(found)
@@ -86,9 +86,9 @@ def test_where_terms_begin(disk):
     log.append([*entries(21, 21, term=5), *entries(22, 23, term=6), *entries(24, 24, term=9)])
     runs = ((1, 1), (6, 4), (7, 5), (22, 6), (24, 9))
     assert log.term_runs() == runs
-    assert allow_storage_ports(SimDisk()).wal.term_runs() == ()
+    assert open_storage(SimDisk()).wal.term_runs() == ()
     log.close()
-    log = allow_storage_ports(disk).wal
+    log = open_storage(disk).wal
     assert log.term_runs() == runs
     assert [log.term_at(i) for i in (0, 1, 5, 6, 7, 21, 22, 24)] == [0, 1, 1, 4, 5, 5, 6, 9]
     log.truncate_from(24)
@@ -107,7 +107,7 @@ def test_where_terms_begin(disk):
 
 
 def test_the_engines_own_entries_are_noticed_as_far_as_they_are_still_there(disk):
-    storage = allow_storage_ports(disk)
+    storage = open_storage(disk)
     own = [LogEntry(i, t, b"\x00" + bytes([65 + i])) for i, t in ((2, 1), (5, 2), (30, 3))]
     append(
         storage, [*entries(1, 1), own[0], *entries(3, 4), own[1], LogEntry(6, 2, b"\x00void"), *entries(7, 8, term=2)]
@@ -116,21 +116,21 @@ def test_the_engines_own_entries_are_noticed_as_far_as_they_are_still_there(disk
     append(storage, [LogEntry(6, 3, b""), *entries(7, 29, term=3), own[2], *entries(31, 40, term=3)])
     storage.close()
     noticed = []
-    storage = allow_storage_ports(disk, notice=noticed.append)
+    storage = open_storage(disk, notice=noticed.append)
     assert noticed == own
     storage.wal.compact(28)
     storage.close()
     assert storage.wal.base_index >= 5
     with pytest.raises(Corrupt):
-        allow_storage_ports(disk)
+        open_storage(disk)
     Snapshots(disk, DIR / "snapshots").save(snapshot(28, 3))
     noticed.clear()
-    allow_storage_ports(disk, notice=noticed.append)
+    open_storage(disk, notice=noticed.append)
     assert noticed == own[2:]
 
 
 def test_entries_after_a_snapshot_are_kept_only_if_the_log_matches_it(disk):
-    log = allow_storage_ports(disk).wal
+    log = open_storage(disk).wal
     log.append([*entries(1, 10), *entries(11, 20, term=2)])
     assert log.follow(15, 2)
     assert (log.base_index, log.last_index) == (0, 20)
@@ -147,7 +147,7 @@ def test_entries_after_a_snapshot_are_kept_only_if_the_log_matches_it(disk):
 
 
 def test_snapshot_is_loaded_and_later_entries_are_replayed_on_demand(disk):
-    storage = allow_storage_ports(disk)
+    storage = open_storage(disk)
     assert storage.start is None
     append(storage, entries(1, 50))
     storage.save_snapshot(snapshot(20, configuration=b"three"))
@@ -155,7 +155,7 @@ def test_snapshot_is_loaded_and_later_entries_are_replayed_on_demand(disk):
     assert 0 < storage.wal.base_index <= 20
     storage.close()
     host = Host()
-    storage = allow_storage_ports(disk, host)
+    storage = open_storage(disk, host)
     assert storage.start == StoredSnapshot(40, 1, b"", b"five")
     assert (host.applied_index, host.data) == (40, [])
     storage.replay(host, to_index=45)
@@ -166,17 +166,17 @@ def test_snapshot_is_loaded_and_later_entries_are_replayed_on_demand(disk):
 
 @pytest.mark.parametrize(("term", "installs", "refused"), [(2, True, False), (2, False, True), (1, True, True)])
 def test_a_log_with_another_leaders_entries_below_an_installed_snapshot(disk, term, installs, refused):
-    storage = allow_storage_ports(disk)
+    storage = open_storage(disk)
     append(storage, [*entries(1, 5), *entries(6, 29, term=1 if term == 2 else 3), LogEntry(30, 3, b"\x00late")])
     storage.close()
     Snapshots(disk, DIR / "snapshots").save(snapshot(20, term))
     noticed = []
     if refused:
         with pytest.raises(Corrupt, match="come from different histories"):
-            allow_storage_ports(disk, installs=installs)
+            open_storage(disk, installs=installs)
         return
     host = Host()
-    storage = allow_storage_ports(disk, host, installs=installs, notice=noticed.append)
+    storage = open_storage(disk, host, installs=installs, notice=noticed.append)
     assert (storage.wal.base_index, storage.wal.base_term, storage.wal.last_index) == (20, term, 20)
     assert host.applied_index == 20
     assert noticed == [], "they are of the part of the log that is void"
@@ -185,21 +185,21 @@ def test_a_log_with_another_leaders_entries_below_an_installed_snapshot(disk, te
 def test_another_entry_of_a_later_term_below_an_installed_snapshot_was_never_committed(disk):
     """Figure 3.7 of the dissertation: this member led in term 3 and wrote entry 2 alone. The others committed another
     one, of term 2, in term 4, and sent a snapshot of it; the power went before the log followed."""
-    storage = allow_storage_ports(disk)
+    storage = open_storage(disk)
     storage.wal.append([LogEntry(1, 1, b""), LogEntry(2, 3, b"\x00alone"), LogEntry(3, 3, b"")])
     storage.close()
     Snapshots(disk, DIR / "snapshots").save(snapshot(2, 2))
     before = {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")}
     with pytest.raises(Corrupt, match="come from different histories"):  # it has not heard of a term after its own
-        allow_storage_ports(disk, installs=True)
+        open_storage(disk, installs=True)
     assert {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")} == before
     log = Log.open(disk, DIR / "wal", segment_bytes=400, salt=lambda: 7)
     log.append((), hard_state=HardState(4, ""))
     log.close()
     with pytest.raises(Corrupt, match="come from different histories"):
-        allow_storage_ports(disk)
+        open_storage(disk)
     noticed = []
-    storage = allow_storage_ports(disk, installs=True, notice=noticed.append)
+    storage = open_storage(disk, installs=True, notice=noticed.append)
     assert (storage.wal.base_index, storage.wal.base_term, storage.wal.last_index) == (2, 2, 2)
     assert storage.wal.hard_state == HardState(4, "")
     assert noticed == []
@@ -207,7 +207,7 @@ def test_another_entry_of_a_later_term_below_an_installed_snapshot_was_never_com
 
 @pytest.mark.parametrize("covered", [True, False])
 def test_missing_segment_is_harmless_if_a_snapshot_covers_it(disk, covered):
-    storage = allow_storage_ports(disk)
+    storage = open_storage(disk)
     append(storage, entries(1, 40))
     storage.wal.append((), hard_state=HardState(3, "c2"))
     storage.close()
@@ -220,10 +220,10 @@ def test_missing_segment_is_harmless_if_a_snapshot_covers_it(disk, covered):
     if not covered:
         before = disk.list_names(DIR / "wal")
         with pytest.raises(Corrupt, match=f"{missing} is missing"):
-            allow_storage_ports(disk, host)
+            open_storage(disk, host)
         assert disk.list_names(DIR / "wal") == before
         return
-    storage = allow_storage_ports(disk, host)
+    storage = open_storage(disk, host)
     storage.replay(host, to_index=storage.wal.last_index)
     assert (host.applied_index, storage.wal.first_index) == (40, first_behind)
     assert storage.wal.hard_state == HardState(3, "c2")
@@ -240,7 +240,7 @@ def send(disk, source: Snapshots, index: int, incoming: Incoming, piece: int = 7
 
 @pytest.mark.parametrize("configuration", [b"", b"who was a member"])
 def test_snapshot_is_transferred_in_chunks(disk, configuration):
-    source, target = Snapshots(disk, Path("/from")), allow_storage_ports(disk)
+    source, target = Snapshots(disk, Path("/from")), open_storage(disk)
     original = snapshot(30, 4, configuration)
     assert source.save(original) == source.file_size(30)
     incoming = target.incoming(30, source.file_size(30))
@@ -287,7 +287,7 @@ def test_incoming_snapshot_on_a_full_disk_leaves_nothing(disk):
 def test_crash_while_receiving_leaves_the_old_snapshot_or_the_new_one():
     for at in range(1, 30):
         disk = SimDisk(at)
-        source, target = Snapshots(disk, Path("/from")), allow_storage_ports(disk)
+        source, target = Snapshots(disk, Path("/from")), open_storage(disk)
         append(target, entries(1, 12))
         target.save_snapshot(snapshot(10))
         source.save(snapshot(30, 4, b"configuration"))
@@ -301,7 +301,7 @@ def test_crash_while_receiving_leaves_the_old_snapshot_or_the_new_one():
             pass
         disk.power_cut()
         host = Host()
-        again = allow_storage_ports(disk, host, installs=True)
+        again = open_storage(disk, host, installs=True)
         again.replay(host, to_index=again.wal.last_index)
         assert (host.applied_index, again.wal.last_index) in ((12, 12), (30, 30))
         assert [n for n in disk.list_names(DIR / "snapshots") if not n.endswith(".snap")] == []
@@ -309,7 +309,7 @@ def test_crash_while_receiving_leaves_the_old_snapshot_or_the_new_one():
 
 
 def test_snapshot_in_transfer_is_retained_with_the_entries_after_it(disk):
-    storage = allow_storage_ports(disk)
+    storage = open_storage(disk)
     append(storage, entries(1, 100))
     storage.save_snapshot(snapshot(10))
     storage.snapshots.hold(10)
@@ -333,7 +333,7 @@ def test_leftovers_are_removed_at_the_start(disk):
     disk.make_dir(folder)
     for name in ("00000000000000000007.tmp", "00000000000000000009.incoming"):
         disk.open_append(folder / name).append(b"half")
-    allow_storage_ports(disk)
+    open_storage(disk)
     assert disk.list_names(folder) == ()
 
 
