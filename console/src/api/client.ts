@@ -69,34 +69,23 @@ interface RequestOptions {
   signal?: AbortSignal;
 }
 
-/** Sends JSON with the session and returns the successful response. Throws ApiError. */
-export async function send(verb: string, path: string, options: RequestOptions = {}): Promise<Response> {
+/** Sends JSON with the session and returns the JSON of a successful response. Throws ApiError. */
+export async function request<T>(verb: string, path: string, options: RequestOptions = {}): Promise<T> {
   const { query, body, signal } = options;
+  const broken = (error: unknown) => {
+    throw signal?.aborted ? error : networkError();
+  };
   const token = csrfToken.get();
   const headers: Record<string, string> = { ...options.headers, "X-Cloudless-CSRF": token };
   if (body !== undefined) headers["Content-Type"] = "application/json";
-  const response = await fetch(withQuery(path, query), {
-    method: verb,
-    headers,
-    signal,
-    body: JSON.stringify(body),
-  }).catch((error: unknown) => {
-    throw signal?.aborted ? error : networkError();
-  });
-  if (response.ok) return response;
+  const init = { method: verb, headers, signal, body: JSON.stringify(body) };
+  const response = await fetch(withQuery(path, query), init).catch(broken);
+  if (response.ok) return response.json().catch(broken);
   // A late answer to an earlier session must not end the current one.
   if (response.status === 401 && token && token === csrfToken.get()) setCsrfToken("");
   const answer: { error?: ErrorBody } = await response.json().catch(() => ({}));
   const message = `the server answered with status ${response.status}`;
   throw new ApiError(answer.error ?? { code: response.status > 501 ? "unavailable" : "internal", message });
-}
-
-/** `send`, for a JSON answer. */
-export async function request<T>(verb: string, path: string, options: RequestOptions = {}): Promise<T> {
-  const response = await send(verb, path, options);
-  return response.json().catch((error: unknown) => {
-    throw options.signal?.aborted ? error : networkError();
-  });
 }
 
 /** The verb and path of an RPC, and the fields of `input` that the path does not hold. */

@@ -33,12 +33,7 @@ export function useApi<Name extends Rpc>(rpc: Name, input: Input<Name> | null, o
 const PAGES_MAX = 100;
 
 /** Reads all pages of a list that has no watch: `useList("ListUsers", {}, (page) => page.users)`. */
-export function useList<Name extends Rpc, T>(
-  rpc: Name,
-  input: Input<Name> | null,
-  items: (page: Output<Name>) => T[],
-  options: ReadOptions = {},
-) {
+export function useList<Name extends Rpc, T>(rpc: Name, input: Input<Name>, items: (page: Output<Name>) => T[]) {
   return useQuery<T[]>({
     queryKey: [rpc, input, "all pages"],
     async queryFn({ signal }) {
@@ -52,11 +47,8 @@ export function useList<Name extends Rpc, T>(
       }
       throw new Error(`the list has more than ${PAGES_MAX} pages; narrow it with a namespace or a filter`);
     },
-    enabled: input !== null,
     // A long list is read less often.
-    refetchInterval: ({ state }) =>
-      !isRefusal(state.error) && (options.everyMs ?? Math.max(5000, (state.data?.length ?? 0) * 10)),
-    placeholderData: options.keepPrevious ? keepPreviousData : undefined,
+    refetchInterval: ({ state }) => !isRefusal(state.error) && Math.max(5000, (state.data?.length ?? 0) * 10),
   });
 }
 

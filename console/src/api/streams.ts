@@ -21,16 +21,10 @@ interface Frame {
   error?: ErrorBody;
 }
 
-interface Stream {
-  url: string;
-  onMessages(messages: unknown[]): void;
-  onEnd(error?: ApiError): void;
-}
-
 // The server sends a frame every 10 s.
 const SILENCE_MS_MAX = 35_000;
 
-const streams = new Map<number, Stream>();
+const streams = new Map<number, StreamHandlers<unknown> & { url: string }>();
 let socket: WebSocket | undefined;
 let ready = false;
 let nextId = 1;

@@ -1,4 +1,3 @@
-// Small read-only elements.
 import { Check, Copy } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { IconButton } from "./button";
@@ -22,16 +21,20 @@ export function Tag({ children }: { children: ReactNode }) {
   return <span className="tag">{children}</span>;
 }
 
-export function Labels({ labels = {} }: { labels: Record<string, string> | undefined }) {
-  const entries = Object.entries(labels).sort();
-  if (!entries.length) return <span className="muted">{NONE}</span>;
+export function Tags({ texts, className = "tags" }: { texts: string[]; className?: string }) {
   return (
-    <span className="tags">
-      {entries.map(([key, value]) => (
-        <Tag key={key}>{value ? `${key}=${value}` : key}</Tag>
+    <span className={className}>
+      {texts.map((text) => (
+        <Tag key={text}>{text}</Tag>
       ))}
     </span>
   );
+}
+
+export function Labels({ labels = {} }: { labels: Record<string, string> | undefined }) {
+  const entries = Object.entries(labels).sort();
+  if (!entries.length) return <span className="muted">{NONE}</span>;
+  return <Tags texts={entries.map(([key, value]) => (value ? `${key}=${value}` : key))} />;
 }
 
 interface MeterProps {
@@ -54,7 +57,7 @@ export function Meter({ label, value, max = 1, text, tone }: MeterProps) {
       <span className="meter-bar" role="meter" aria-label={label} aria-valuenow={Math.round(fraction * 100)}>
         <span style={{ width: `${fraction * 100}%` }} />
       </span>
-      {text !== null && <span className="meter-text">{text ?? formatPercent(fraction)}</span>}
+      <span className="meter-text">{text ?? formatPercent(fraction)}</span>
     </span>
   );
 }
@@ -87,7 +90,16 @@ export function Stat({ label, value, children }: { label: ReactNode; value: Reac
   );
 }
 
-export function CopyButton({ text, label = "Copy" }: { text: string; label?: string }) {
+/** The value of a Stat that is a part of a whole. */
+export function outOf(part: ReactNode, whole: ReactNode) {
+  return (
+    <>
+      {part} <small>of {whole}</small>
+    </>
+  );
+}
+
+function CopyButton({ text, label }: { text: string; label: string }) {
   const [copied, setCopied] = useState(false);
   const copy = () =>
     navigator.clipboard.writeText(text).then(() => {
@@ -107,4 +119,8 @@ export function CodeBlock({ text, label, wrap }: { text: string; label: string; 
       <CopyButton text={text} label={`Copy ${label}`} />
     </figure>
   );
+}
+
+export function JsonBlock({ value, label }: { value: unknown; label: string }) {
+  return <CodeBlock text={JSON.stringify(value ?? null, null, 2)} label={label} wrap />;
 }

@@ -1,17 +1,14 @@
-// Two ways to take files from the user.
 import "./file-drop.css";
 import { type ComponentProps, type DragEvent, type ReactNode, useRef, useState } from "react";
 import { Button } from "./button";
 
-interface Takes {
+interface FileHandler {
   onFiles(files: File[]): void;
 }
 
-export function FileButton({
-  onFiles,
-  multiple,
-  ...button
-}: Takes & { multiple?: boolean } & ComponentProps<typeof Button>) {
+type FileButtonProps = FileHandler & { multiple?: boolean } & ComponentProps<typeof Button>;
+
+export function FileButton({ onFiles, multiple, ...button }: FileButtonProps) {
   const input = useRef<HTMLInputElement>(null);
   return (
     <>
@@ -31,7 +28,7 @@ export function FileButton({
 }
 
 /** Pair it with a FileButton, which serves the keyboard and phones. */
-export function DropZone({ hint, onFiles, children }: Takes & { hint: string; children: ReactNode }) {
+export function DropZone({ hint, onFiles, children }: FileHandler & { hint: string; children: ReactNode }) {
   const [over, setOver] = useState(false);
   const ifFiles = (handle: (event: DragEvent) => void) => (event: DragEvent) => {
     if (!event.dataTransfer.types.includes("Files")) return;

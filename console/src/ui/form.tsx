@@ -18,7 +18,7 @@ interface FieldProps {
   children(control: { id: string; "aria-describedby"?: string }): ReactNode;
 }
 
-export function Field({ label, hint, children }: FieldProps) {
+function Field({ label, hint, children }: FieldProps) {
   const id = useId();
   return (
     <div className="field">
@@ -103,15 +103,7 @@ export function Checkbox(props: { label: ReactNode; checked: boolean; onChange(c
   );
 }
 
-export function SearchInput({
-  label,
-  value,
-  onChange,
-}: {
-  label: string;
-  value: string;
-  onChange(value: string): void;
-}) {
+export function SearchInput({ label, value, onChange }: Pick<Controlled<"input">, "label" | "value" | "onChange">) {
   return (
     <span className="search">
       <Search />

@@ -2,6 +2,7 @@
 export { Button, IconButton, LinkButton } from "./button";
 export { Confirm, Dialog } from "./dialog";
 export * from "./display";
+export * from "./download";
 export * from "./form";
 export * from "./format";
 export * from "./menu";
@@ -9,6 +10,5 @@ export * from "./navigation";
 export * from "./page";
 export * from "./states";
 export * from "./table";
-export { useDark } from "./theme";
 export * from "./time";
 export { toast, toastError } from "./toast";

@@ -7,6 +7,7 @@ import { openStream } from "@/api/streams";
 import type { Input } from "@/api/types";
 import { Button, IconButton } from "./button";
 import { Badge, type Tone } from "./display";
+import { saveText } from "./download";
 import { Checkbox, SearchInput } from "./form";
 import { formatBytes, plural } from "./format";
 import { LogBuffer, type LogLines } from "./log-buffer";
@@ -94,14 +95,6 @@ function blocksOf({ lines, dropped }: LogLines): [key: number, text: string][] {
   return blocks;
 }
 
-function save(name: string, lines: string[]): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([lines.join("\n"), "\n"], { type: "text/plain" }));
-  link.download = `${name}.log`;
-  link.click();
-  URL.revokeObjectURL(link.href);
-}
-
 const STATES: Record<Log["state"], [Tone, string]> = {
   opening: ["neutral", "Opening"],
   open: ["ok", "Live"],
@@ -149,6 +142,7 @@ export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogV
     lastTop.current = scrollTop;
   };
 
+  const save = () => saveText(`${name}.log`, `${shown.lines.join("\n")}\n`, "text/plain");
   const renderContent = () => {
     if (log.state === "opening") return <Loading />;
     if (!source.lines.length) return log.error ? <ErrorState error={log.error} /> : <Empty title="No output" />;
@@ -197,7 +191,7 @@ export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogV
               {held ? "Follow" : "Pause"}
             </Button>
           )}
-          <IconButton icon={Download} label="Save these lines" onClick={() => save(name, shown.lines)} />
+          <IconButton icon={Download} label="Save these lines" onClick={save} />
         </div>
         {renderContent()}
       </div>

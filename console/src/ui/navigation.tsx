@@ -42,7 +42,6 @@ export function useParam(name: string, fallback = ""): [string, (value: string) 
   return [value || fallback, (next) => setParams({ [name]: next === fallback ? "" : next })];
 }
 
-/** A link to a page of the console. */
 export function Link({ href, ...props }: Omit<ComponentProps<"a">, "href"> & { href: string }) {
   const [namespace] = useParam("ns");
   return <RouterLink href={withNamespace(href, namespace)} {...props} />;

@@ -1,4 +1,3 @@
-// The structure of a page.
 import { ChevronRight, SearchX } from "lucide-react";
 import { type KeyboardEvent, type ReactNode, useEffect, useId } from "react";
 import { LinkButton } from "./button";
@@ -83,7 +82,8 @@ export function Card({ title, actions, flush, children }: CardProps) {
 }
 
 export interface Tab {
-  id: string;
+  /** In the URL. Default: the label in lower case. */
+  id?: string;
   label: string;
   count?: number;
   /** Mounted only while the tab is selected. */
@@ -91,9 +91,9 @@ export interface Tab {
 }
 
 /** The selected tab is in the URL. Entries that are `false` are left out. */
-export function Tabs({ tabs, param = "tab" }: { tabs: (Tab | false | undefined)[]; param?: string }) {
-  const shown = tabs.filter((tab) => !!tab);
-  const [id, select] = useParam(param, shown[0]?.id);
+export function Tabs({ tabs }: { tabs: (Tab | false | undefined)[] }) {
+  const shown = tabs.filter((tab) => !!tab).map((tab) => ({ id: tab.label.toLowerCase(), ...tab }));
+  const [id, select] = useParam("tab", shown[0]?.id);
   const selected = shown.find((tab) => tab.id === id) ?? shown[0];
   const prefix = useId();
   const selectedId = prefix + selected?.id;

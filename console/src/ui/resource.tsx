@@ -1,11 +1,13 @@
 // Parts that the pages of all namespaced resources share.
-import { useMemo } from "react";
+import type { LucideIcon } from "lucide-react";
+import type { ReactNode } from "react";
 import { ApiError, type Schema, useCan } from "@/api";
-import { Badge, type Tone } from "./display";
+import { Badge, Labels, type Tone } from "./display";
+import { formatTime } from "./format";
 import { Link, path } from "./navigation";
-import type { Loadable } from "./states";
-import type { Column } from "./table";
-import { Time } from "./time";
+import { Page } from "./page";
+import { Empty, type Loadable } from "./states";
+import { type Column, Table, timeColumn } from "./table";
 
 export interface Resource {
   metadata?: Schema<"Metadata">;
@@ -30,6 +32,12 @@ export function hrefIn(collection: string): (resource: Resource) => string {
   return ({ metadata }) => path`/${collection}/${metadata?.namespace}/${metadata?.name}`;
 }
 
+/** The page of a namespaced resource, by its kind in lower case. Undefined for a kind without pages. */
+export function pageOf(kind: string, namespace: string, name: string): string | undefined {
+  if (!["workload", "service", "ingress", "volume", "bucket", "workflow"].includes(kind)) return undefined;
+  return path`/${kind === "ingress" ? "ingresses" : `${kind}s`}/${namespace}/${name}`;
+}
+
 export const NAME: Column<Resource> = { header: "Name", value: (row) => row.metadata?.name };
 export const NAMESPACE: Column<Resource> = {
   header: "Namespace",
@@ -37,19 +45,7 @@ export const NAMESPACE: Column<Resource> = {
   width: 120,
   hide: "phone",
 };
-export const CREATED: Column<{ createdAtMs: string }> = {
-  header: "Created",
-  value: (row) => Number(row.createdAtMs),
-  cell: (row) => <Time ms={row.createdAtMs} />,
-  width: 96,
-  align: "right",
-  hide: "tablet",
-};
-
-/** The items of a list that pass a test. Keep the identity of `test` with useCallback. */
-export function useFiltered<T>({ data, error }: Loadable<T[]>, test: (item: T) => boolean): Loadable<T[]> {
-  return { data: useMemo(() => data?.filter(test), [data, test]), error };
-}
+export const CREATED = timeColumn<Resource>("Created", (row) => row.createdAtMs, { width: 96, hide: "tablet" });
 
 /** One resource of a live list, or the error that it does not exist. */
 export function oneOf<T extends Resource>(list: Loadable<T[]>, noun: string, wanted: ResourceName): Loadable<T> {
@@ -99,5 +95,47 @@ export function linksTo(collection: string, namespace: string, names: string[]) 
         </Link>
       ))}
     </span>
+  );
+}
+
+/** The last rows of a resource's KeyValue. */
+export function metadataRows({ metadata, createdAtMs }: Resource): [string, ReactNode][] {
+  return [
+    ["Labels", <Labels key="labels" labels={metadata?.labels} />],
+    ["Created", formatTime(createdAtMs)],
+  ];
+}
+
+interface ListPageProps<Row> {
+  /** A plural noun. */
+  title: string;
+  description: string;
+  actions?: ReactNode;
+  of: Loadable<Row[]>;
+  columns: Column<Row>[];
+  href?(row: Row): string;
+  icon: LucideIcon;
+  /** Shown below the icon while the list is empty. */
+  children: ReactNode;
+}
+
+export function ListPage<Row extends Resource>({
+  title,
+  description,
+  actions,
+  icon,
+  children,
+  ...table
+}: ListPageProps<Row>) {
+  const label = title.toLowerCase();
+  const empty = (
+    <Empty icon={icon} title={`No ${label}`}>
+      {children}
+    </Empty>
+  );
+  return (
+    <Page title={title} description={description} actions={actions}>
+      <Table label={label} rowKey={keyOf} sort="Name" empty={empty} {...table} />
+    </Page>
   );
 }

@@ -15,6 +15,7 @@ import { Button } from "./button";
 import { SearchInput } from "./form";
 import { formatCount, NONE, type Numeric } from "./format";
 import { Link, navigate, useParam } from "./navigation";
+import { Card } from "./page";
 import { Empty, ErrorState, type Loadable, Loading } from "./states";
 import { Time } from "./time";
 
@@ -227,14 +228,34 @@ export function Table<Row>(props: TableProps<Row>) {
   );
 }
 
-/** A column of relative times, hidden on a phone. */
-export function timeColumn<Row>(header: string, ms: (row: Row) => Numeric): Column<Row> {
-  return {
-    header,
-    width: 100,
-    align: "right",
-    hide: "phone",
-    value: (row) => Number(ms(row)),
-    cell: (row) => <Time ms={ms(row)} />,
-  };
+/** A right-aligned column that sorts by number. */
+export function numberColumn<Row>(
+  header: string,
+  number: (row: Row) => Numeric,
+  rest: Partial<Column<Row>>,
+): Column<Row> {
+  const value = (row: Row) => (number(row) === undefined ? undefined : Number(number(row)));
+  return { header, value, align: "right", ...rest };
+}
+
+/** A column of relative times. By default it is sortable, and hidden on a phone. */
+export function timeColumn<Row>(header: string, ms: (row: Row) => Numeric, rest?: Partial<Column<Row>>): Column<Row> {
+  const cell = (row: Row) => <Time ms={ms(row)} />;
+  return numberColumn(header, (row) => ms(row) ?? 0, { cell, width: 100, hide: "phone", ...rest });
+}
+
+type TableCardProps<Row> = Omit<TableProps<Row>, "of" | "label"> & {
+  title: string;
+  label?: string;
+  rows: Row[];
+  actions?: ReactNode;
+};
+
+/** A table without a filter box, in a card. Its `label` defaults to the title in lower case. */
+export function TableCard<Row>({ title, actions, rows, ...table }: TableCardProps<Row>) {
+  return (
+    <Card title={title} actions={actions} flush>
+      <Table label={title.toLowerCase()} of={{ data: rows }} filter={false} {...table} />
+    </Card>
+  );
 }

@@ -9,25 +9,24 @@ import {
   type Column,
   Confirm,
   capitalize,
-  Empty,
   enumLabel,
   KeyValue,
   LinkButton,
   navigate,
   Page,
   path,
-  Table,
   Time,
   type Tone,
   timeColumn,
 } from "@/ui";
+import { ListPage, NAME } from "@/ui/resource";
 
 type Policy = Schema<"Policy">;
 
 const EFFECT_TONES: Record<string, Tone> = { Allow: "ok", Deny: "danger", Audit: "warn" };
 
 const COLUMNS: Column<Policy>[] = [
-  { header: "Name", value: ({ metadata }) => metadata?.name },
+  NAME,
   { header: "Scope", width: 130, value: ({ metadata }) => metadata?.namespace || "Whole fabric" },
   { header: "Description", width: 440, hide: "tablet", value: ({ spec }) => spec?.description },
   { header: "Rules", width: 70, align: "right", hide: "phone", value: ({ spec }) => spec?.rules.length },
@@ -41,9 +40,8 @@ function policyPath({ metadata }: Policy): string {
 }
 
 export function PoliciesPage() {
-  const { scope } = useNamespace();
   return (
-    <Page
+    <ListPage
       title="Policies"
       description="Rules that admit, deny or audit workloads."
       actions={
@@ -53,21 +51,13 @@ export function PoliciesPage() {
           </LinkButton>
         )
       }
+      icon={ShieldCheck}
+      of={useList("ListPolicies", useNamespace().scope, (page) => page.policies)}
+      columns={COLUMNS}
+      href={policyPath}
     >
-      <Table
-        label="policies"
-        of={useList("ListPolicies", scope, (page) => page.policies)}
-        columns={COLUMNS}
-        rowKey={policyPath}
-        href={policyPath}
-        sort="Name"
-        empty={
-          <Empty icon={ShieldCheck} title="No policies">
-            A manifest of kind <code>Policy</code> restricts the images, privileges and resources of workloads.
-          </Empty>
-        }
-      />
-    </Page>
+      A manifest of kind <code>Policy</code> restricts the images, privileges and resources of workloads.
+    </ListPage>
   );
 }
 

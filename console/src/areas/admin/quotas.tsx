@@ -1,6 +1,7 @@
 import { Scale } from "lucide-react";
 import { type Schema, useList, useNamespace } from "@/api";
-import { type Column, Empty, Page, Table, timeColumn } from "@/ui";
+import { type Column, timeColumn } from "@/ui";
+import { ListPage, NAME } from "@/ui/resource";
 
 type Quota = Schema<"Quota">;
 
@@ -11,7 +12,7 @@ function amounts({ spec, status }: Quota): string[] {
 }
 
 const COLUMNS: Column<Quota>[] = [
-  { header: "Name", value: ({ metadata }) => metadata?.name },
+  NAME,
   { header: "Namespace", value: ({ metadata }) => metadata?.namespace },
   {
     header: "Use",
@@ -23,21 +24,15 @@ const COLUMNS: Column<Quota>[] = [
 ];
 
 export function QuotasPage() {
-  const { scope } = useNamespace();
   return (
-    <Page title="Quotas" description="What each namespace uses, and the most that it may use.">
-      <Table
-        label="quotas"
-        of={useList("ListQuotas", scope, (page) => page.quotas)}
-        columns={COLUMNS}
-        rowKey={({ metadata }) => `${metadata?.namespace}/${metadata?.name}`}
-        sort="Name"
-        empty={
-          <Empty icon={Scale} title="No quotas">
-            A manifest of kind <code>Quota</code> limits the CPU, memory, storage and runs of a namespace.
-          </Empty>
-        }
-      />
-    </Page>
+    <ListPage
+      title="Quotas"
+      description="What each namespace uses, and the most that it may use."
+      icon={Scale}
+      of={useList("ListQuotas", useNamespace().scope, (page) => page.quotas)}
+      columns={COLUMNS}
+    >
+      A manifest of kind <code>Quota</code> limits the CPU, memory, storage and runs of a namespace.
+    </ListPage>
   );
 }

@@ -1,6 +1,6 @@
 import { Plus, X } from "lucide-react";
 import type { Schema } from "@/api";
-import { Button, type Column, enumLabel, type Option, SelectField, Tag, TextField } from "@/ui";
+import { Button, type Column, enumLabel, type Option, SelectField, Tags, TextField } from "@/ui";
 
 export type Binding = Schema<"RoleBinding">;
 
@@ -20,13 +20,7 @@ export const ROLES_COLUMN: Column<{ bindings: Binding[] }> = {
   header: "Roles",
   wrap: true,
   value: ({ bindings }) => bindings.map(bindingText).join(" "),
-  cell: ({ bindings }) => (
-    <span className="tags">
-      {[...new Set(bindings.map(bindingText))].map((text) => (
-        <Tag key={text}>{text}</Tag>
-      ))}
-    </span>
-  ),
+  cell: ({ bindings }) => <Tags texts={[...new Set(bindings.map(bindingText))]} />,
 };
 
 export function RolesEditor({ bindings, onChange }: { bindings: Binding[]; onChange(bindings: Binding[]): void }) {

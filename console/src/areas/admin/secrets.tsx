@@ -1,13 +1,10 @@
 import { Lock } from "lucide-react";
 import { type Schema, useList, useNamespace } from "@/api";
-import { type Column, Empty, Page, Table, timeColumn } from "@/ui";
+import { type Column, timeColumn } from "@/ui";
+import { ListPage, NAME } from "@/ui/resource";
 
 const COLUMNS: Column<Schema<"Secret">>[] = [
-  {
-    header: "Name",
-    value: ({ metadata }) => metadata?.name,
-    cell: ({ metadata }) => <span className="row-link">{metadata?.name}</span>,
-  },
+  { ...NAME, cell: ({ metadata }) => <span className="row-link">{metadata?.name}</span> },
   { header: "Namespace", value: ({ metadata }) => metadata?.namespace },
   { header: "Keys", wrap: true, value: ({ entries }) => entries.map(({ key }) => key).join(", ") },
   { header: "Audiences", hide: "tablet", value: ({ audiences }) => audiences.join(", ") || "Its namespace" },
@@ -17,21 +14,15 @@ const COLUMNS: Column<Schema<"Secret">>[] = [
 ];
 
 export function SecretsPage() {
-  const { scope } = useNamespace();
   return (
-    <Page title="Secrets" description="Names and keys only. The console never reads a secret's value.">
-      <Table
-        label="secrets"
-        of={useList("ListSecrets", scope, (page) => page.secrets)}
-        columns={COLUMNS}
-        rowKey={({ metadata }) => `${metadata?.namespace}/${metadata?.name}`}
-        sort="Name"
-        empty={
-          <Empty icon={Lock} title="No secrets">
-            Create one with <code>cloudlessctl secret create</code>.
-          </Empty>
-        }
-      />
-    </Page>
+    <ListPage
+      title="Secrets"
+      description="Names and keys only. The console never reads a secret's value."
+      icon={Lock}
+      of={useList("ListSecrets", useNamespace().scope, (page) => page.secrets)}
+      columns={COLUMNS}
+    >
+      Create one with <code>cloudlessctl secret create</code>.
+    </ListPage>
   );
 }

@@ -84,22 +84,18 @@ function TokenForm({ onCreated, onClose }: { onCreated(secret: string): void; on
 }
 
 function CreateToken() {
-  const [open, setOpen] = useState(false);
-  const [secret, setSecret] = useState("");
-  const close = () => {
-    setOpen(false);
-    setSecret("");
-  };
+  const [step, setStep] = useState<"closed" | "form" | { secret: string }>("closed");
+  const close = () => setStep("closed");
   if (!useCan("CreateApiToken")) return null;
   return (
     <>
-      <Button variant="primary" icon={Plus} onClick={() => setOpen(true)}>
+      <Button variant="primary" icon={Plus} onClick={() => setStep("form")}>
         Create token
       </Button>
-      {open && !secret && <TokenForm onCreated={setSecret} onClose={close} />}
-      {secret && (
+      {step === "form" && <TokenForm onCreated={(secret) => setStep({ secret })} onClose={close} />}
+      {typeof step === "object" && (
         <Dialog title="Your API token" onClose={close} footer={<Button onClick={close}>Done</Button>}>
-          <CodeBlock label="token" text={secret} wrap />
+          <CodeBlock label="token" text={step.secret} wrap />
           <Notice tone="warn">Copy it now. It is not shown again.</Notice>
         </Dialog>
       )}
@@ -110,13 +106,14 @@ function CreateToken() {
 const ID_COLUMN: Column<{ id: string }> = {
   header: "ID",
   width: 160,
+  hide: "tablet",
   value: ({ id }) => id,
   cell: ({ id }) => <span className="mono">{id}</span>,
 };
 
 const API_COLUMNS: Column<ApiToken>[] = [
   { header: "Description", value: ({ description }) => description },
-  { ...ID_COLUMN, hide: "tablet" },
+  ID_COLUMN,
   { header: "Owner", hide: "phone", value: ({ owner }) => owner },
   ROLES_COLUMN,
   timeColumn("Created", ({ createdAtMs }) => createdAtMs),
@@ -136,7 +133,7 @@ const JOIN_COLUMNS: Column<JoinToken>[] = [
     value: ({ coordinatorId, nodePattern }) =>
       coordinatorId ? `Coordinator ${coordinatorId}` : nodePattern === "*" ? "Any node" : nodePattern,
   },
-  { ...ID_COLUMN, hide: "tablet" },
+  ID_COLUMN,
   {
     header: "Status",
     width: 100,

@@ -1,5 +1,5 @@
 import { useState } from "react";
-import { CodeBlock, Prose, Tag } from "@/ui";
+import { CodeBlock, Prose, Tags } from "@/ui";
 import { type Content, curlOf, innermost, type OpenApi, type Operation, type Shape, typeName } from "./openapi";
 
 interface FieldProps {
@@ -36,13 +36,7 @@ function Field({ api, name, shape, description, note }: FieldProps) {
       ) : (
         line
       )}
-      {inner.enum && (
-        <span className="tags api-about">
-          {inner.enum.map((value) => (
-            <Tag key={value}>{value}</Tag>
-          ))}
-        </span>
-      )}
+      {inner.enum && <Tags className="tags api-about" texts={inner.enum} />}
     </li>
   );
 }

@@ -3,20 +3,25 @@ import { useQuery } from "@tanstack/react-query";
 import { Download, SearchX } from "lucide-react";
 import { useEffect, useMemo } from "react";
 import { request } from "@/api";
-import { Async, Button, Card, Empty, Page, Prose, plural, SearchInput, Select, type Tone, useParam } from "@/ui";
+import {
+  Async,
+  Button,
+  Card,
+  Empty,
+  Page,
+  Prose,
+  plural,
+  SearchInput,
+  Select,
+  saveText,
+  type Tone,
+  useParam,
+} from "@/ui";
 import "./docs.css";
 import { type OpenApi, type Operation, operationsOf, serviceOf } from "./openapi";
 import { OperationDetails } from "./operation";
 
 const TONES: Record<string, Tone> = { GET: "info", POST: "ok", PUT: "warn", DELETE: "danger" };
-
-function download(api: OpenApi): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([JSON.stringify(api, null, 1)], { type: "application/json" }));
-  link.download = "openapi.json";
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
-}
 
 function Row({ api, operation }: { api: OpenApi; operation: Operation }) {
   const { operationId, verb, path } = operation;
@@ -86,13 +91,14 @@ export default function Routes() {
     staleTime: Number.POSITIVE_INFINITY,
   });
   const api = read.data;
+  const download = () => saveText("openapi.json", JSON.stringify(api, null, 1), "application/json");
   return (
     <Page
       title="API reference"
       description={api && <Prose text={api.info.description} />}
       actions={
         api && (
-          <Button icon={Download} onClick={() => download(api)}>
+          <Button icon={Download} onClick={download}>
             OpenAPI document
           </Button>
         )

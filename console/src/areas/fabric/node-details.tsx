@@ -1,4 +1,4 @@
-import { Card, enumLabel, formatBytes, KeyValue, Labels, Tag, Time } from "@/ui";
+import { Card, enumLabel, formatBytes, KeyValue, Labels, Tags, Time } from "@/ui";
 import { availability, DeviceClass, Power } from "./node-status";
 import type { Node, NodeView } from "./use-nodes";
 
@@ -93,14 +93,7 @@ export function NodeDetails({ view }: { view: NodeView }) {
               !!device?.gpus && ["GPUs", device.gpus],
               ["Region and zone", [node.region, node.zone].filter(Boolean).join("/")],
               ["Labels", <Labels key="labels" labels={{ ...device?.labels, ...node.labels }} />],
-              taints.length > 0 && [
-                "Taints",
-                <span key="taints" className="tags">
-                  {taints.map((taint) => (
-                    <Tag key={taint}>{taint}</Tag>
-                  ))}
-                </span>,
-              ],
+              taints.length > 0 && ["Taints", <Tags key="taints" texts={taints} />],
               ["Enrolled", <Time key="enrolled" ms={node.enrolledAtMs} />],
               ["Certificate expires", <Time key="expires" ms={node.certificateExpiresAtMs} />],
             ]}

@@ -1,4 +1,3 @@
-// How a node's class, state, power and load are shown.
 import {
   BatteryCharging,
   BatteryFull,
@@ -14,7 +13,7 @@ import {
   Server,
   Smartphone,
 } from "lucide-react";
-import { Badge, enumLabel, NONE, type Tone } from "@/ui";
+import { Badge, enumLabel, formatBytes, formatCpu, Meter, NONE, type Numeric, outOf, Stat, type Tone } from "@/ui";
 import type { Node, NodeView } from "./use-nodes";
 
 const CLASS_ICONS: Record<string, LucideIcon> = {
@@ -92,7 +91,21 @@ export function Power({ view }: { view: NodeView }) {
   );
 }
 
-export type Resource = "cpuMillis" | "memoryBytes" | "storageBytes";
+type Resource = "cpuMillis" | "memoryBytes" | "storageBytes";
+
+/** How much of the nodes' capacity is reserved. `used` is what the device uses, with its owner's own programs. */
+export function Reserved(props: { name: string; nodes: NodeView[]; resource: Resource; used?: Numeric }) {
+  const { name, nodes, resource, used } = props;
+  const format = resource === "cpuMillis" ? formatCpu : formatBytes;
+  const capacity = nodes.reduce((sum, { node }) => sum + Number(node.device?.capacity?.[resource] ?? 0), 0);
+  const reserved = nodes.reduce((sum, view) => sum + Number(view.reserved?.[resource] ?? 0), 0);
+  return (
+    <Stat label={`${name} reserved`} value={outOf(format(reserved), format(capacity))}>
+      <Meter label={`${name} reserved`} value={reserved} max={capacity} />
+      {used !== undefined && `Device uses ${format(used)}`}
+    </Stat>
+  );
+}
 
 /** The CPU of the whole device, of which the capacity is the owner's share. */
 function deviceCpuMillis({ device }: Node): number {

@@ -1,27 +1,11 @@
 import { Waypoints } from "lucide-react";
 import { useApi, useList, useLive } from "@/api";
-import {
-  Async,
-  capitalize,
-  enumLabel,
-  formatBytes,
-  formatCpu,
-  LinkButton,
-  Meter,
-  NONE,
-  Notice,
-  Page,
-  path,
-  plural,
-  Stat,
-  Tabs,
-  Time,
-} from "@/ui";
+import { Async, capitalize, enumLabel, LinkButton, NONE, Notice, Page, path, plural, Stat, Tabs, Time } from "@/ui";
 import { EventList } from "@/ui/events";
 import { ReplicaTable } from "../workloads/replica-table";
 import { Maintenance } from "./maintenance";
 import { NodeDetails } from "./node-details";
-import { isReady, NodeBadge, type Resource } from "./node-status";
+import { isReady, NodeBadge, Reserved } from "./node-status";
 import type { NodeView } from "./use-nodes";
 
 function useReplicasOn(nodeId: string) {
@@ -54,26 +38,6 @@ function DrainProgress({ view: { node, replicas } }: { view: NodeView }) {
   );
 }
 
-function Load({ view, label, resource }: { view: NodeView; label: string; resource: Resource }) {
-  const format = resource === "cpuMillis" ? formatCpu : formatBytes;
-  const capacity = Number(view.node.device?.capacity?.[resource] ?? 0);
-  const reserved = Number(view.reserved?.[resource] ?? 0);
-  const used = view.usage?.[resource];
-  return (
-    <Stat
-      label={`${label} reserved`}
-      value={
-        <>
-          {format(reserved)} <small>of {format(capacity)}</small>
-        </>
-      }
-    >
-      <Meter label={`${label} reserved`} value={reserved} max={capacity} />
-      {used !== undefined && `Device uses ${format(used)}`}
-    </Stat>
-  );
-}
-
 function NodeContent({ view }: { view: NodeView }) {
   const { node, usage } = view;
   return (
@@ -88,18 +52,18 @@ function NodeContent({ view }: { view: NodeView }) {
       )}
       {node.draining && <DrainProgress view={view} />}
       <div className="stats">
-        <Load view={view} label="CPU" resource="cpuMillis" />
-        <Load view={view} label="Memory" resource="memoryBytes" />
-        <Load view={view} label="Storage" resource="storageBytes" />
+        <Reserved name="CPU" nodes={[view]} resource="cpuMillis" used={usage?.cpuMillis} />
+        <Reserved name="Memory" nodes={[view]} resource="memoryBytes" used={usage?.memoryBytes} />
+        <Reserved name="Storage" nodes={[view]} resource="storageBytes" used={usage?.storageBytes} />
         <Stat label="Round trip" value={Number(usage?.rttUs) ? `${(Number(usage?.rttUs) / 1000).toFixed(1)} ms` : NONE}>
           {usage ? "To its coordinator" : "Not connected"}
         </Stat>
       </div>
       <Tabs
         tabs={[
-          { id: "details", label: "Details", content: <NodeDetails view={view} /> },
-          { id: "replicas", label: "Replicas", count: view.replicas, content: <Replicas id={node.id} /> },
-          { id: "events", label: "Events", content: <EventList resource={`node/${node.id}`} /> },
+          { label: "Details", content: <NodeDetails view={view} /> },
+          { label: "Replicas", count: view.replicas, content: <Replicas id={node.id} /> },
+          { label: "Events", content: <EventList resource={`node/${node.id}`} /> },
         ]}
       />
     </>

@@ -6,11 +6,10 @@ import {
   Card,
   capitalize,
   Empty,
-  formatBytes,
   formatCount,
-  formatCpu,
   Link,
   Meter,
+  outOf,
   Page,
   Prose,
   path,
@@ -19,7 +18,7 @@ import {
 } from "@/ui";
 import { EventList } from "@/ui/events";
 import { AddDevice } from "./add-device";
-import { classIcon, isReady, nodeStatus, type Resource } from "./node-status";
+import { classIcon, isReady, nodeStatus, Reserved } from "./node-status";
 import { hrefOf, type Problem, subjectOf, toneOf } from "./problems";
 import { type NodeView, useNodes } from "./use-nodes";
 
@@ -31,34 +30,8 @@ const PROBLEMS_EVERY_MS = 5_000;
 
 function Count({ label, href, ready, total }: { label: string; href: string; ready: number; total: number }) {
   return (
-    <Stat
-      label={<Link href={href}>{label}</Link>}
-      value={
-        <>
-          {formatCount(ready)} <small>of {formatCount(total)}</small>
-        </>
-      }
-    >
+    <Stat label={<Link href={href}>{label}</Link>} value={outOf(formatCount(ready), formatCount(total))}>
       <Meter label={label} value={ready} max={total} tone={ready < total ? "warn" : "ok"} />
-    </Stat>
-  );
-}
-
-function Capacity({ label, nodes, resource }: { label: string; nodes: NodeView[]; resource: Resource }) {
-  const format = resource === "cpuMillis" ? formatCpu : formatBytes;
-  const ready = nodes.filter(({ node }) => isReady(node));
-  const capacity = ready.reduce((sum, { node }) => sum + Number(node.device?.capacity?.[resource] ?? 0), 0);
-  const reserved = ready.reduce((sum, view) => sum + Number(view.reserved?.[resource] ?? 0), 0);
-  return (
-    <Stat
-      label={label}
-      value={
-        <>
-          {format(reserved)} <small>of {format(capacity)}</small>
-        </>
-      }
-    >
-      <Meter label={label} value={reserved} max={capacity} />
     </Stat>
   );
 }
@@ -158,6 +131,7 @@ export function OverviewPage() {
   const seesNodes = allowed?.has("WatchNodes");
   const status = useApi("GetStatus", { omitStateHash: true });
   const nodes = useNodes(!!seesNodes);
+  const ready = nodes.data?.filter(({ node }) => isReady(node));
   const found = useApi("ListProblems", scope, { everyMs: PROBLEMS_EVERY_MS });
   const problems = found.data?.problems;
   const count = (problems?.length ?? 0) + (found.data?.omitted ?? 0);
@@ -175,8 +149,8 @@ export function OverviewPage() {
             <div className="stats">
               {seesNodes && <Count label="Nodes ready" href="/nodes" ready={data.nodesReady} total={data.nodesTotal} />}
               <Count label="Replicas ready" href="/replicas" ready={data.replicasReady} total={data.replicasDesired} />
-              {nodes.data && <Capacity label="CPU reserved" nodes={nodes.data} resource="cpuMillis" />}
-              {nodes.data && <Capacity label="Memory reserved" nodes={nodes.data} resource="memoryBytes" />}
+              {ready && <Reserved name="CPU" nodes={ready} resource="cpuMillis" />}
+              {ready && <Reserved name="Memory" nodes={ready} resource="memoryBytes" />}
             </div>
             <div className="columns overview">
               <Card title="Needs attention" flush>

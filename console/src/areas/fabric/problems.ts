@@ -1,6 +1,7 @@
 // How the overview shows a problem. The coordinator decides what is one.
 import type { Schema } from "@/api";
 import { capitalize, path } from "@/ui";
+import { pageOf } from "@/ui/resource";
 
 export type Problem = Schema<"Problem">;
 
@@ -18,12 +19,6 @@ export function hrefOf({ kind, namespace, name, reason }: Problem): string | und
     nodes: "/nodes",
     node: path`/nodes/${name}`,
     storage: name ? path`/nodes/${name}` : "/buckets",
-    workload: path`/workloads/${namespace}/${name}`,
-    service: path`/services/${namespace}/${name}`,
-    ingress: path`/ingresses/${namespace}/${name}`,
-    volume: path`/volumes/${namespace}/${name}`,
-    bucket: path`/buckets/${namespace}/${name}`,
-    workflow: path`/workflows/${namespace}/${name}`,
   };
-  return pages[kind];
+  return pages[kind] ?? pageOf(kind, namespace, name);
 }

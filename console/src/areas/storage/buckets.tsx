@@ -9,22 +9,21 @@ import {
   Empty,
   formatBytes,
   formatCount,
-  formatTime,
   KeyValue,
-  Labels,
   Loading,
   Notice,
+  numberColumn,
   Page,
   plural,
   Stat,
-  Table,
   Tabs,
   Time,
 } from "@/ui";
 import {
   CREATED,
   hrefIn,
-  keyOf,
+  ListPage,
+  metadataRows,
   NAME,
   NAMESPACE,
   nameOf,
@@ -81,46 +80,33 @@ function Durability({ bucket }: { bucket: Bucket }) {
   );
 }
 
+function amountColumn(header: string, field: "objects" | "sizeBytes", format: typeof formatCount) {
+  const amount = ({ status }: Bucket) => status?.[field];
+  return numberColumn(header, amount, { cell: (bucket) => format(amount(bucket)), width: 96 });
+}
+
 const COLUMNS: Column<Bucket>[] = [
   NAME,
   NAMESPACE,
   { header: "Durability", cell: (bucket) => <Durability bucket={bucket} /> },
   { header: "Copies", value: (bucket) => bucket.spec?.replicationFactor, width: 76, align: "right", hide: "tablet" },
-  {
-    header: "Objects",
-    value: (bucket) => Number(bucket.status?.objects),
-    cell: (bucket) => formatCount(bucket.status?.objects),
-    width: 96,
-    align: "right",
-    hide: "phone",
-  },
-  {
-    header: "Size",
-    value: (bucket) => Number(bucket.status?.sizeBytes),
-    cell: (bucket) => formatBytes(bucket.status?.sizeBytes),
-    width: 96,
-    align: "right",
-  },
+  { ...amountColumn("Objects", "objects", formatCount), hide: "phone" },
+  amountColumn("Size", "sizeBytes", formatBytes),
   CREATED,
 ];
 
 export function BucketsPage() {
   return (
-    <Page title="Buckets" description="S3-compatible storage, with copies on several nodes.">
-      <Table
-        label="buckets"
-        of={useList("ListBuckets", useNamespace().scope, (page) => page.buckets)}
-        columns={COLUMNS}
-        rowKey={keyOf}
-        href={hrefIn("buckets")}
-        sort="Name"
-        empty={
-          <Empty icon={Archive} title="No buckets">
-            A bucket stores objects on several nodes. Create one with <code>cloudlessctl bucket create</code>.
-          </Empty>
-        }
-      />
-    </Page>
+    <ListPage
+      title="Buckets"
+      description="S3-compatible storage, with copies on several nodes."
+      icon={Archive}
+      of={useList("ListBuckets", useNamespace().scope, (page) => page.buckets)}
+      columns={COLUMNS}
+      href={hrefIn("buckets")}
+    >
+      A bucket stores objects on several nodes. Create one with <code>cloudlessctl bucket create</code>.
+    </ListPage>
   );
 }
 
@@ -177,8 +163,7 @@ function Details({ bucket, answer }: { bucket: Bucket; answer: Health | undefine
             ["Versioning", capitalize(spec?.versioning || "off")],
             ["Incomplete uploads", formatCount(status?.uploads)],
             ["S3 endpoints", endpoints?.join(", ")],
-            ["Labels", <Labels key="labels" labels={metadata?.labels} />],
-            ["Created", formatTime(bucket.createdAtMs)],
+            ...metadataRows(bucket),
           ]}
         />
       </Card>
@@ -229,8 +214,8 @@ export function BucketPage({ namespace, name }: ResourceName) {
             {answer && healthWarning(answer) && <Notice tone={condition(answer)[0]}>{healthWarning(answer)}</Notice>}
             <Tabs
               tabs={[
-                { id: "objects", label: "Objects", content: <Objects namespace={namespace} name={name} /> },
-                { id: "details", label: "Details", content: <Details bucket={bucket} answer={answer} /> },
+                { label: "Objects", content: <Objects namespace={namespace} name={name} /> },
+                { label: "Details", content: <Details bucket={bucket} answer={answer} /> },
               ]}
             />
           </>

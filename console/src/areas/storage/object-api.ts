@@ -1,9 +1,10 @@
 // The console's routes for objects.
 import { ApiError, csrfToken, request, withQuery } from "@/api";
 import { networkError } from "@/api/client";
+import { saveUrl } from "@/ui";
 
-export type Place = { namespace: string; bucket: string };
-export type ObjectName = Place & { key: string };
+export type BucketName = { namespace: string; bucket: string };
+export type ObjectName = BucketName & { key: string };
 
 export interface StoredObject {
   key: string;
@@ -17,7 +18,7 @@ export interface Listing {
   nextPageToken: string;
 }
 
-export function listObjects(query: Place & { prefix: string; pageToken?: string }, signal?: AbortSignal) {
+export function listObjects(query: BucketName & { prefix: string; pageToken?: string }, signal?: AbortSignal) {
   return request<Listing>("GET", "/console/objects", { query, signal });
 }
 
@@ -32,10 +33,7 @@ export function deleteObject(query: ObjectName): Promise<unknown> {
 
 /** The browser saves it as a file, without holding it in the page's memory. */
 export async function download(query: ObjectName): Promise<void> {
-  const link = document.createElement("a");
-  link.href = (await request<{ url: string }>("POST", "/console/object:link", { query })).url;
-  link.download = "";
-  link.click();
+  saveUrl((await request<{ url: string }>("POST", "/console/object:link", { query })).url);
 }
 
 /** Only XMLHttpRequest reports the progress of a request's body. */

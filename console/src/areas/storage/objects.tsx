@@ -27,13 +27,13 @@ import {
   setParams,
   Table,
   TextField,
-  Time,
+  timeColumn,
   toastError,
   useParam,
   withParams,
 } from "@/ui";
 import { DropZone, FileButton } from "@/ui/file-drop";
-import { deleteObject, download, listObjects, type Place, type StoredObject } from "./object-api";
+import { type BucketName, deleteObject, download, listObjects, type StoredObject } from "./object-api";
 import { enqueue, Uploads } from "./uploads";
 
 /** Without `size`, a prefix that is shown as a folder. */
@@ -109,7 +109,7 @@ function Paging({ next }: { next: string }) {
   );
 }
 
-function columnsOf(place: Place, prefix: string, onDelete: (key: string) => void): Column<Entry>[] {
+function columnsOf(place: BucketName, prefix: string, onDelete: (key: string) => void): Column<Entry>[] {
   const nameOf = ({ key }: Entry) => key.slice(prefix.length) || key;
   const name = (entry: Entry) =>
     entry.size === undefined ? (
@@ -142,18 +142,12 @@ function columnsOf(place: Place, prefix: string, onDelete: (key: string) => void
       width: 90,
       align: "right",
     },
-    {
-      header: "Modified",
-      cell: (entry) => <Time ms={entry.modifiedAtMs} />,
-      width: 110,
-      align: "right",
-      hide: "phone",
-    },
+    timeColumn("Modified", (entry) => entry.modifiedAtMs, { width: 110, value: undefined }),
     { header: "", cell: actions, width: 72 },
   ];
 }
 
-export function ObjectBrowser({ namespace, bucket }: Place) {
+export function ObjectBrowser({ namespace, bucket }: BucketName) {
   const [prefix] = useParam("prefix");
   const [starts] = useParam("starts");
   const [pageToken] = useParam("page");

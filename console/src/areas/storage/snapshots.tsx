@@ -12,13 +12,14 @@ import {
   IconButton,
   Link,
   type Loadable,
+  numberColumn,
   Page,
   path,
   Table,
   TextField,
   type Tone,
 } from "@/ui";
-import { CREATED, keyOf, NAMESPACE, nameOf, type ResourceName, type Status, statusColumn } from "@/ui/resource";
+import { CREATED, keyOf, NAME, NAMESPACE, nameOf, type ResourceName, type Status, statusColumn } from "@/ui/resource";
 
 export type Snapshot = Schema<"VolumeSnapshot">;
 
@@ -44,20 +45,10 @@ function NameAndNote({ snapshot: { metadata, status } }: { snapshot: Snapshot })
   );
 }
 
-function measured(
-  header: string,
-  field: "sizeBytes" | "transferredBytes" | "files",
-  hide: "phone" | "tablet",
-): Column<Snapshot> {
+function measured(header: string, field: "sizeBytes" | "transferredBytes" | "files", hide: "phone" | "tablet") {
   const format = field === "files" ? formatCount : formatBytes;
-  return {
-    header,
-    value: ({ status }) => Number(status?.[field]),
-    cell: ({ status }) => (status?.root ? format(status[field]) : undefined),
-    width: 90,
-    align: "right",
-    hide,
-  };
+  const cell = ({ status }: Snapshot) => (status?.root ? format(status[field]) : undefined);
+  return numberColumn<Snapshot>(header, ({ status }) => status?.[field], { cell, width: 90, hide });
 }
 
 const VOLUME: Column<Snapshot> = {
@@ -74,12 +65,7 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
   const [deleting, setDeleting] = useState<ResourceName>();
   const columns = useMemo(
     (): Column<Snapshot>[] => [
-      {
-        header: "Name",
-        value: ({ metadata }) => metadata?.name,
-        cell: (row) => <NameAndNote snapshot={row} />,
-        wrap: true,
-      },
+      { ...NAME, cell: (row) => <NameAndNote snapshot={row} />, wrap: true },
       ...(ofOneVolume ? [] : [{ ...NAMESPACE, hide: "tablet" as const }, VOLUME]),
       statusColumn(snapshotStatus, 110),
       {

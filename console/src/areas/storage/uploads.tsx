@@ -3,7 +3,7 @@ import { X } from "lucide-react";
 import { csrfToken, refresh } from "@/api";
 import { Store, useStore } from "@/api/store";
 import { Badge, Button, Card, ErrorText, formatBytes, IconButton, Meter, plural, toastError } from "@/ui";
-import { exists, type ObjectName, type Place, putObject } from "./object-api";
+import { type BucketName, exists, type ObjectName, putObject } from "./object-api";
 
 interface Upload {
   id: number;
@@ -71,7 +71,7 @@ function advance(): void {
   if (!all.some(isActive)) refresh();
 }
 
-export function enqueue(place: Place, prefix: string, files: File[]): void {
+export function enqueue(place: BucketName, prefix: string, files: File[]): void {
   const kept = uploads.get().filter(({ state }) => state !== "done");
   if (kept.length + files.length > QUEUE_MAX) {
     toastError(new Error(`at most ${QUEUE_MAX} uploads may wait; upload more with \`cloudlessctl bucket cp\``));
@@ -124,7 +124,7 @@ function UploadRow({ upload }: { upload: Upload }) {
   );
 }
 
-export function Uploads({ namespace, bucket }: Place) {
+export function Uploads({ namespace, bucket }: BucketName) {
   const isOwn = ({ name }: Upload) => name.namespace === namespace && name.bucket === bucket;
   const own = useStore(uploads).filter(isOwn);
   if (!own.length) return null;

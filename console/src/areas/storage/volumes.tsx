@@ -1,30 +1,28 @@
 import { Camera, HardDrive } from "lucide-react";
-import { useCallback, useState } from "react";
+import { useMemo, useState } from "react";
 import { Can, type Schema, useLive, useNamespace } from "@/api";
 import {
   Async,
   Button,
   Card,
   type Column,
-  Empty,
   enumLabel,
   formatBytes,
   formatDuration,
-  formatTime,
   KeyValue,
-  Labels,
   Message,
   Meter,
   Notice,
+  numberColumn,
   Page,
-  Table,
   type Tone,
 } from "@/ui";
 import {
   CREATED,
   hrefIn,
-  keyOf,
+  ListPage,
   linksTo,
+  metadataRows,
   NAME,
   NAMESPACE,
   NodeLink,
@@ -35,9 +33,8 @@ import {
   type Status,
   StatusBadge,
   statusColumn,
-  useFiltered,
 } from "@/ui/resource";
-import { progressOf, type Snapshot, SnapshotDialog, SnapshotTable } from "./snapshots";
+import { progressOf, SnapshotDialog, SnapshotTable } from "./snapshots";
 
 type Volume = Schema<"PersistentVolume">;
 
@@ -84,33 +81,22 @@ const COLUMNS: Column<Volume>[] = [
     width: 230,
     hide: "tablet",
   },
-  {
-    header: "Replicas",
-    value: (volume) => volume.status?.attachments.length,
-    width: 90,
-    align: "right",
-    hide: "tablet",
-  },
+  numberColumn("Replicas", (volume) => volume.status?.attachments.length, { width: 90, hide: "tablet" }),
   CREATED,
 ];
 
 export function VolumesPage() {
   return (
-    <Page title="Volumes" description="Disk space on one node that outlives replicas.">
-      <Table
-        label="volumes"
-        of={useLive("WatchVolumes", useNamespace().scope)}
-        columns={COLUMNS}
-        rowKey={keyOf}
-        href={hrefIn("volumes")}
-        sort="Name"
-        empty={
-          <Empty icon={HardDrive} title="No volumes">
-            A persistent volume keeps a workload's files when its replicas are replaced.
-          </Empty>
-        }
-      />
-    </Page>
+    <ListPage
+      title="Volumes"
+      description="Disk space on one node that outlives replicas."
+      icon={HardDrive}
+      of={useLive("WatchVolumes", useNamespace().scope)}
+      columns={COLUMNS}
+      href={hrefIn("volumes")}
+    >
+      A persistent volume keeps a workload's files when its replicas are replaced.
+    </ListPage>
   );
 }
 
@@ -131,8 +117,8 @@ function TransferNotice({ transfer }: { transfer: Schema<"VolumeTransfer"> }) {
 function VolumeView({ volume }: { volume: Volume }) {
   const { namespace, name } = nameOf(volume);
   const { spec, status } = volume;
-  const isOwn = useCallback((snapshot: Snapshot) => snapshot.spec?.volume === name, [name]);
-  const snapshots = useFiltered(useLive("WatchVolumeSnapshots", { namespace }), isOwn);
+  const { data, error } = useLive("WatchVolumeSnapshots", { namespace });
+  const snapshots = useMemo(() => data?.filter((snapshot) => snapshot.spec?.volume === name), [data, name]);
   const policy = spec?.snapshots;
   const keeps = [
     policy?.keep && `the newest ${policy.keep}`,
@@ -155,8 +141,7 @@ function VolumeView({ volume }: { volume: Volume }) {
               ["Node", status?.nodeId ? <NodeLink key="node" id={status.nodeId} /> : "Chosen with its first replica"],
               ["Used", <Usage key="used" volume={volume} />],
               ["Replicas", linksTo("replicas", namespace, status?.attachments ?? [])],
-              ["Labels", <Labels key="labels" labels={volume.metadata?.labels} />],
-              ["Created", formatTime(volume.createdAtMs)],
+              ...metadataRows(volume),
             ]}
           />
         </Card>
@@ -183,7 +168,7 @@ function VolumeView({ volume }: { volume: Volume }) {
         </Card>
       </div>
       <Card title="Snapshots" flush>
-        <SnapshotTable of={snapshots} ofOneVolume />
+        <SnapshotTable of={{ data: snapshots, error }} ofOneVolume />
       </Card>
     </>
   );

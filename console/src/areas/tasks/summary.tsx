@@ -1,6 +1,5 @@
 // The data that a task shows, for a reader who does not know JSON.
-import { capitalize, KeyValue } from "@/ui";
-import { JsonBlock } from "@/ui/json";
+import { capitalize, JsonBlock, KeyValue } from "@/ui";
 
 const ENTRIES_MAX = 50;
 const VALUES_MAX = 500;

@@ -5,7 +5,7 @@ import "bpmn-js/dist/assets/bpmn-js.css";
 import type Canvas from "diagram-js/lib/core/Canvas";
 import type ElementRegistry from "diagram-js/lib/core/ElementRegistry";
 import type Overlays from "diagram-js/lib/features/overlays/Overlays";
-import { type KeyboardEvent, type PointerEvent, type ReactNode, useEffect, useRef, useState } from "react";
+import { type KeyboardEvent, type ReactNode, useEffect, useRef, useState } from "react";
 import { Loading, plural } from "@/ui";
 import { useWidth, ZoomButtons } from "@/ui/zoom";
 import "./bpmn.css";
@@ -164,7 +164,10 @@ export default function Bpmn({ xml, steps, run, selected, fallback }: BpmnProps)
           const id = idAt(target);
           if (id && target.matches(":focus-visible")) canvas?.scrollToElement(id, MARGIN);
         }}
-        {...dragByTouch(canvas)}
+        // The viewer follows only a mouse.
+        onPointerMove={({ pointerType, movementX: dx, movementY: dy }) =>
+          pointerType === "touch" && canvas?.scroll({ dx, dy })
+        }
       />
       {!viewer && <Loading />}
       {canvas && (
@@ -172,13 +175,4 @@ export default function Bpmn({ xml, steps, run, selected, fallback }: BpmnProps)
       )}
     </div>
   );
-}
-
-/** The viewer follows only a mouse. */
-function dragByTouch(canvas: Canvas | undefined) {
-  return {
-    onPointerMove({ pointerType, movementX, movementY }: PointerEvent) {
-      if (pointerType === "touch") canvas?.scroll({ dx: movementX, dy: movementY });
-    },
-  };
 }

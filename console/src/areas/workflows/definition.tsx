@@ -1,11 +1,8 @@
 // What the author wrote about one step.
 import { useMemo } from "react";
 import type { Schema } from "@/api";
-import { KeyValue } from "@/ui";
-import { JsonBlock } from "@/ui/json";
-import type { Step } from "./states";
-
-type Version = Schema<"WorkflowVersionView">;
+import { JsonBlock, KeyValue } from "@/ui";
+import type { Step, Version } from "./states";
 
 // These hold the author's own JSON, in which an empty value has a meaning.
 const VERBATIM = new Set([

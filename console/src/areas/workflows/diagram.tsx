@@ -16,16 +16,14 @@ import {
   Workflow,
 } from "lucide-react";
 import { lazy, Suspense } from "react";
-import { type Schema, useApi } from "@/api";
+import { useApi } from "@/api";
 import { Card, formatCount, type Loadable, Loading, useParam } from "@/ui";
 import type { GraphNode } from "@/ui/graph";
 import { selectStep } from "./panel";
-import { nameOf, type Run, type Step, stateOfStep, styleOfState } from "./states";
+import { nameOf, type Run, type Step, stateOfStep, styleOfState, type Version } from "./states";
 
 const Graph = lazy(() => import("@/ui/graph"));
 const Bpmn = lazy(() => import("./bpmn"));
-
-type Version = Schema<"WorkflowVersionView">;
 
 const ICONS: Record<string, LucideIcon> = {
   job: Box,

@@ -2,7 +2,7 @@
 import { useQueries } from "@tanstack/react-query";
 import { CirclePlay } from "lucide-react";
 import { type KeyboardEvent, useLayoutEffect, useRef, useState } from "react";
-import { call, type Schema, useApi } from "@/api";
+import { call, useApi } from "@/api";
 import { Async, Button, Card, Empty, formatDuration, formatTime, Link, useParam } from "@/ui";
 import { Pager } from "./runs";
 import {
@@ -17,6 +17,7 @@ import {
   stepPath,
   styleOfState,
   tookMs,
+  type Version,
 } from "./states";
 
 const RUNS = 25;
@@ -59,7 +60,7 @@ function moveFocus(event: KeyboardEvent<HTMLTableElement>): void {
   event.preventDefault();
 }
 
-export function depthOf(steps: Map<string, Step>, step: Step | undefined): number {
+function depthOf(steps: Map<string, Step>, step: Step | undefined): number {
   return step?.scope ? 1 + depthOf(steps, steps.get(step.scope)) : 0;
 }
 
@@ -148,7 +149,7 @@ function Cells({ steps, runs }: { steps: Step[]; runs: Run[] }) {
   );
 }
 
-export function Grid({ version }: { version: Schema<"WorkflowVersionView"> }) {
+export function Grid({ version }: { version: Version }) {
   const [pageToken] = useParam("until");
   const input = { namespace: version.namespace, workflow: version.name, pageSize: RUNS, pageToken };
   const page = useApi("ListWorkflowRuns", input, { everyMs: 3000, keepPrevious: true });

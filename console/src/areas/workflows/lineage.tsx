@@ -20,6 +20,7 @@ import {
   Table,
   Time,
   type Tone,
+  timeColumn,
   useParam,
 } from "@/ui";
 import type { GraphNode } from "@/ui/graph";
@@ -157,14 +158,7 @@ const COLUMNS: Column<Dataset>[] = [
   { header: "Status", value: (row) => stateOf(row)[0], cell: (row) => <DatasetBadge dataset={row} />, width: 124 },
   { header: "Written by", value: (row) => workflowsOf(row.writers), hide: "phone" },
   { header: "Read by", value: (row) => workflowsOf(row.readers), hide: "tablet" },
-  {
-    header: "Last write",
-    value: (row) => Number(row.lastWrite?.timeMs ?? 0),
-    cell: (row) => <Time ms={row.lastWrite?.timeMs} />,
-    width: 110,
-    align: "right",
-    hide: "phone",
-  },
+  timeColumn("Last write", (row) => row.lastWrite?.timeMs, { width: 110 }),
 ];
 
 function DatasetsPage() {

@@ -7,10 +7,6 @@ export function selectStep(step: string, token = ""): void {
   setParams({ step, token, attempt: "" });
 }
 
-export function Split({ children }: { children: ReactNode }) {
-  return <div className="split">{children}</div>;
-}
-
 export function Panel({ title, badge, children }: { title: string; badge: ReactNode; children: ReactNode }) {
   const header = useRef<HTMLElement>(null);
   useEffect(() => {

@@ -1,6 +1,6 @@
 import { Ban, RotateCw } from "lucide-react";
 import { type ReactNode, useMemo, useState } from "react";
-import { call, type Schema, useApi, useCan } from "@/api";
+import { call, useApi, useCan } from "@/api";
 import {
   Async,
   Button,
@@ -8,6 +8,7 @@ import {
   Checkbox,
   type Column,
   Confirm,
+  JsonBlock,
   Link,
   LinkButton,
   Notice,
@@ -21,12 +22,11 @@ import {
   Time,
   useParam,
 } from "@/ui";
-import { JsonBlock } from "@/ui/json";
 import { Diagram, progressOf, useVersion } from "./diagram";
 import { Facts } from "./facts";
 import { useRun } from "./history";
 import { ResolveButton } from "./incidents";
-import { Split, selectStep } from "./panel";
+import { selectStep } from "./panel";
 import {
   isLive,
   nameOf,
@@ -36,14 +36,13 @@ import {
   type Step,
   stateOfRun,
   stateOfStep,
+  TOOK,
   Took,
-  tookMs,
+  type Version,
   workflowPath,
 } from "./states";
 import { StepPanel } from "./step";
 import { HistoryTable, Timeline } from "./timeline";
-
-type Version = Schema<"WorkflowVersionView">;
 
 const NOTICES_MAX = 3;
 
@@ -195,13 +194,7 @@ function StepTable({ run }: { run: Run }) {
       { header: "Type", value: (step) => step.type, hide: "phone" },
       { header: "Progress", value: progressOf, hide: "tablet" },
       { header: "Error", value: (step) => step.error?.code, hide: "tablet" },
-      {
-        header: "Took",
-        value: (step) => tookMs(step, Date.now()),
-        cell: (step) => <Took of={step} />,
-        width: 96,
-        align: "right",
-      },
+      TOOK,
     ],
     [run],
   );
@@ -231,10 +224,10 @@ function Details({ run, version }: { run: Run; version: Version }) {
   const [selected] = useParam("step");
   const step = run.steps.find(({ id }) => id === selected);
   const beside = (view: ReactNode) => (
-    <Split>
+    <div className="split">
       {view}
       {step && <StepPanel key={step.id} run={run} version={version} step={step} />}
-    </Split>
+    </div>
   );
   return (
     <>
@@ -264,10 +257,10 @@ function Details({ run, version }: { run: Run; version: Version }) {
             label: version.spec?.bpmn ? "Diagram" : "Graph",
             content: beside(<Diagram version={version} run={run} />),
           },
-          { id: "steps", label: "Steps", content: beside(<StepTable run={run} />) },
-          { id: "timeline", label: "Timeline", content: beside(<Timeline run={run} />) },
-          { id: "data", label: "Data", content: <Values run={run} /> },
-          { id: "history", label: "History", content: <HistoryTable run={run} /> },
+          { label: "Steps", content: beside(<StepTable run={run} />) },
+          { label: "Timeline", content: beside(<Timeline run={run} />) },
+          { label: "Data", content: <Values run={run} /> },
+          { label: "History", content: <HistoryTable run={run} /> },
         ]}
       />
     </>

@@ -1,7 +1,7 @@
 import { ChevronLeft, ChevronRight, CirclePlay } from "lucide-react";
 import { type Input, useApi, useNamespace } from "@/api";
-import { Button, type Column, Empty, Page, Select, setParams, Table, Time, useParam } from "@/ui";
-import { type Run, runPath, StateBadge, stateOfRun, Took, tookMs } from "./states";
+import { Button, type Column, Empty, Page, Select, setParams, Table, timeColumn, useParam } from "@/ui";
+import { type Run, runPath, StateBadge, stateOfRun, TOOK } from "./states";
 
 const PHASES = ["Queued", "Running", "Succeeded", "Failed", "Cancelled"];
 
@@ -11,21 +11,8 @@ const COLUMNS: Column<Run>[] = [
   { header: "Status", value: stateOfRun, cell: (run) => <StateBadge state={stateOfRun(run)} />, width: 116 },
   { header: "Started by", value: (run) => (run.cause === "manual" ? run.actor : run.cause), hide: "tablet" },
   { header: "Error", value: (run) => (run.phase === "Failed" ? run.error?.code : undefined), hide: "phone" },
-  {
-    header: "Took",
-    value: (run) => tookMs(run, Date.now()),
-    cell: (run) => <Took of={run} />,
-    width: 90,
-    align: "right",
-    hide: "phone",
-  },
-  {
-    header: "Created",
-    value: (run) => Number(run.createdMs),
-    cell: (run) => <Time ms={run.createdMs} />,
-    width: 92,
-    align: "right",
-  },
+  { ...TOOK, width: 90, hide: "phone" },
+  timeColumn("Created", (run) => run.createdMs, { width: 92, hide: undefined }),
 ];
 
 /** Moves through the pages of runs. The position is in the URL, as `param`. */

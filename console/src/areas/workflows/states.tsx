@@ -1,4 +1,3 @@
-// How the states of runs and steps look.
 import {
   Ban,
   Check,
@@ -13,12 +12,13 @@ import {
   X,
 } from "lucide-react";
 import type { Schema } from "@/api";
-import { Badge, formatDuration, NONE, type Numeric, path, type Tone, useNow } from "@/ui";
+import { Badge, type Column, formatDuration, NONE, type Numeric, path, type Tone, useNow } from "@/ui";
 
 export type Run = Schema<"WorkflowRun">;
+export type Version = Schema<"WorkflowVersionView">;
 export type Step = Schema<"WorkflowRunStep">;
 
-export interface StateStyle {
+interface StateStyle {
   label: string;
   tone: Tone;
   icon: LucideIcon;
@@ -65,7 +65,9 @@ export function StateMark({ state }: { state: string }) {
   return <span className={`mark tone-${tone}`}>{Icon !== Circle && <Icon />}</span>;
 }
 
-export function tookMs({ startedMs, endedMs }: { startedMs: Numeric; endedMs: Numeric }, nowMs: number): number {
+type Timed = { startedMs: Numeric; endedMs: Numeric };
+
+export function tookMs({ startedMs, endedMs }: Timed, nowMs: number): number {
   return Number(startedMs) > 0 ? (Number(endedMs) || nowMs) - Number(startedMs) : 0;
 }
 
@@ -76,7 +78,15 @@ function Elapsed({ startedMs }: { startedMs: Numeric }) {
 }
 
 /** Counts up until the end is known. */
-export function Took({ of }: { of: { startedMs: Numeric; endedMs: Numeric } }) {
+export function Took({ of }: { of: Timed }) {
   if (!Number(of.startedMs)) return <span className="muted">{NONE}</span>;
   return Number(of.endedMs) ? formatTook(tookMs(of, 0)) : <Elapsed startedMs={of.startedMs} />;
 }
+
+export const TOOK: Column<Timed> = {
+  header: "Took",
+  value: (row) => tookMs(row, Date.now()),
+  cell: (row) => <Took of={row} />,
+  width: 96,
+  align: "right",
+};

@@ -1,21 +1,30 @@
 // One step of a run: its visits and their attempts, with input, output and log.
-import type { ReactNode } from "react";
-import { type Schema, useApi, useCan } from "@/api";
-import { Async, KeyValue, Link, Notice, SelectField, setParams, Time, useParam } from "@/ui";
-import { JsonBlock } from "@/ui/json";
+import { type ReactNode, useState } from "react";
+import { useApi, useCan } from "@/api";
+import { Async, JsonBlock, KeyValue, Link, Notice, Select, SelectField, setParams, Time, useParam } from "@/ui";
+import { LogView } from "@/ui/logs";
 import { Definition, specOf } from "./definition";
 import { progressOf } from "./diagram";
 import { useHistory, type Visit } from "./history";
 import { Panel } from "./panel";
-import { nameOf, type Run, runPath, StateBadge, type Step, stateOfStep, styleOfState, Took } from "./states";
-import { StepLog } from "./step-log";
+import {
+  nameOf,
+  type Run,
+  runPath,
+  StateBadge,
+  type Step,
+  stateOfStep,
+  styleOfState,
+  Took,
+  type Version,
+} from "./states";
 import { MoreHistory } from "./timeline";
 
 const CHOICES_MAX = 200;
 
 interface StepProps {
   run: Run;
-  version: Schema<"WorkflowVersionView">;
+  version: Version;
   step: Step;
 }
 
@@ -48,6 +57,23 @@ function Input({ run: { namespace, id }, token }: { run: Run; token: string }) {
         <JsonBlock label="input" value={input} />
       </Part>
     )
+  );
+}
+
+function StepLog(props: { run: Run; token: string; attempt: number; containers: string[] }) {
+  const { run, token, attempt, containers } = props;
+  const [container, setContainer] = useState(containers[0] ?? "");
+  return (
+    <LogView
+      rpc="GetStepLogs"
+      input={{ namespace: run.namespace, run: run.id, token, attempt, container, follow: true, tailLines: "5000" }}
+      name={`run-${run.id}-${token}-${attempt}`}
+      toolbar={
+        containers.length > 1 && (
+          <Select label="Container" value={container} options={containers} onChange={setContainer} />
+        )
+      }
+    />
   );
 }
 

@@ -1,19 +1,16 @@
 import { Play } from "lucide-react";
 import { lazy, Suspense, useId, useState } from "react";
-import { Can, type Schema, useAction, useApi } from "@/api";
-import { Async, Button, Card, CodeBlock, Dialog, Loading, navigate, Page, Tabs, Tag, useParam } from "@/ui";
-import { JsonBlock } from "@/ui/json";
+import { Can, useAction, useApi } from "@/api";
+import { Async, Button, Card, CodeBlock, Dialog, JsonBlock, Loading, navigate, Page, Tabs, Tag, useParam } from "@/ui";
 import { Definition, withoutDefaults } from "./definition";
 import { Diagram, useVersion } from "./diagram";
 import { Grid } from "./grid";
-import { Panel, Split } from "./panel";
+import { Panel } from "./panel";
 import { RunTable } from "./runs";
 import { PauseButton, WorkflowFacts } from "./schedule";
-import { nameOf, runPath } from "./states";
+import { nameOf, runPath, type Version } from "./states";
 
 const SchemaForm = lazy(() => import("@/ui/schema-form"));
-
-type Version = Schema<"WorkflowVersionView">;
 
 function StartDialog({ version, onClose }: { version: Version; onClose(): void }) {
   const id = useId();
@@ -50,14 +47,14 @@ function Outline({ version }: { version: Version }) {
   const [selected] = useParam("step");
   const step = version.steps.find(({ id }) => id === selected);
   return (
-    <Split>
+    <div className="split">
       <Diagram version={version} />
       {step && (
         <Panel key={step.id} title={nameOf(step)} badge={<Tag>{step.type}</Tag>}>
           <Definition version={version} step={step} open />
         </Panel>
       )}
-    </Split>
+    </div>
   );
 }
 
@@ -107,9 +104,9 @@ export function WorkflowPage({ namespace, name }: { namespace: string; name: str
                   label: version.spec?.bpmn ? "Diagram" : "Graph",
                   content: <Outline version={version} />,
                 },
-                { id: "grid", label: "Grid", content: <Grid version={version} /> },
-                { id: "runs", label: "Runs", content: <RunTable filter={key} /> },
-                { id: "source", label: "Source", content: <Source version={version} /> },
+                { label: "Grid", content: <Grid version={version} /> },
+                { label: "Runs", content: <RunTable filter={key} /> },
+                { label: "Source", content: <Source version={version} /> },
               ]}
             />
             {starting && <StartDialog version={version} onClose={() => setStarting(false)} />}

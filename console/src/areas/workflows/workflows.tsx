@@ -1,8 +1,9 @@
 import { Workflow as WorkflowIcon } from "lucide-react";
 import { type Schema, useApi, useLive, useNamespace } from "@/api";
-import { type Column, Empty, Link, Page, Table } from "@/ui";
+import { type Column, Link } from "@/ui";
+import { hrefIn, ListPage, NAME, NAMESPACE } from "@/ui/resource";
 import { hasSchedule, NextRun } from "./schedule";
-import { runPath, StateMark, stateOfRun, styleOfState, workflowPath } from "./states";
+import { runPath, StateMark, stateOfRun, styleOfState } from "./states";
 
 type Workflow = Schema<"Workflow">;
 
@@ -26,8 +27,8 @@ function RecentRuns({ workflow }: { workflow: Workflow }) {
 }
 
 const COLUMNS: Column<Workflow>[] = [
-  { header: "Name", value: (row) => row.metadata?.name },
-  { header: "Namespace", value: (row) => row.metadata?.namespace, width: 130, hide: "phone" },
+  NAME,
+  { ...NAMESPACE, width: 130 },
   { header: "Recent runs", cell: (row) => <RecentRuns workflow={row} />, width: 176 },
   { header: "Schedule", value: (row) => row.spec?.schedule?.cron, width: 130, hide: "tablet" },
   {
@@ -42,20 +43,15 @@ const COLUMNS: Column<Workflow>[] = [
 export function WorkflowsPage() {
   const workflows = useLive("WatchWorkflows", useNamespace().scope);
   return (
-    <Page title="Workflows" description="Steps that run in order: on demand, on a schedule or on a message.">
-      <Table
-        label="workflows"
-        of={workflows}
-        columns={COLUMNS}
-        sort="Name"
-        rowKey={(row) => Object.values(keyOf(row)).join("/")}
-        href={(row) => workflowPath(keyOf(row).namespace, keyOf(row).workflow)}
-        empty={
-          <Empty icon={WorkflowIcon} title="No workflows">
-            Add one with <code>cloudlessctl apply -f FILE</code>, from a manifest or a BPMN file.
-          </Empty>
-        }
-      />
-    </Page>
+    <ListPage
+      title="Workflows"
+      description="Steps that run in order: on demand, on a schedule or on a message."
+      icon={WorkflowIcon}
+      of={workflows}
+      columns={COLUMNS}
+      href={hrefIn("workflows")}
+    >
+      Add one with <code>cloudlessctl apply -f FILE</code>, from a manifest or a BPMN file.
+    </ListPage>
   );
 }

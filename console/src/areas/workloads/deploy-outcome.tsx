@@ -10,13 +10,13 @@ import {
   Link,
   Notice,
   Prose,
-  path,
   plural,
   Remedy,
   Table,
+  TableCard,
   type Tone,
 } from "@/ui";
-import { hrefIn, keyOf, NAME, type Status, statusColumn } from "@/ui/resource";
+import { hrefIn, keyOf, NAME, pageOf, type Status, statusColumn } from "@/ui/resource";
 import { type Workload, workloadStatus } from "./status";
 import { READY } from "./workload-list";
 
@@ -27,7 +27,7 @@ interface Problem {
   remedy: string;
 }
 
-interface Written {
+interface ResourceResult {
   kind: string;
   namespace: string;
   name: string;
@@ -38,7 +38,7 @@ interface Written {
 export interface Outcome {
   problems: Problem[];
   warnings: Problem[];
-  resources: Written[];
+  resources: ResourceResult[];
   plan?: Schema<"PlanWorkloadsResponse">;
 }
 
@@ -88,7 +88,7 @@ export function Problems({ outcome, onLine }: { outcome: Outcome; onLine(line: n
       {outcome.resources.map(
         (resource) =>
           resource.error && (
-            <Notice key={writtenKey(resource)} tone="danger" title={`${resource.kind} ${resource.name} is refused`}>
+            <Notice key={resultKey(resource)} tone="danger" title={`${resource.kind} ${resource.name} is refused`}>
               <ErrorText error={new ApiError(resource.error)} />
             </Notice>
           ),
@@ -98,31 +98,20 @@ export function Problems({ outcome, onLine }: { outcome: Outcome; onLine(line: n
   );
 }
 
-function writtenKey({ kind, namespace, name }: Written): string {
+function resultKey({ kind, namespace, name }: ResourceResult): string {
   return `${kind}/${namespace}/${name}`;
 }
 
-const COLLECTIONS: Record<string, string> = {
-  Workload: "workloads",
-  Service: "services",
-  Ingress: "ingresses",
-  Volume: "volumes",
-  Bucket: "buckets",
-  Workflow: "workflows",
-};
-
-function resourceColumns(applied: boolean): Column<Written>[] {
-  const status = ({ changed, error }: Written): Status => {
+function resourceColumns(applied: boolean): Column<ResourceResult>[] {
+  const status = ({ changed, error }: ResourceResult): Status => {
     if (error) return ["danger", "Refused"];
     if (changed === "created") return ["ok", applied ? "Created" : "Create"];
     return changed === "updated" ? ["info", applied ? "Updated" : "Update"] : ["neutral", "Unchanged"];
   };
-  const cell = ({ kind, namespace, name, error }: Written) =>
-    applied && !error && COLLECTIONS[kind] ? (
-      <Link href={path`/${COLLECTIONS[kind]}/${namespace}/${name}`}>{name}</Link>
-    ) : (
-      name
-    );
+  const cell = ({ kind, namespace, name, error }: ResourceResult) => {
+    const href = applied && !error && pageOf(kind.toLowerCase(), namespace, name);
+    return href ? <Link href={href}>{name}</Link> : name;
+  };
   return [
     { header: "Name", cell },
     { header: "Kind", cell: (resource) => resource.kind, width: 100 },
@@ -172,16 +161,15 @@ export function Plan({ outcome: { resources, plan }, action }: { outcome: Outcom
           {[...places].slice(0, 20).join("; ")}. Only persistent volumes keep data.
         </Notice>
       )}
-      <Card title="Plan" actions={action} flush>
-        <Table
-          label="resources"
-          of={{ data: resources }}
-          columns={PLANNED}
-          rowKey={writtenKey}
-          filter={false}
-          param="plan-"
-        />
-      </Card>
+      <TableCard
+        title="Plan"
+        actions={action}
+        label="resources"
+        rows={resources}
+        columns={PLANNED}
+        rowKey={resultKey}
+        param="plan-"
+      />
       {plan && (
         <Card title="Replicas" flush={changes.length > 0}>
           {changes.length ? (
@@ -204,7 +192,7 @@ export function Plan({ outcome: { resources, plan }, action }: { outcome: Outcom
 
 const PROGRESS: Column<Workload>[] = [NAME, statusColumn(workloadStatus, 130), READY];
 
-function Progress({ written }: { written: Written[] }) {
+function Progress({ written }: { written: ResourceResult[] }) {
   const spaces = new Set(written.map((resource) => resource.namespace));
   const live = useLive(
     "WatchWorkloads",
@@ -251,16 +239,14 @@ export function Applied({ outcome }: { outcome: Outcome }) {
         </Notice>
       )}
       {workloads.length > 0 && <Progress written={workloads} />}
-      <Card title="Applied" flush>
-        <Table
-          label="resources"
-          of={{ data: outcome.resources }}
-          columns={APPLIED}
-          rowKey={writtenKey}
-          filter={false}
-          param="plan-"
-        />
-      </Card>
+      <TableCard
+        title="Applied"
+        label="resources"
+        rows={outcome.resources}
+        columns={APPLIED}
+        rowKey={resultKey}
+        param="plan-"
+      />
     </>
   );
 }

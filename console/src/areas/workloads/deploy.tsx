@@ -22,7 +22,7 @@ import { type EditorHandle, ManifestEditor } from "./manifest-editor";
 
 const FILE_BYTES_MAX = 1 << 20;
 
-interface Draft {
+interface DeployForm {
   text: string;
   namespace: string;
   project: string;
@@ -43,7 +43,7 @@ function variablesOf(text: string): Record<string, string> {
 function Deploy() {
   const { target } = useNamespace();
   const namespaces = useNamespaces();
-  const [draft, setDraft] = useState<Draft>({ text: "", namespace: target, project: "", variables: "" });
+  const [draft, setDraft] = useState<DeployForm>({ text: "", namespace: target, project: "", variables: "" });
   const editor = useRef<EditorHandle>(null);
   const results = useRef<HTMLDivElement>(null);
   const step = useMutation({
@@ -57,7 +57,7 @@ function Deploy() {
     },
   });
   // A plan is valid only for the input that it was made from.
-  const edit = (changes: Partial<Draft>) => {
+  const edit = (changes: Partial<DeployForm>) => {
     setDraft((current) => ({ ...current, erase: undefined, ...changes }));
     step.reset();
   };

@@ -4,11 +4,8 @@ import {
   Async,
   Card,
   type Column,
-  Empty,
   formatBytes,
-  formatTime,
   KeyValue,
-  Labels,
   Link,
   Message,
   NONE,
@@ -16,13 +13,14 @@ import {
   Page,
   path,
   Remedy,
-  Table,
+  TableCard,
   Time,
 } from "@/ui";
 import {
   CREATED,
   hrefIn,
-  keyOf,
+  ListPage,
+  metadataRows,
   NAME,
   NAMESPACE,
   nameOf,
@@ -124,21 +122,16 @@ const COLUMNS: Column<Ingress>[] = [
 
 export function IngressesPage() {
   return (
-    <Page title="Ingresses" description="Routes from outside the fabric to services.">
-      <Table
-        label="ingresses"
-        of={useLive("WatchIngresses", useNamespace().scope)}
-        columns={COLUMNS}
-        rowKey={keyOf}
-        href={hrefIn("ingresses")}
-        sort="Name"
-        empty={
-          <Empty icon={Globe} title="No ingresses">
-            An ingress publishes services under a host name, with HTTPS.
-          </Empty>
-        }
-      />
-    </Page>
+    <ListPage
+      title="Ingresses"
+      description="Routes from outside the fabric to services."
+      icon={Globe}
+      of={useLive("WatchIngresses", useNamespace().scope)}
+      columns={COLUMNS}
+      href={hrefIn("ingresses")}
+    >
+      An ingress publishes services under a host name, with HTTPS.
+    </ListPage>
   );
 }
 
@@ -173,25 +166,14 @@ function IngressView({ ingress }: { ingress: Ingress }) {
       ))}
       <div className="columns">
         <div className="stack">
-          <Card title="Routes" flush>
-            <Table
-              label="routes"
-              of={{ data: routes }}
-              columns={ROUTES}
-              rowKey={(route) => String(routes.indexOf(route))}
-              filter={false}
-            />
-          </Card>
+          <TableCard title="Routes" rows={routes} columns={ROUTES} rowKey={(route) => String(routes.indexOf(route))} />
           {!!status?.certificates.length && (
-            <Card title="Certificates" flush>
-              <Table
-                label="certificates"
-                of={{ data: status.certificates }}
-                columns={CERTIFICATES}
-                rowKey={(certificate) => certificate.host}
-                filter={false}
-              />
-            </Card>
+            <TableCard
+              title="Certificates"
+              rows={status.certificates}
+              columns={CERTIFICATES}
+              rowKey={(certificate) => certificate.host}
+            />
           )}
         </div>
         <Card title="Ingress">
@@ -203,8 +185,7 @@ function IngressView({ ingress }: { ingress: Ingress }) {
               spec?.basicAuth?.secret && ["Basic auth", `Users of secret ${spec.basicAuth.secret}`],
               ["Open to", spec?.allowFrom.join(", ") || "Any address"],
               Number(spec?.maxBodySizeBytes) > 0 && ["Largest body", formatBytes(spec?.maxBodySizeBytes)],
-              ["Labels", <Labels key="labels" labels={ingress.metadata?.labels} />],
-              ["Created", formatTime(ingress.createdAtMs)],
+              ...metadataRows(ingress),
             ]}
           />
         </Card>

@@ -1,6 +1,18 @@
 // Why a replica is on its node, or what would make a pending one fit.
 import { type Schema, useApi } from "@/api";
-import { Async, Card, type Column, capitalize, formatBytes, Message, Notice, Prose, plural, Table, Time } from "@/ui";
+import {
+  Async,
+  Card,
+  type Column,
+  capitalize,
+  formatBytes,
+  Message,
+  Notice,
+  Prose,
+  plural,
+  TableCard,
+  Time,
+} from "@/ui";
 import { ScoreChart } from "./score-chart";
 import { isPending, type Replica } from "./status";
 
@@ -82,16 +94,14 @@ function Decision({ title, decision }: { title: string; decision: Schema<"Placem
         </Card>
       )}
       {rejections.length > 0 && (
-        <Card title="Nodes that were ruled out" flush>
-          <Table
-            label="filters"
-            of={{ data: rejections }}
-            columns={REJECTIONS}
-            rowKey={(each) => each.filter + each.reason}
-            filter={false}
-            param="filters-"
-          />
-        </Card>
+        <TableCard
+          title="Nodes that were ruled out"
+          label="filters"
+          rows={rejections}
+          columns={REJECTIONS}
+          rowKey={(each) => each.filter + each.reason}
+          param="filters-"
+        />
       )}
     </>
   );

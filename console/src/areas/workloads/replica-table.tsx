@@ -1,7 +1,7 @@
 import { Box } from "lucide-react";
 import { useMemo } from "react";
 import { useCan, useLive } from "@/api";
-import { type Column, Empty, Link, type Loadable, path, Table } from "@/ui";
+import { type Column, Empty, Link, type Loadable, numberColumn, path, Table } from "@/ui";
 import { CREATED, nodeColumn, statusColumn } from "@/ui/resource";
 import { type Replica, replicaStatus, restartsOf } from "./status";
 
@@ -30,13 +30,7 @@ function columnsOf(without: string | undefined, away: ReadonlySet<string>): Colu
     },
     without !== "Node" && nodeColumn((replica) => replica.nodeId),
     ofOneWorkload && { header: "Address", value: (replica) => replica.status?.address, width: 140, hide: "tablet" },
-    ofOneWorkload && {
-      header: "Revision",
-      value: (replica) => Number(replica.generation),
-      width: 84,
-      align: "right",
-      hide: "tablet",
-    },
+    ofOneWorkload && numberColumn("Revision", (replica) => replica.generation, { width: 84, hide: "tablet" }),
     { header: "Restarts", value: restartsOf, width: 84, align: "right", hide: "phone" },
     CREATED,
   ];

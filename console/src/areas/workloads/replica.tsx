@@ -1,4 +1,3 @@
-// All replicas, and one of them.
 import { Trash2 } from "lucide-react";
 import { useState } from "react";
 import { Can, call, type Schema, useApi, useCan, useLive, useNamespace } from "@/api";
@@ -17,9 +16,10 @@ import {
   navigate,
   Page,
   path,
-  Table,
+  TableCard,
   Tabs,
   Time,
+  timeColumn,
   useParam,
 } from "@/ui";
 import { EventList } from "@/ui/events";
@@ -56,13 +56,7 @@ const CONTAINERS: Column<ContainerStatus>[] = [
     hide: "phone",
   },
   { header: "Restarts", value: (container) => container.restartCount, width: 84, align: "right" },
-  {
-    header: "Started",
-    cell: (container) => <Time ms={container.startedAtMs} />,
-    width: 96,
-    align: "right",
-    hide: "phone",
-  },
+  timeColumn("Started", (container) => container.startedAtMs, { width: 96, value: undefined }),
 ];
 
 function Overview({ replica }: { replica: Replica }) {
@@ -102,16 +96,13 @@ function Overview({ replica }: { replica: Replica }) {
           ]}
         />
       </Card>
-      <Card title="Containers" flush>
-        <Table
-          label="containers"
-          of={{ data: status?.containers ?? [] }}
-          columns={CONTAINERS}
-          rowKey={(container) => container.name}
-          filter={false}
-          empty={<Empty title="No container has started" />}
-        />
-      </Card>
+      <TableCard
+        title="Containers"
+        rows={status?.containers ?? []}
+        columns={CONTAINERS}
+        rowKey={(container) => container.name}
+        empty={<Empty title="No container has started" />}
+      />
     </div>
   );
 }
@@ -131,19 +122,11 @@ function ReplicaView({ replica, status, gone }: { replica: Replica; status: Stat
       )}
       <Tabs
         tabs={[
-          { id: "overview", label: "Overview", content: <Overview replica={replica} /> },
-          useCan("Logs", namespace) && { id: "logs", label: "Logs", content: <ReplicaLogs replica={replica} /> },
-          useCan("Exec", namespace) && {
-            id: "terminal",
-            label: "Terminal",
-            content: <ReplicaTerminal replica={replica} />,
-          },
-          {
-            id: "placement",
-            label: "Placement",
-            content: <Placement namespace={namespace} workload={workload} replica={replica} />,
-          },
-          { id: "events", label: "Events", content: <EventList namespace={namespace} resource={`replica/${id}`} /> },
+          { label: "Overview", content: <Overview replica={replica} /> },
+          useCan("Logs", namespace) && { label: "Logs", content: <ReplicaLogs replica={replica} /> },
+          useCan("Exec", namespace) && { label: "Terminal", content: <ReplicaTerminal replica={replica} /> },
+          { label: "Placement", content: <Placement namespace={namespace} workload={workload} replica={replica} /> },
+          { label: "Events", content: <EventList namespace={namespace} resource={`replica/${id}`} /> },
         ]}
       />
     </>

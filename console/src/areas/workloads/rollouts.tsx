@@ -16,6 +16,7 @@ import {
   Tag,
   Time,
   type Tone,
+  timeColumn,
 } from "@/ui";
 import { CREATED, nameOf, type Status, statusColumn } from "@/ui/resource";
 import { hasRuns, sourcesOf, type Workload } from "./status";
@@ -105,13 +106,7 @@ export function Revisions({ workload }: { workload: Workload }) {
       },
       { header: "Image", value: (revision) => sourcesOf(revision.spec) },
       { header: "Cause", value: (revision) => revision.changeCause, hide: "phone" },
-      {
-        header: "Rolled out",
-        cell: (revision) => <Time ms={revision.completedAtMs} />,
-        width: 96,
-        align: "right",
-        hide: "phone",
-      },
+      timeColumn("Rolled out", (revision) => revision.completedAtMs, { width: 96, value: undefined }),
       CREATED,
       {
         header: "",

@@ -1,12 +1,13 @@
 import { Network } from "lucide-react";
 import { useMemo } from "react";
 import { type Schema, useLive, useNamespace } from "@/api";
-import { Async, Card, type Column, Empty, formatTime, KeyValue, Labels, Link, Page, path, plural, Table } from "@/ui";
+import { Async, Card, type Column, Empty, KeyValue, Labels, Link, Page, path, plural, TableCard } from "@/ui";
 import {
   CREATED,
   hrefIn,
-  keyOf,
+  ListPage,
   linksTo,
+  metadataRows,
   NAME,
   NAMESPACE,
   nameOf,
@@ -77,21 +78,16 @@ const COLUMNS: Column<Service>[] = [
 
 export function ServicesPage() {
   return (
-    <Page title="Services" description="Stable names and addresses inside the fabric.">
-      <Table
-        label="services"
-        of={useLive("WatchServices", useNamespace().scope)}
-        columns={COLUMNS}
-        rowKey={keyOf}
-        href={hrefIn("services")}
-        sort="Name"
-        empty={
-          <Empty icon={Network} title="No services">
-            A service gives the replicas of a workload one name and address.
-          </Empty>
-        }
-      />
-    </Page>
+    <ListPage
+      title="Services"
+      description="Stable names and addresses inside the fabric."
+      icon={Network}
+      of={useLive("WatchServices", useNamespace().scope)}
+      columns={COLUMNS}
+      href={hrefIn("services")}
+    >
+      A service gives the replicas of a workload one name and address.
+    </ListPage>
   );
 }
 
@@ -126,21 +122,17 @@ function ServiceView({ service }: { service: Service }) {
               ? ["Workloads", linksTo("workloads", namespace, workloads)]
               : ["Selector", <Labels key="selector" labels={spec?.selector} />],
             ["Open to", [namespace, ...(spec?.allowFrom ?? [])].join(", ")],
-            ["Labels", <Labels key="labels" labels={service.metadata?.labels} />],
-            ["Created", formatTime(service.createdAtMs)],
+            ...metadataRows(service),
           ]}
         />
       </Card>
-      <Card title="Endpoints" flush>
-        <Table
-          label="endpoints"
-          of={{ data: service.endpoints }}
-          columns={columns}
-          rowKey={(endpoint) => `${endpoint.backend}/${endpoint.replicaId}/${endpoint.address}`}
-          filter={false}
-          empty={<Empty title="No replica is ready" />}
-        />
-      </Card>
+      <TableCard
+        title="Endpoints"
+        rows={service.endpoints}
+        columns={columns}
+        rowKey={(endpoint) => `${endpoint.backend}/${endpoint.replicaId}/${endpoint.address}`}
+        empty={<Empty title="No replica is ready" />}
+      />
     </div>
   );
 }

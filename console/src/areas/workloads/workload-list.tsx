@@ -1,7 +1,7 @@
 import { Boxes, Plus } from "lucide-react";
 import { Can, useCan, useLive, useNamespace } from "@/api";
-import { type Column, Empty, LinkButton, Meter, Page, Table } from "@/ui";
-import { CREATED, hrefIn, keyOf, NAME, NAMESPACE, statusColumn } from "@/ui/resource";
+import { type Column, LinkButton, Meter } from "@/ui";
+import { CREATED, hrefIn, ListPage, NAME, NAMESPACE, statusColumn } from "@/ui/resource";
 import { readiness, sourcesOf, typeOf, type Workload, workloadStatus } from "./status";
 
 export function Readiness({ workload }: { workload: Workload }) {
@@ -33,7 +33,7 @@ export function WorkloadsPage() {
   const workloads = useLive("WatchWorkloads", useNamespace().scope);
   const hint = useCan("ApplyWorkloads") && "Deploy a manifest, a Compose file or Kubernetes YAML to start one.";
   return (
-    <Page
+    <ListPage
       title="Workloads"
       description="The services and jobs that the fabric runs."
       actions={
@@ -43,20 +43,12 @@ export function WorkloadsPage() {
           </LinkButton>
         </Can>
       }
+      icon={Boxes}
+      of={workloads}
+      columns={COLUMNS}
+      href={hrefIn("workloads")}
     >
-      <Table
-        label="workloads"
-        of={workloads}
-        columns={COLUMNS}
-        rowKey={keyOf}
-        href={hrefIn("workloads")}
-        sort="Name"
-        empty={
-          <Empty icon={Boxes} title="No workloads">
-            {hint}
-          </Empty>
-        }
-      />
-    </Page>
+      {hint}
+    </ListPage>
   );
 }

@@ -1,4 +1,3 @@
-// One workload: its state, and tabs for what belongs to it.
 import { useMemo } from "react";
 import { useCan, useLive } from "@/api";
 import {
@@ -9,6 +8,7 @@ import {
   Message,
   NONE,
   Notice,
+  outOf,
   Page,
   plural,
   Stat,
@@ -52,18 +52,7 @@ function Stats({ workload, replicas }: { workload: Workload; replicas: Replica[]
   const { rollout, status, spec } = workload;
   return (
     <div className="stats workload-figures">
-      <Stat
-        label={hasRuns(workload) ? "Completions" : "Ready"}
-        value={
-          have === undefined ? (
-            NONE
-          ) : (
-            <>
-              {have} <small>of {want}</small>
-            </>
-          )
-        }
-      >
+      <Stat label={hasRuns(workload) ? "Completions" : "Ready"} value={have === undefined ? NONE : outOf(have, want)}>
         {status?.pending ? `${status.pending} pending` : nodes.size > 0 && `on ${plural(nodes.size, "node")}`}
       </Stat>
       <Stat label="Revision" value={workload.generation}>
@@ -97,7 +86,11 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
   const [tone] = workloadStatus(workload);
   const pending = replicas.data?.find(isPending);
   const message = workload.status?.message;
-  const none = <Empty title="No replica is on a node" />;
+  const withChoice = (View: typeof ReplicaLogs) => (
+    <ReplicaChoice of={replicas} none={<Empty title="No replica is on a node" />}>
+      {(replica, choice) => <View replica={replica} toolbar={choice} />}
+    </ReplicaChoice>
+  );
   return (
     <>
       {message && !pending && (tone === "warn" || tone === "danger") && (
@@ -110,7 +103,6 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
       <Tabs
         tabs={[
           {
-            id: "replicas",
             label: "Replicas",
             count: replicas.data?.length,
             content: (
@@ -120,28 +112,11 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
               </>
             ),
           },
-          useCan("Logs", namespace) && {
-            id: "logs",
-            label: "Logs",
-            content: (
-              <ReplicaChoice of={replicas} none={none}>
-                {(replica, choice) => <ReplicaLogs replica={replica} toolbar={choice} />}
-              </ReplicaChoice>
-            ),
-          },
-          useCan("Exec", namespace) && {
-            id: "terminal",
-            label: "Terminal",
-            content: (
-              <ReplicaChoice of={replicas} none={none}>
-                {(replica, choice) => <ReplicaTerminal replica={replica} toolbar={choice} />}
-              </ReplicaChoice>
-            ),
-          },
-          hasRuns(workload) && { id: "runs", label: "Runs", content: <Runs workload={workload} /> },
-          { id: "revisions", label: "Revisions", content: <Revisions workload={workload} /> },
+          useCan("Logs", namespace) && { label: "Logs", content: withChoice(ReplicaLogs) },
+          useCan("Exec", namespace) && { label: "Terminal", content: withChoice(ReplicaTerminal) },
+          hasRuns(workload) && { label: "Runs", content: <Runs workload={workload} /> },
+          { label: "Revisions", content: <Revisions workload={workload} /> },
           {
-            id: "placement",
             label: "Placement",
             content: (
               <ReplicaChoice of={replicas} pendingFirst none={<Placement namespace={namespace} workload={name} />}>
@@ -154,8 +129,8 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
               </ReplicaChoice>
             ),
           },
-          { id: "events", label: "Events", content: <WorkloadEvents namespace={namespace} name={name} /> },
-          { id: "details", label: "Details", content: <WorkloadDetails workload={workload} /> },
+          { label: "Events", content: <WorkloadEvents namespace={namespace} name={name} /> },
+          { label: "Details", content: <WorkloadDetails workload={workload} /> },
         ]}
       />
     </>

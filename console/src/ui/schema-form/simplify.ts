@@ -30,14 +30,14 @@ class TooLarge extends Error {}
 
 export function simplify(schema: unknown): RJSFSchema {
   try {
-    return new Walk(schema).field(schema, []);
+    return new Simplifier(schema).field(schema, []);
   } catch (error) {
     if (error instanceof TooLarge) return { $id: JSON_FIELD, ...texts(isObject(schema) ? schema : {}) };
     throw error;
   }
 }
 
-class Walk {
+class Simplifier {
   private left = PARTS_MAX;
 
   constructor(private readonly root: unknown) {}
