@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from google.protobuf import descriptor_pool, message_factory
-from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescriptor, MethodDescriptor
+from google.protobuf.descriptor import Descriptor, FieldDescriptor, MethodDescriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 from cloudless import __version__
@@ -59,12 +59,11 @@ class Api:
     """Every message and call of a descriptor set, with its comments."""
 
     def __init__(self, files: FileDescriptorSet) -> None:
-        pool = descriptor_pool.DescriptorPool()
+        self._pool = descriptor_pool.DescriptorPool()
         self.comments: dict[str, str] = {}  # by full name
         for file in files.file:
-            pool.Add(file)
+            self._pool.Add(file)
             self._read_comments(file)
-        self._pool = pool
 
     def method(self, route_method: str) -> MethodDescriptor:
         """The descriptor of a gRPC method path, `/package.Service/Method`."""
@@ -128,11 +127,11 @@ def _operation(api: Api, route: Route, schemas: dict[str, Any]) -> dict[str, Any
         operation["description"] = f"As {method.name}{fixed}."
     parameters = [_parameter(api, request, name, "path") for name in route.variables]
     if route.verb in ("GET", "DELETE"):
-        taken = {_path(request, name) for name in route.variables}
+        taken = {_fields(request, name) for name in route.variables}
         parameters += [
             _parameter(api, request, name, "query")
             for name in _parameters(request)
-            if _path(request, name) not in taken
+            if _fields(request, name) not in taken
         ]
     else:
         operation["requestBody"] = {"content": {"application/json": {"schema": _reference(api, request, schemas)}}}
@@ -143,18 +142,18 @@ def _operation(api: Api, route: Route, schemas: dict[str, Any]) -> dict[str, Any
         operation["parameters"] = parameters
     kind = route.plain.partition(";")[0] or ("application/x-ndjson" if stream else "application/json")
     schema = {"type": "string"} if route.plain else _reference(api, answer, schemas)
-    words = "A stream of JSON objects, one per line." if stream and not route.plain else "Success."
+    description = "A stream of JSON objects, one per line." if stream and not route.plain else "Success."
     refused = {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}}
     operation["responses"] = {
-        str(route.status): {"description": words, "content": {kind: {"schema": schema}}},
+        str(route.status): {"description": description, "content": {kind: {"schema": schema}}},
         "default": {"description": "Error.", "content": refused},
     }
     return operation
 
 
-def _path(request: Descriptor, name: str) -> tuple[str, ...]:
-    message = message_factory.GetMessageClass(request)()
-    return tuple(field.full_name for field in found(message, name))
+def _fields(request: Descriptor, name: str) -> tuple[FieldDescriptor, ...]:
+    """The path of fields that a URL parameter sets."""
+    return tuple(found(message_factory.GetMessageClass(request)(), name))
 
 
 def _parameters(request: Descriptor) -> Iterator[str]:
@@ -167,8 +166,7 @@ def _parameters(request: Descriptor) -> Iterator[str]:
 
 
 def _parameter(api: Api, request: Descriptor, name: str, place: str) -> dict[str, Any]:
-    message = message_factory.GetMessageClass(request)()
-    field = found(message, name)[-1]
+    field = _fields(request, name)[-1]
     parameter: dict[str, Any] = {"name": name, "in": place, "schema": _schema(api, field, {})}
     if place == "path":
         parameter["required"] = True
@@ -208,7 +206,7 @@ def _single(api: Api, field: FieldDescriptor, schemas: dict[str, Any]) -> Mappin
     if field.message_type is not None:
         return _reference(api, field.message_type, schemas)
     if field.enum_type is not None:
-        return {"type": "string", "enum": _values(field.enum_type)}
+        return {"type": "string", "enum": [value.name for value in field.enum_type.values]}
     if field.cpp_type in _INTEGERS:
         return _INTEGERS[field.cpp_type]
     if field.cpp_type == FieldDescriptor.CPPTYPE_BOOL:
@@ -216,10 +214,6 @@ def _single(api: Api, field: FieldDescriptor, schemas: dict[str, Any]) -> Mappin
     if field.cpp_type == FieldDescriptor.CPPTYPE_STRING:
         return {"type": "string", **({"format": "byte"} if field.type == FieldDescriptor.TYPE_BYTES else {})}
     return {"type": "number"}
-
-
-def _values(kind: EnumDescriptor) -> list[str]:
-    return [value.name for value in kind.values]
 
 
 def markdown(api: Api) -> Iterator[str]:
@@ -238,10 +232,10 @@ def markdown(api: Api) -> Iterator[str]:
         routes = sorted((route for route in ROUTES if route.method == name), key=lambda route: route.alias)
         http = ", ".join(f"`{route.verb} {route.path}`" for route in routes) or "gRPC only"
         comment = api.comments.get(method.full_name, "").replace("|", "\\|")
-        yield f"| `{method.name}` | {http} | {_who(rule)} | {comment} |"
+        yield f"| `{method.name}` | {http} | {_role(rule)} | {comment} |"
 
 
-def _who(rule: Rule) -> str:
+def _role(rule: Rule) -> str:
     if rule.role is None:
         return "any user"
     role = rule.role.lower()

@@ -64,7 +64,7 @@ disabled_plugins = [{disabled}]
 [plugins."io.containerd.metadata.v1.bolt"]
   content_sharing_policy = "{sharing}"
 """
-_NOT_NEEDED = (
+_DISABLED_PLUGINS = (
     "io.containerd.grpc.v1.cri",
     "io.containerd.cri.v1.images",
     "io.containerd.cri.v1.runtime",
@@ -142,7 +142,7 @@ class PrivateContainerd:
         """The version of the running daemon, such as 2.1.9. Raises ContainerdFailed."""
         process = self.process()
         if process is None:
-            raise ContainerdFailed("containerd does not run")
+            raise ContainerdFailed("containerd is not running")
         printed = subprocess.run([f"/proc/{process.pid}/exe", "--version"], capture_output=True, text=True, check=False)
         found = re.search(r" v?(\d+\.\d+\.\d+)", printed.stdout)
         return found[1] if found else "unknown"
@@ -158,7 +158,7 @@ class PrivateContainerd:
             raise ContainerdFailed(reason)
         for directory in (self.root, self.state, self.socket.parent):
             directory.mkdir(parents=True, exist_ok=True, mode=0o711)
-        disabled = list(_NOT_NEEDED)
+        disabled = list(_DISABLED_PLUGINS)
         if not overlay_possible(self.root):
             disabled.append("io.containerd.snapshotter.v1.overlayfs")
         config = self.directory / "config.toml"
@@ -188,10 +188,10 @@ class PrivateContainerd:
         deadline = time.monotonic() + _START_MS_MAX / 1000
         while not self._answers():
             if child.poll() is not None:
-                raise ContainerdFailed(f"containerd ended with {child.returncode}: {self._last_words()}")
+                raise ContainerdFailed(f"containerd exited with status {child.returncode}: {self._last_log_line()}")
             if time.monotonic() > deadline:
                 self.kill()
-                raise ContainerdFailed(f"containerd does not answer: {self._last_words()}")
+                raise ContainerdFailed(f"containerd does not answer: {self._last_log_line()}")
             time.sleep(0.02)
 
     def kill(self) -> None:
@@ -210,7 +210,7 @@ class PrivateContainerd:
         shims = with_arguments(lambda arguments: _is_shim_of(arguments, self.address))
         for process in (*shims, *leftovers):
             if not end(process, grace_ms=5000, signals=(signal.SIGKILL,)):
-                raise ContainerdFailed(f"process {process.pid} does not end")
+                raise ContainerdFailed(f"process {process.pid} does not exit")
         for bundle in bundles:
             self._remove_shim_socket(bundle)
             shutil.rmtree(_RUNC_STATE / bundle.parent.name / bundle.name, ignore_errors=True)
@@ -235,7 +235,7 @@ class PrivateContainerd:
     def _end(self, signals: tuple[int, ...]) -> None:
         process = self.process()
         if process is not None and not end(process, grace_ms=10_000, signals=signals):
-            raise ContainerdFailed(f"containerd (process {process.pid}) does not end")
+            raise ContainerdFailed(f"containerd (process {process.pid}) does not exit")
         if self._child is not None:
             self._child.wait()
             self._child = None
@@ -249,7 +249,7 @@ class PrivateContainerd:
                 return False
         return True
 
-    def _last_words(self) -> str:
+    def _last_log_line(self) -> str:
         lines = self.log.read_text(errors="replace").splitlines()
         return lines[-1] if lines else "its log is empty"
 

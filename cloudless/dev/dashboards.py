@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.dev.ingress_panels import INGRESS_ROW
-from cloudless.dev.panels import Dashboard, Panel, build
+from cloudless.dev.panels import Dashboard, Panel, build, by_instance, stat
 from cloudless.dev.promql import RATE, quantiles, rates
 from cloudless.dev.storage_dashboard import STORAGE
 from cloudless.dev.workflows_dashboard import WORKFLOWS
@@ -20,35 +20,18 @@ from cloudless.dev.workflows_dashboard import WORKFLOWS
 FABRIC: Final = Dashboard(
     name="fabric",
     title="Fabric",
-    variables={},
     rows={
         "Summary": [
-            Panel("Nodes ready", {"": 'sum(cloudless_nodes{state="Ready"})'}, kind="stat", width=4),
-            Panel(
-                "Nodes unreachable or lost",
-                {"": 'sum(cloudless_nodes{state=~"Unreachable|Lost"})'},
-                kind="stat",
-                limits=(1,),
-                width=4,
-            ),
-            Panel("Replicas ready", {"": 'sum(cloudless_replicas{phase="Ready"})'}, kind="stat", width=4),
-            Panel(
-                "Pending replicas",
-                {"": 'sum(cloudless_replicas{phase="Pending"})'},
-                kind="stat",
-                limits=(1,),
-                width=4,
-            ),
-            Panel(
+            stat("Nodes ready", 'sum(cloudless_nodes{state="Ready"})'),
+            stat("Nodes unreachable or lost", 'sum(cloudless_nodes{state=~"Unreachable|Lost"})', 1),
+            stat("Replicas ready", 'sum(cloudless_replicas{phase="Ready"})'),
+            stat("Pending replicas", 'sum(cloudless_replicas{phase="Pending"})', 1),
+            stat(
                 "Services below desired replicas",
-                {"": "count(cloudless_workload_replicas_ready < cloudless_workload_replicas_desired) or vector(0)"},
-                kind="stat",
-                limits=(1,),
-                width=4,
+                "count(cloudless_workload_replicas_ready < cloudless_workload_replicas_desired) or vector(0)",
+                1,
             ),
-            Panel(
-                "Alerts", {"": 'count(ALERTS{alertstate="firing"}) or vector(0)'}, kind="stat", limits=(1, 3), width=4
-            ),
+            stat("Alerts", 'count(ALERTS{alertstate="firing"}) or vector(0)', 1, 3),
         ],
         "Capacity": [
             Panel("CPU", {"{{amount}}": "sum by (amount) (cloudless_cpu_cores)"}, about="Cores of the ready nodes."),
@@ -63,12 +46,12 @@ FABRIC: Final = Dashboard(
         "Coordinators": [
             Panel("Requests", rates("cloudless_grpc_requests_total", "code"), "reqps", stacked=True),
             Panel("Request latency", quantiles("cloudless_grpc_request_duration_seconds"), "s"),
-            Panel("Agents connected", {"{{instance}}": "cloudless_sessions"}, stacked=True),
-            Panel("Heartbeats", {"{{instance}}": f"rate(cloudless_heartbeats_total{RATE})"}, "ops"),
+            by_instance("Agents connected", "cloudless_sessions", stacked=True),
+            by_instance("Heartbeats", f"rate(cloudless_heartbeats_total{RATE})", "ops"),
             Panel("Sessions ended", rates("cloudless_sessions_ended_total", "cause"), "ops"),
-            Panel(
+            by_instance(
                 "Event loop lag",
-                {"{{instance}}": "instance:cloudless_event_loop_lateness_seconds:p99_rate5m"},
+                "instance:cloudless_event_loop_lateness_seconds:p99_rate5m",
                 "s",
                 about="99th percentile of the delay before a due callback runs.",
                 limits=(0.1, 0.5),
@@ -117,12 +100,10 @@ NODES: Final = Dashboard(
         ],
         "Agent metrics (scraped devices only)": [
             Panel("Resource pressure", {"{{instance}} {{resource}}": "cloudless_node_pressure"}, limits=(1,)),
-            Panel(
-                "Accepting work",
-                {"{{instance}}": "cloudless_owner_accepting"},
-                about="0: the owner's terms currently forbid new work.",
+            by_instance(
+                "Accepting work", "cloudless_owner_accepting", about="0: the owner's terms currently forbid new work."
             ),
-            Panel("Connected", {"{{instance}}": "cloudless_session_connected"}),
+            by_instance("Connected", "cloudless_session_connected"),
         ],
     },
 )
@@ -130,12 +111,11 @@ NODES: Final = Dashboard(
 SCHEDULING: Final = Dashboard(
     name="scheduling",
     title="Scheduling",
-    variables={},
     rows={
         "Decisions": [
             Panel("Scheduling decisions", rates("cloudless_scheduling_decisions_total", "result"), "ops"),
             Panel("Reconcile duration", quantiles("cloudless_reconcile_duration_seconds"), "s", limits=(0.02,)),
-            Panel("Reconcile queue depth", {"{{instance}}": "cloudless_reconcile_queue_depth"}),
+            by_instance("Reconcile queue depth", "cloudless_reconcile_queue_depth"),
             Panel("Plans", rates("cloudless_reconcile_total", "result"), "ops", about="Settled: no change was needed."),
             Panel(
                 "Score of the chosen nodes",
@@ -191,7 +171,7 @@ WORKLOADS: Final = Dashboard(
             Panel("Restarts", {"{{instance}} {{reason}}": f"rate(cloudless_replica_restarts_total{RATE})"}, "ops"),
             Panel("Failed health checks", rates("cloudless_probe_failures_total", "type"), "ops"),
             Panel("Evictions", rates("cloudless_evictions_total", "resource"), "ops"),
-            Panel("Replicas with an expired lease", {"{{instance}}": "cloudless_replicas_lease_expired"}, limits=(1,)),
+            by_instance("Replicas with an expired lease", "cloudless_replicas_lease_expired", limits=(1,)),
             Panel("Open logs, exec and copy streams", {"{{instance}} {{kind}}": "cloudless_agent_channels"}),
         ],
     },
@@ -200,15 +180,14 @@ WORKLOADS: Final = Dashboard(
 RAFT: Final = Dashboard(
     name="raft",
     title="Replicated log",
-    variables={},
     rows={
         "Leader election": [
-            Panel("Leader", {"{{instance}}": 'cloudless_raft_state{state="leader"}'}, stacked=True),
-            Panel("Term", {"{{instance}}": "cloudless_raft_term"}),
-            Panel("Leader changes", {"{{instance}}": "increase(cloudless_raft_leader_changes_total[1h])"}, limits=(4,)),
+            by_instance("Leader", 'cloudless_raft_state{state="leader"}', stacked=True),
+            by_instance("Term", "cloudless_raft_term"),
+            by_instance("Leader changes", "increase(cloudless_raft_leader_changes_total[1h])", limits=(4,)),
         ],
         "Writes": [
-            Panel("Writes", {"{{instance}}": f"rate(cloudless_raft_commit_duration_seconds_count{RATE})"}, "ops"),
+            by_instance("Writes", f"rate(cloudless_raft_commit_duration_seconds_count{RATE})", "ops"),
             Panel("Write latency", quantiles("cloudless_raft_commit_duration_seconds"), "s", limits=(1,)),
             Panel(
                 "Fsync latency",
@@ -217,11 +196,7 @@ RAFT: Final = Dashboard(
                 limits=(0.25,),
             ),
             Panel("Apply latency", quantiles("cloudless_raft_apply_duration_seconds"), "s"),
-            Panel(
-                "Writes forwarded to the leader",
-                {"{{instance}}": f"rate(cloudless_raft_forwarded_total{RATE})"},
-                "ops",
-            ),
+            by_instance("Writes forwarded to the leader", f"rate(cloudless_raft_forwarded_total{RATE})", "ops"),
             Panel(
                 "Replication lag",
                 {"{{member}}": "cloudless_raft_peer_lag_entries"},
@@ -229,8 +204,8 @@ RAFT: Final = Dashboard(
             ),
         ],
         "Storage and transport": [
-            Panel("Free disk space for the log", {"{{instance}}": "cloudless_raft_disk_free_bytes"}, "bytes"),
-            Panel("Latest snapshot size", {"{{instance}}": "cloudless_raft_snapshot_size_bytes"}, "bytes"),
+            by_instance("Free disk space for the log", "cloudless_raft_disk_free_bytes", "bytes"),
+            by_instance("Latest snapshot size", "cloudless_raft_snapshot_size_bytes", "bytes"),
             Panel("Traffic between coordinators", rates("cloudless_raft_transport_bytes_total", "direction"), "Bps"),
         ],
     },
@@ -266,9 +241,9 @@ NETWORK: Final = Dashboard(
                 rates("cloudless_network_handshakes_total", "result", where=_AGENT),
                 "ops",
             ),
-            Panel(
+            by_instance(
                 "Unreachable peers",
-                {"{{instance}}": f"cloudless_network_unreached{_AGENT}"},
+                f"cloudless_network_unreached{_AGENT}",
                 about="As of the last attempt. `cloudlessctl network doctor` reports the cause.",
             ),
             Panel(
@@ -295,7 +270,7 @@ NETWORK: Final = Dashboard(
             ),
         ],
         "Services": [
-            Panel("Services", {"{{instance}}": "cloudless_services"}),
+            by_instance("Services", "cloudless_services"),
             Panel(
                 "Service programming latency",
                 quantiles("cloudless_services_programmed_seconds", where=_AGENT),
@@ -314,10 +289,10 @@ NETWORK: Final = Dashboard(
                 quantiles("cloudless_network_setup_seconds", where=_AGENT),
                 "s",
             ),
-            Panel("Addresses in use", {"{{instance}}": f"cloudless_network_addresses_used{_AGENT}"}),
-            Panel(
+            by_instance("Addresses in use", f"cloudless_network_addresses_used{_AGENT}"),
+            by_instance(
                 "Egress denials",
-                {"{{instance}}": f"rate(cloudless_egress_denied_total{_AGENT}{RATE})"},
+                f"rate(cloudless_egress_denied_total{_AGENT}{RATE})",
                 "pps",
                 about="Packets denied by workloads' egress rules. The agents' logs list the destinations.",
             ),
@@ -328,7 +303,6 @@ NETWORK: Final = Dashboard(
 RUNTIME: Final = Dashboard(
     name="runtime",
     title="Runtime and policy",
-    variables={},
     rows={
         "Containers": [
             Panel(
@@ -345,11 +319,7 @@ RUNTIME: Final = Dashboard(
         "Images": [
             Panel("Pulls", rates("cloudless_image_pulls_total", "result"), "ops"),
             Panel("Pull traffic by source", rates("cloudless_image_pulled_bytes_total", "source"), "Bps"),
-            Panel(
-                "Traffic served to other nodes",
-                {"{{instance}}": f"rate(cloudless_image_served_bytes_total{RATE})"},
-                "Bps",
-            ),
+            by_instance("Traffic served to other nodes", f"rate(cloudless_image_served_bytes_total{RATE})", "Bps"),
         ],
         "Persistent volumes": [
             Panel("Volumes", {"{{phase}}": "sum by (phase) (cloudless_volumes)"}, width=12),
@@ -364,24 +334,24 @@ RUNTIME: Final = Dashboard(
             ),
         ],
         "Policy and identity": [
-            Panel("Active policies", {"": "sum(cloudless_policies)"}, kind="stat", width=4),
+            stat("Active policies", "sum(cloudless_policies)"),
             Panel("Policy evaluations", rates("cloudless_policy_evaluations_total", "result"), "ops", width=10),
             Panel("Authentication failures", rates("cloudless_auth_failed_total", "reason"), "ops", width=10),
-            Panel(
+            by_instance(
                 "Time to certificate expiry",
-                {"{{instance}}": "cloudless_certificate_expiry_timestamp_seconds - time()"},
+                "cloudless_certificate_expiry_timestamp_seconds - time()",
                 "s",
                 about="Certificates are renewed at two thirds of their lifetime.",
                 width=12,
             ),
             Panel("Certificates issued", rates("cloudless_certificates_issued_total", "kind"), "ops", width=12),
-            Panel("Audit records", {"{{instance}}": "cloudless_audit_records"}, width=12),
-            Panel("Audit records waiting", {"{{instance}}": "cloudless_audit_queued_records"}, width=12),
+            by_instance("Audit records", "cloudless_audit_records", width=12),
+            by_instance("Audit records waiting", "cloudless_audit_queued_records", width=12),
         ],
         "Processes": [
-            Panel("CPU", {"{{instance}}": f'rate(process_cpu_seconds_total{{job="cloudless"}}{RATE})'}, "percentunit"),
-            Panel("Memory", {"{{instance}}": 'process_resident_memory_bytes{job="cloudless"}'}, "bytes"),
-            Panel("Open files", {"{{instance}}": 'process_open_fds{job="cloudless"}'}),
+            by_instance("CPU", f'rate(process_cpu_seconds_total{{job="cloudless"}}{RATE})', "percentunit"),
+            by_instance("Memory", 'process_resident_memory_bytes{job="cloudless"}', "bytes"),
+            by_instance("Open files", 'process_open_fds{job="cloudless"}'),
         ],
     },
 )

@@ -37,7 +37,7 @@ IMAGE = "cloudless.local/web:demo"
 WORKLOAD = "web"
 INTERRUPTED = 130  # a shell's exit status for SIGINT
 REPLICAS = 3
-_ENTRANCE_LABELS = {"storage.cloudless.io/gateway": "true", "ingress.cloudless.io/enabled": "true"}
+_GATEWAY_LABELS = {"storage.cloudless.io/gateway": "true", "ingress.cloudless.io/enabled": "true"}
 _AGENTS = tuple(
     AgentPlan(
         name=name,
@@ -45,7 +45,7 @@ _AGENTS = tuple(
         region="home",
         zone=zone,
         settings={"device-class": device, "owner-share": "0.25"},
-        labels=_ENTRANCE_LABELS if name == "vps" else {},
+        labels=_GATEWAY_LABELS if name == "vps" else {},
     )
     for index, (name, zone, device) in enumerate(
         (("desk", "study", "desktop"), ("laptop", "kitchen", "laptop"), ("vps", "cellar", "vps")), start=1
@@ -84,10 +84,8 @@ def why_no_containers() -> str:
 def fabric() -> LocalFabric:
     daemon = containerd.PrivateContainerd(DIRECTORY / "containerd")
     usable = not why_no_containers()
-    snapshotter = "overlayfs"
     DIRECTORY.mkdir(parents=True, exist_ok=True)
-    if usable:
-        snapshotter = "overlayfs" if containerd.overlay_possible(DIRECTORY) else "native"
+    snapshotter = "native" if usable and not containerd.overlay_possible(DIRECTORY) else "overlayfs"
     return LocalFabric(
         DIRECTORY,
         tag="cldemo",
@@ -198,13 +196,13 @@ def _pages(local: LocalFabric) -> list[tuple[str, str, str, str]]:
         status = replica["status"]
         url = f"http://{status['address']}:{status['ports'][0]['containerPort']}/"
         text = httpx.get(url, timeout=5, trust_env=False).raise_for_status().text
-        pages.append((replica["id"], replica["nodeId"], url, _words(text)))
+        pages.append((replica["id"], replica["nodeId"], url, _page_text(text)))
     if len(pages) != REPLICAS:
         raise DeadlineExceeded(f"{len(pages)} of {REPLICAS} replicas answered")
     return pages
 
 
-def _words(page: str) -> str:
+def _page_text(page: str) -> str:
     """The text of a page, without its markup."""
     body = re.sub(r"<title>.*?</title>|<[^>]*>", " ", page, flags=re.DOTALL)
     return " ".join(body.split())[:72]

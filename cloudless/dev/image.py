@@ -69,20 +69,16 @@ def build_image(
         + [f"{name}={value}" for name, value in (env or {}).items()],
         "WorkingDir": working_dir,
     }
-    if entrypoint:
-        settings["Entrypoint"] = list(entrypoint)
-    if cmd:
-        settings["Cmd"] = list(cmd)
-    if user:
-        settings["User"] = user
-    if labels:
-        settings["Labels"] = dict(labels)
-    if ports:
-        settings["ExposedPorts"] = {f"{port}/tcp": {} for port in ports}
-    if stop_signal:
-        settings["StopSignal"] = stop_signal
-    if health_check:
-        settings["Healthcheck"] = dict(health_check)
+    optional = {
+        "Entrypoint": list(entrypoint),
+        "Cmd": list(cmd),
+        "User": user,
+        "Labels": dict(labels or {}),
+        "ExposedPorts": {f"{port}/tcp": {} for port in ports},
+        "StopSignal": stop_signal,
+        "Healthcheck": dict(health_check or {}),
+    }
+    settings |= {name: value for name, value in optional.items() if value}
     config = _json(
         {
             "created": _EPOCH,
@@ -156,8 +152,7 @@ def _layer(binaries: Sequence[Path], files: Mapping[str, bytes | str]) -> bytes:
 
         for name in _DIRECTORIES:
             directory(name)
-        for path in sorted({"/etc/passwd": _USERS, "/etc/group": _GROUPS} | dict(files)):
-            content = files.get(path, _USERS if path == "/etc/passwd" else _GROUPS)
+        for path, content in sorted({"/etc/passwd": _USERS, "/etc/group": _GROUPS, **files}.items()):
             data = content.encode() if isinstance(content, str) else content
             file(path.lstrip("/"), data, 0o755 if data.startswith((b"#!", b"\x7fELF")) else 0o644)
         for binary in binaries:

@@ -40,7 +40,17 @@ class Dashboard:
     name: str
     title: str
     rows: Mapping[str, Sequence[Panel]]
-    variables: Mapping[str, str]
+    variables: Mapping[str, str] = field(default_factory=dict)
+
+
+def stat(title: str, query: str, *limits: float, unit: str = "short") -> Panel:
+    """A single number, six to a row."""
+    return Panel(title, {"": query}, unit, kind="stat", limits=limits, width=4)
+
+
+def by_instance(title: str, query: str, unit: str = "short", **options: Any) -> Panel:
+    """One line for each scraped process."""
+    return Panel(title, {"{{instance}}": query}, unit, **options)
 
 
 def build(dashboard: Dashboard) -> dict[str, Any]:
@@ -53,13 +63,13 @@ def build(dashboard: Dashboard) -> dict[str, Any]:
         "editable": True,
         "refresh": "30s",
         "time": {"from": "now-3h", "to": "now"},
-        "links": [_TO_THE_OTHERS],
+        "links": [_DASHBOARD_LINKS],
         "templating": {"list": [_variable(label, metric) for label, metric in dashboard.variables.items()]},
         "panels": [{"id": number, **panel} for number, panel in enumerate(_panels(dashboard.rows), 1)],
     }
 
 
-_TO_THE_OTHERS: Final = {
+_DASHBOARD_LINKS: Final = {
     "type": "dashboards",
     "title": "Cloudless",
     "tags": ["cloudless"],

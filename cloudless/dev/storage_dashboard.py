@@ -4,22 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.dev.panels import Dashboard, Panel
+from cloudless.dev.panels import Dashboard, Panel, by_instance, stat
 from cloudless.dev.promql import RATE, quantiles, rates
 
 
 def _stat(title: str, series: str, *limits: float) -> Panel:
-    return Panel(title, {"": f"max({series})"}, kind="stat", limits=limits, width=4)
-
-
-def _by_node(title: str, query: str, unit: str = "short", about: str = "") -> Panel:
-    return Panel(title, {"{{instance}}": query}, unit, about=about)
+    return stat(title, f"max({series})", *limits)
 
 
 STORAGE: Final = Dashboard(
     name="storage",
     title="Object store",
-    variables={},
     rows={
         "Summary": [
             _stat("Holders online", 'cloudless_storage_fabric_holders{state="online"}'),
@@ -37,28 +32,30 @@ STORAGE: Final = Dashboard(
             ),
             Panel("Chunks awaiting repair", {"{{work}}": "max by (work) (cloudless_storage_repair_pending_chunks)"}),
             Panel("Repair tasks", rates("cloudless_storage_repair_tasks_total", "result"), "ops"),
-            _by_node("Repair traffic", f"rate(cloudless_storage_repair_bytes_total{RATE})", "Bps"),
-            _by_node("Scrubbing", f"rate(cloudless_storage_scrubbed_bytes_total{RATE})", "Bps"),
+            by_instance("Repair traffic", f"rate(cloudless_storage_repair_bytes_total{RATE})", "Bps"),
+            by_instance("Scrubbing", f"rate(cloudless_storage_scrubbed_bytes_total{RATE})", "Bps"),
             Panel("Files that differed from the metadata", rates("cloudless_storage_compared_files_total", "outcome")),
         ],
         "Holders": [
             Panel("Space", {"{{kind}}": "max by (kind) (cloudless_storage_fabric_bytes)"}, "bytes"),
-            _by_node(
+            by_instance(
                 "Use of the lent space",
                 "cloudless_storage_holder_used_bytes / (cloudless_storage_holder_capacity_bytes > 0)",
                 "percentunit",
             ),
-            _by_node("Trash", "cloudless_storage_holder_trash_bytes", "bytes", "Purged when its space is needed."),
-            _by_node("Chunks written", f"rate(cloudless_storage_holder_written_bytes_total{RATE})", "Bps"),
-            _by_node("Chunks read", f"rate(cloudless_storage_holder_read_bytes_total{RATE})", "Bps"),
-            _by_node("Damaged copies in an hour", "increase(cloudless_storage_holder_damaged_total[1h])"),
+            by_instance(
+                "Trash", "cloudless_storage_holder_trash_bytes", "bytes", about="Purged when its space is needed."
+            ),
+            by_instance("Chunks written", f"rate(cloudless_storage_holder_written_bytes_total{RATE})", "Bps"),
+            by_instance("Chunks read", f"rate(cloudless_storage_holder_read_bytes_total{RATE})", "Bps"),
+            by_instance("Damaged copies in an hour", "increase(cloudless_storage_holder_damaged_total[1h])"),
         ],
         "S3": [
             Panel("S3 requests", rates("cloudless_s3_requests_total", "operation"), "reqps"),
             Panel("S3 responses", rates("cloudless_s3_requests_total", "status"), "reqps"),
             Panel("S3 latency", quantiles("cloudless_s3_request_duration_seconds", "operation", shares=(0.95,)), "s"),
             Panel("S3 traffic", rates("cloudless_s3_bytes_total", "direction"), "Bps"),
-            _by_node("S3 connections", "cloudless_s3_connections"),
+            by_instance("S3 connections", "cloudless_s3_connections"),
             Panel("Metadata changes", rates("cloudless_storage_metadata_changes_total", "result"), "ops"),
         ],
         "Volume snapshots": [

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.dev.panels import Dashboard, Panel
+from cloudless.dev.panels import Dashboard, Panel, stat
 from cloudless.dev.promql import quantiles, rates
 
 _OF: Final = '{namespace=~"$namespace"}'
 
 
-def _total(metric: str) -> dict[str, str]:
-    return {"": f"sum(max without (instance) ({metric}{_OF})) or vector(0)"}
+def _total(metric: str) -> str:
+    return f"sum(max without (instance) ({metric}{_OF})) or vector(0)"
 
 
 WORKFLOWS: Final = Dashboard(
@@ -20,12 +20,12 @@ WORKFLOWS: Final = Dashboard(
     variables={"namespace": "cloudless_workflow_runs_finished_total"},
     rows={
         "Summary": [
-            Panel("Live runs", {"": "max(cloudless_workflow_live_runs)"}, kind="stat", limits=(80_000,), width=4),
-            Panel("Size of live runs", {"": "max(cloudless_workflow_live_bytes)"}, "bytes", kind="stat", width=4),
-            Panel("Incidents", _total("cloudless_workflow_incidents"), kind="stat", limits=(1,), width=4),
-            Panel("Overdue runs", _total("cloudless_workflow_runs_overdue"), kind="stat", limits=(1,), width=4),
-            Panel("Stale datasets", _total("cloudless_workflow_datasets_stale"), kind="stat", limits=(1,), width=4),
-            Panel("Timer lag", {"": "min(cloudless_workflow_timer_lag_seconds)"}, "s", "stat", limits=(5, 60), width=4),
+            stat("Live runs", "max(cloudless_workflow_live_runs)", 80_000),
+            stat("Size of live runs", "max(cloudless_workflow_live_bytes)", unit="bytes"),
+            stat("Incidents", _total("cloudless_workflow_incidents"), 1),
+            stat("Overdue runs", _total("cloudless_workflow_runs_overdue"), 1),
+            stat("Stale datasets", _total("cloudless_workflow_datasets_stale"), 1),
+            stat("Timer lag", "min(cloudless_workflow_timer_lag_seconds)", 5, 60, unit="s"),
         ],
         "Runs": [
             Panel("Runs started", rates("cloudless_workflow_runs_started_total", "workflow", where=_OF), "ops"),
