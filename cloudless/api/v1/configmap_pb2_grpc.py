@@ -65,7 +65,7 @@ class ConfigMapServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def PutConfigMap(self, request, context):
-        """Creates or replaces a configmap.
+        """Creates or replaces a config map.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -84,7 +84,7 @@ class ConfigMapServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WatchConfigMaps(self, request, context):
-        """Streams the current configmaps, then each change.
+        """Streams the current config maps, then each change.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

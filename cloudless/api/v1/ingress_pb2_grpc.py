@@ -65,7 +65,7 @@ class IngressServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def PutIngress(self, request, context):
-        """Creates or replaces a ingress.
+        """Creates or replaces an ingress.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
