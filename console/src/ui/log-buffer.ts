@@ -16,7 +16,7 @@ function picture(control: string): string {
 }
 
 /** Drops colours and cursor movements. Other control characters become visible, so a line cannot hide a part of itself. */
-export function printable(line: string): string {
+function printable(line: string): string {
   return line.replace(/\r$/, "").replace(ESCAPE_SEQUENCE, "").replace(CONTROL, picture);
 }
 

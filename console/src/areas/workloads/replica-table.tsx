@@ -12,7 +12,7 @@ export function useUnreachableNodes(wanted: boolean): ReadonlySet<string> {
   return useMemo(() => new Set(away ? away.split("\n") : []), [away]);
 }
 
-export function replicaHref({ namespace, id }: Replica): string {
+function replicaHref({ namespace, id }: Replica): string {
   return path`/replicas/${namespace}/${id}`;
 }
 

@@ -4,7 +4,7 @@ import { type Column, LinkButton, Meter } from "@/ui";
 import { CREATED, hrefIn, ListPage, NAME, NAMESPACE, statusColumn } from "@/ui/resource";
 import { readiness, sourcesOf, typeOf, type Workload, workloadStatus } from "./status";
 
-export function Readiness({ workload }: { workload: Workload }) {
+function Readiness({ workload }: { workload: Workload }) {
   const [have, want] = readiness(workload) ?? [];
   if (have === undefined) return <span className="muted">Not run yet</span>;
   return (
