@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from cloudless.agent import malloc_tuning
-from cloudless.agent.channels.image_blobs import BlobServer, unwilling
+from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.identity import enrollment, renewal
 from cloudless.agent.identity.trust import TrustFollower
@@ -23,8 +23,8 @@ from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.ingress_role import IngressRole
 from cloudless.agent.logs import retention
-from cloudless.agent.logs.recorder import LogBook
-from cloudless.agent.logs.retention import KeptLogs
+from cloudless.agent.logs.recorder import LogRecorder
+from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.owner.enforcer import OwnerRules
@@ -40,12 +40,12 @@ from cloudless.agent.session.stream import LinkServices, Stream
 from cloudless.agent.session.transport import Connection, GrpcStream
 from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.state.journal import Journal, fabric_of
-from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.state.signed_assignments import AssignmentVerifier
 from cloudless.agent.steps.reporter import StepReporter
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.agent.supervisor.config_watch import follow_config, follow_logs
-from cloudless.agent.supervisor.leases import Tenure, boottime_ms
+from cloudless.agent.supervisor.leases import LeaseTracker, boottime_ms
 from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
@@ -84,7 +84,7 @@ class Agent:
     def reload(self) -> None:
         """Reloads the owner's terms."""
         if self._owner is not None:
-            self._owner.poke()
+            self._owner.reload()
 
     def stop(self) -> None:
         """Ends `run` gracefully."""
@@ -167,16 +167,16 @@ class Agent:
 
         config, clock, jitter, device = self._config, self._clock, self._random.random, self._device
         router, calls = runtimes.router, self._calls
-        grants = Grants(credentials.history_pem, credentials.spiffe_id)
+        grants = AssignmentVerifier(credentials.history_pem, credentials.spiffe_id)
         journal = Journal(config.data_dir / "journal", fabric=fabric_of(credentials.first_bundle_pem), grants=grants)
         prober = NetworkProber(router)
-        tenure = Tenure(clock, boottime=boottime_ms, boot_id=boot_id())
-        kept = KeptLogs(
+        lease_tracker = LeaseTracker(clock, boottime=boottime_ms, boot_id=boot_id())
+        kept = RetainedLogs(
             config.data_dir / retention.FOLDER,
             bytes_max=config.runtime.log_kept_bytes,
             hours=config.runtime.log_kept_hours,
         )
-        logbook = LogBook(router, kept)
+        log_recorder = LogRecorder(router, kept)
         steps = StepReporter(
             router,
             call=lambda method, request: calls.connection().step_job(method, request),
@@ -191,8 +191,8 @@ class Agent:
             prober,
             jitter=jitter,
             runtime_name=router.runtime_name,
-            tenure=tenure,
-            logbook=logbook,
+            lease_tracker=lease_tracker,
+            log_recorder=log_recorder,
             before_removal=steps.removing,
             volume_disk=runtimes.volume_store,
             withdrawn=network.services.withdrawn if network.services is not None else None,
@@ -207,7 +207,7 @@ class Agent:
         await owner.start()  # once more, now that the link is known
         device.take_owner(owner)
         runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0
-        runtimes.host_access.terms = lambda: owner.told
+        runtimes.host_access.terms = lambda: owner.reported
         rules = OwnerRules(owner, supervisor)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)
@@ -241,7 +241,7 @@ class Agent:
         blobs = BlobServer(
             router,
             at_once=config.registries.neighbours_at_once,
-            unwilling=lambda: unwilling(
+            why_not_serving=lambda: why_not_serving(
                 neighbours=config.registries.neighbours,
                 metered=conditions.metered,
                 power_source=conditions.power.source,
@@ -265,7 +265,7 @@ class Agent:
             if network.overlay is not None:
                 network.overlay.renewed()
 
-        reentry = renewal.Reentry(config)
+        readmission = renewal.Readmission(config)
         renewer: Renewer = Renewer(
             credentials,
             renew=lambda csr_der: renewal.renewed(
@@ -274,7 +274,7 @@ class Agent:
                 csr_der,
                 now_ms=clock.now_ms(),
                 ask=lambda der: calls.connection().renew(der),
-                reentry=reentry,
+                readmission=readmission,
             ),
             save=lambda fresh: fresh.save(enrollment.identity_directory(config)),
             on_renewed=renewed,
@@ -312,7 +312,7 @@ class Agent:
             watcher,
             dial=_dial,
             spool=spool,
-            logbook=logbook,
+            log_recorder=log_recorder,
             blobs=blobs,
             overlay=network.overlay,
             open_volume=open_volume,
@@ -321,7 +321,7 @@ class Agent:
         last_usage = [NodeUsage()]
 
         def usage() -> NodeUsage:
-            last_usage[0] = dataclasses.replace(sampler.sample(), pressure=pressure.said)
+            last_usage[0] = dataclasses.replace(sampler.sample(), pressure=pressure.active)
             return last_usage[0]
 
         async def connect(address: str) -> Stream:
@@ -351,7 +351,7 @@ class Agent:
         session = calls.session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.on_endpoints_changed(session.endpoints_changed)
 
-        runtimes.accounts.fabric = service_accounts.Fabric(
+        runtimes.accounts.fabric = service_accounts.TokenSource(
             issue=lambda replica_id: calls.connection().replica_token(replica_id),
             credentials=lambda: renewer.credentials,
             coordinators=lambda: calls.connected_first(addresses()),
@@ -379,7 +379,7 @@ class Agent:
             write_private(config.data_dir / LISTEN_FILE, json.dumps({"metrics": metrics}).encode())
         except OSError as error:  # the agent must run on a full disk, because it frees the space
             log.warning("agent.address_not_noted", file=str(config.data_dir / LISTEN_FILE), cause=str(error))
-        malloc_tuning.give_back_later()
+        malloc_tuning.trim_later()
         log.info(
             "agent.started",
             version=version(),
@@ -393,13 +393,13 @@ class Agent:
             session.run(),
             renewer.run(),
             trust.run(renewer, addresses=addresses, connected=lambda: session.connected, jitter=jitter),
-            renewal.keep_young(renewer, clock, connected=lambda: session.connected, jitter=jitter),
+            renewal.renew_early(renewer, clock, connected=lambda: session.connected, jitter=jitter),
             watcher.run(),
-            logbook.prune(),
+            log_recorder.prune(),
             network.membership.run(),
             *([_for_ever(network.overlay.run())] if network.overlay is not None else []),
             follow_logs(supervisor, router.log_path, watcher),
-            device.look(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
+            device.poll(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
             device.follow_owner(runtimes, session, owner, rules),
             _for_ever(conditions.ask_programs()),
             rules.run(),

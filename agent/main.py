@@ -143,7 +143,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         config = load(AgentConfig, PROGRAM, arguments, os.environ, about=ABOUT, check=_check)
         terms_file.check(config.owner)
         logging_setup.configure(config.log, "agent")
-        malloc_tuning.share_heaps()
+        malloc_tuning.limit_arenas()
         flush_traces = exporting.configure(config.tracing, PROGRAM, os.environ, instance=config.node_name)
         try:
             with _prepare(config):

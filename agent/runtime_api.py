@@ -204,7 +204,7 @@ class VolumesRequested(FailedPrecondition):
         self.paths = paths
 
 
-class ListedInPart(Unavailable):
+class PartialListing(Unavailable):
     """Some of several runtimes did not answer `list`. `views`: the sandboxes of the others. `answered`: the replicas
     whose runtime answered, including those that it no longer has. `hidden`: the replicas that the unresponsive runtimes
     may have; None if unknown."""
@@ -213,7 +213,7 @@ class ListedInPart(Unavailable):
     answered: frozenset[str] = frozenset()
     hidden: frozenset[str] | None = None
 
-    def tells_of(self, replica_id: str) -> bool:
+    def covers(self, replica_id: str) -> bool:
         """Whether the listing covers this replica, so that its absence from `views` means that it has no sandbox."""
         return replica_id in self.answered or (self.hidden is not None and replica_id not in self.hidden)
 
@@ -235,7 +235,7 @@ class Runtime(Protocol):
 
     async def list(self) -> Sequence[SandboxView]:
         """Every sandbox of this agent, with the current state of its containers. A router of several runtimes may raise
-        ListedInPart."""
+        PartialListing."""
         ...
 
     async def ensure_sandbox(self, sandbox: Sandbox) -> SandboxView:

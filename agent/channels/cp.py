@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.agent.channels.frames import Stream, Window, receive, send, until_hung_up
+from cloudless.agent.channels.frames import Stream, Window, receive, send, until_disconnected
 from cloudless.agent.copier import Plan
 from cloudless.agent.runtime_api import FileAccess, Runtime
 from cloudless.agent.volumes import copy_from
@@ -238,7 +238,7 @@ async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:
 
 async def _download(process: asyncio.subprocess.Process, stream: Stream) -> None:
     window = Window()
-    await until_hung_up(_from_copier(process, stream, window), stream, window)
+    await until_disconnected(_from_copier(process, stream, window), stream, window)
 
 
 async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, window: Window) -> None:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
-from cloudless.agent.channels.frames import Stream, send, until_hung_up
+from cloudless.agent.channels.frames import Stream, send, until_disconnected
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.overlay import diagnosis
@@ -47,7 +47,7 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
             if number + 1 < asked.count:
                 await asyncio.sleep(max(0.0, began + asked.interval_ms / 1000 - time.monotonic()))
 
-    await until_hung_up(work(), stream)
+    await until_disconnected(work(), stream)
 
 
 async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream) -> None:
@@ -60,7 +60,7 @@ async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stre
         for finding in findings:
             await send(stream, pb.ChannelRequest(finding=to_proto(finding, pb.NetworkFinding)))
 
-    await until_hung_up(work(), stream)
+    await until_disconnected(work(), stream)
 
 
 def _required(overlay: Overlay | None) -> Overlay:

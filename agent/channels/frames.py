@@ -20,11 +20,11 @@ from cloudless.errors import CloudlessError, Unavailable
 Stream: TypeAlias = MessageStream[pb.ChannelRequest, pb.ChannelResponse]
 
 
-class HungUp(Exception):
+class PeerDisconnected(Exception):
     """The other side ended the stream before the work was done."""
 
 
-class Broken(Exception):
+class StreamBroken(Exception):
     """The stream broke. Distinct from an Unavailable that the runtime raised."""
 
     def __init__(self, error: Unavailable) -> None:
@@ -36,16 +36,16 @@ async def send(stream: Stream, message: pb.ChannelRequest) -> None:
     try:
         await stream.send(message)
     except CloudlessError as error:
-        raise Broken(Unavailable(error.message, reason=error.reason, remedy=error.remedy)) from None
+        raise StreamBroken(Unavailable(error.message, reason=error.reason, remedy=error.remedy)) from None
 
 
 async def receive(stream: Stream) -> pb.ChannelResponse:
     try:
         message = await stream.receive()
     except CloudlessError as error:
-        raise Broken(Unavailable(error.message, reason=error.reason, remedy=error.remedy)) from None
+        raise StreamBroken(Unavailable(error.message, reason=error.reason, remedy=error.remedy)) from None
     if message is None:
-        raise HungUp
+        raise PeerDisconnected
     return message
 
 
@@ -69,7 +69,7 @@ class Window:
         self._changed.set()
 
 
-async def until_hung_up(work: Awaitable[None], stream: Stream, window: Window | None = None) -> None:
+async def until_disconnected(work: Awaitable[None], stream: Stream, window: Window | None = None) -> None:
     """Runs `work`, and cancels it when the peer ends the stream. The peer sends only acknowledgements for `window`."""
 
     async def listen() -> None:

@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 from prometheus_client import Counter
 
-from cloudless.agent.channels.frames import Stream, Window, send, until_hung_up
+from cloudless.agent.channels.frames import Stream, Window, send, until_disconnected
 from cloudless.agent.core.owner import Verdict
 from cloudless.agent.runtime_api import ImageBlob, Runtime
 from cloudless.api.v1 import session_pb2 as pb
@@ -27,7 +27,7 @@ BUSY: Final = "NeighbourBusy"
 _FRAME_BYTES: Final = 256 * 1024
 
 
-def unwilling(*, neighbours: bool, metered: bool, power_source: str, verdict: Verdict) -> str:
+def why_not_serving(*, neighbours: bool, metered: bool, power_source: str, verdict: Verdict) -> str:
     """Why a device serves no images to other nodes now; empty if it does. `neighbours`: the setting. `power_source`:
     mains, battery or unknown. `verdict`: from its owner's terms."""
     if not neighbours:
@@ -40,12 +40,12 @@ def unwilling(*, neighbours: bool, metered: bool, power_source: str, verdict: Ve
 
 
 class BlobServer:
-    """Event loop only. `unwilling` returns why this device serves nothing now; empty if it does."""
+    """Event loop only. `why_not_serving` returns why this device serves nothing now; empty if it does."""
 
-    def __init__(self, runtime: Runtime, *, at_once: int, unwilling: Callable[[], str]) -> None:
+    def __init__(self, runtime: Runtime, *, at_once: int, why_not_serving: Callable[[], str]) -> None:
         self._runtime = runtime
         self._at_once = at_once
-        self._unwilling = unwilling
+        self._why_not_serving = why_not_serving
         self._serving = 0
 
     async def serve(self, asked: pb.ServeBlobOpen, stream: Stream) -> None:
@@ -53,7 +53,7 @@ class BlobServer:
         (`NeighbourBusy`), NotFound (`BlobNotFound`), and the channel's errors."""
         if asked.offset < 0:
             raise InvalidArgument("the offset must not be negative", reason="BadOffset")
-        if why := self._unwilling():
+        if why := self._why_not_serving():
             raise FailedPrecondition(f"this node does not serve images to other nodes: {why}", reason=NOT_SERVING)
         blob = await self._runtime.image_blob(asked.repository, asked.digest)
         if self._serving >= self._at_once:
@@ -61,7 +61,7 @@ class BlobServer:
         self._serving += 1
         try:
             window = Window()
-            await until_hung_up(self._send(blob, asked, stream, window), stream, window)
+            await until_disconnected(self._send(blob, asked, stream, window), stream, window)
         finally:
             self._serving -= 1
 

@@ -56,7 +56,7 @@ async def join(
     frame: Callable[..., Any] = pb.ChannelRequest,
 ) -> None:
     """Relays both directions between a stream and a connection until both have ended. `frame` builds the stream's
-    messages. Raises ConnectionError for the connection, HungUp and Broken for the stream."""
+    messages. Raises ConnectionError for the connection, PeerDisconnected and Broken for the stream."""
     relay = _Relay(stream, reader, writer, frame)
     upward, downward, receipts = (
         asyncio.ensure_future(work()) for work in (relay.to_channel, relay.to_connection, relay.acknowledge)

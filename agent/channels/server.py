@@ -21,11 +21,11 @@ from opentelemetry import trace
 
 from cloudless.agent import metrics
 from cloudless.agent.channels import cp, diagnostics, port_forward, stats
-from cloudless.agent.channels.frames import Broken, HungUp, Stream, receive, send, until_hung_up
+from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.logs.reader import LogReader
-from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.overlay.service import Overlay
 from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
@@ -83,7 +83,7 @@ class ChannelServer:
     _: KW_ONLY
     dial: Callable[[SessionStream], Awaitable[Stream]]
     spool: Path
-    logbook: LogBook | None = None
+    log_recorder: LogRecorder | None = None
     blobs: BlobServer | None = None
     overlay: Overlay | None = None
     open_volume: cp.OpenVolume | None = None
@@ -131,7 +131,7 @@ class ChannelServer:
                 case "logs":
                     await self._logs(order.logs, stream)
                 case "access_log" if self.access_log is not None:
-                    await until_hung_up(_send_log(self.access_log(order.access_log), stream), stream)
+                    await until_disconnected(_send_log(self.access_log(order.access_log), stream), stream)
                 case "exec":
                     return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
                 case "port":
@@ -157,7 +157,7 @@ class ChannelServer:
                     for image in await self.runtime.images():
                         await _send_image(stream, image)
                 case "pull_image":
-                    await until_hung_up(self._pull(order.pull_image, stream), stream)
+                    await until_disconnected(self._pull(order.pull_image, stream), stream)
                 case "prune_images":
                     for image in await self.runtime.prune_images(
                         self.replicas.images(), unused_for_ms=max(0, order.prune_images.unused_for_ms)
@@ -169,9 +169,9 @@ class ChannelServer:
                     await self.blobs.serve(order.serve_blob, stream)
                 case _:
                     raise InvalidArgument("this agent does not support that channel type", reason="UnknownChannel")
-        except HungUp:
+        except PeerDisconnected:
             raise Unavailable("the peer disconnected", reason="HungUp") from None
-        except Broken as broken:
+        except StreamBroken as broken:
             raise broken.error from None
         except CloudlessError as error:
             return pb.ChannelEnd(
@@ -231,7 +231,7 @@ class ChannelServer:
                         reader.missed_bytes = 0
                         await send(stream, pb.ChannelRequest(log=chunk))
 
-        await until_hung_up(work(), stream)
+        await until_disconnected(work(), stream)
 
     async def _log_path(self, asked: pb.LogsOpen) -> Path:
         """The log of a current or removed replica. Raises NotFound."""
@@ -239,13 +239,13 @@ class ChannelServer:
         def present() -> Path:
             return self.runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
 
-        if self.logbook is None:
+        if self.log_recorder is None:
             return present()
         if self.replicas.assignment(asked.replica_id) is not None:
             with contextlib.suppress(NotFound):  # its sandbox and files are removed shortly before its assignment
                 if (path := present()).exists():
                     return path
-        kept = await self.logbook.find(asked.replica_id)
+        kept = await self.log_recorder.find(asked.replica_id)
         if kept is None:
             return present()
         if asked.namespace and kept.namespace != asked.namespace:
@@ -253,7 +253,7 @@ class ChannelServer:
         container = asked.container or next(iter(kept.containers), "")
         if container not in kept.containers:
             raise _no_container(asked.replica_id, container, kept.containers)
-        return self.logbook.kept.path(asked.replica_id, container)
+        return self.log_recorder.kept.path(asked.replica_id, container)
 
     # Exec ------------------------------------------------------------------------------------------------
 
@@ -305,7 +305,7 @@ class ChannelServer:
             for found in answers:
                 await send(stream, pb.ChannelRequest(usage=found))
 
-        await until_hung_up(work(), stream)
+        await until_disconnected(work(), stream)
 
     # Images ----------------------------------------------------------------------------------------------
 
@@ -366,7 +366,7 @@ class _Exec:
             return code.result()
         finally:
             await cancel_all(tasks)
-            del output, code, incoming, tasks  # see `until_hung_up`
+            del output, code, incoming, tasks  # see `until_disconnected`
 
     async def _send_output(self) -> None:
         async for is_stderr, data in self._session.output():

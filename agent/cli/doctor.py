@@ -29,7 +29,7 @@ from cloudless.agent.core.pressure import Limits, Reading, disk
 from cloudless.agent.device import System
 from cloudless.agent.device.features import device_features
 from cloudless.agent.identity import enrollment
-from cloudless.agent.state.journal import told_coordinators
+from cloudless.agent.state.journal import journaled_coordinators
 from cloudless.agent.supervisor.eviction import volumes
 from cloudless.config import AgentConfig, load
 from cloudless.core.model import Feature, RuntimeInfo
@@ -152,7 +152,7 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
             f"{known.spiffe_id.name} of {known.trust_domain}, certificate valid for another {left_ms / 3_600_000:.1f} h"
         )
         yield Finding(OK, "identity", text)
-    told = told_coordinators(config.data_dir / "journal") or enrollment.load_addresses(
+    told = journaled_coordinators(config.data_dir / "journal") or enrollment.load_addresses(
         enrollment.identity_directory(config)
     )
     addresses = tuple(dict.fromkeys([*config.coordinators, *told]))
@@ -241,9 +241,9 @@ def _disk(config: AgentConfig) -> Finding:
     file_systems = volumes(folders, System.here())
     limits = Limits(disk_bytes=config.pressure.disk_bytes, inodes_percent=config.pressure.inodes_percent)
     measure = disk(Reading(0, 0, volumes=file_systems), limits)
-    if measure.short:
+    if measure.low:
         return Finding(
-            PROBLEM, "disk", f"{measure.story}: replicas are evicted", "free disk space, or lower pressure.disk"
+            PROBLEM, "disk", f"{measure.detail}: replicas are evicted", "free disk space, or lower pressure.disk"
         )
     return Finding(
         OK, "disk", ", ".join(f"{each.free_bytes / 2**30:.1f} GiB free for {each.where}" for each in file_systems)

@@ -192,7 +192,7 @@ def _written(record: Record) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class Foreign:
+class UpstreamResponse:
     """The parts of an upstream server's response that matter for caching."""
 
     code: int
@@ -201,7 +201,7 @@ class Foreign:
     ttl_positions: tuple[int, ...]
 
 
-def read_foreign(message: bytes) -> Foreign:
+def read_upstream(message: bytes) -> UpstreamResponse:
     """Parses an upstream response. Raises ValueError if it is malformed."""
     if not 12 <= len(message) <= MESSAGE_MAX:
         raise ValueError("invalid response length")
@@ -222,13 +222,13 @@ def read_foreign(message: bytes) -> Foreign:
             ttl_s = ttl_s if ttl_s < 2**31 else 0  # RFC 2181, section 8
             shortest_s = ttl_s if shortest_s < 0 else min(shortest_s, ttl_s)
         position += 10 + length
-    return Foreign(flags & 0xF, bool(flags & _TRUNCATED), max(0, shortest_s), tuple(positions))
+    return UpstreamResponse(flags & 0xF, bool(flags & _TRUNCATED), max(0, shortest_s), tuple(positions))
 
 
 def read_addresses(message: bytes) -> tuple[str, frozenset[str]]:
     """The queried name in lower case, and all IP addresses in an upstream response's answer section, including those
     behind CNAMEs. Raises ValueError if the response is malformed."""
-    upstream = read_foreign(message)  # validates all lengths
+    upstream = read_upstream(message)  # validates all lengths
     (questions, answers) = struct.unpack_from("!HH", message, 4)
     if not questions or upstream.code != NO_ERROR:
         return "", frozenset()
@@ -258,7 +258,7 @@ def _skip_name(message: bytes, position: int) -> int:
             return position
 
 
-def aged(message: bytes, upstream: Foreign, *, number: int, age_s: int) -> bytes:
+def aged(message: bytes, upstream: UpstreamResponse, *, number: int, age_s: int) -> bytes:
     """Adapts a cached response for an identical question: sets the id to `number` and reduces the TTLs by `age_s`."""
     made = bytearray(message)
     struct.pack_into("!H", made, 0, number)

@@ -10,7 +10,7 @@ KEPT_S: Final = 3600.0
 ADDRESSES_MAX: Final = 1024  # per name, so that its DNS server cannot exhaust kernel memory
 
 
-def is_meant(host: str, name: str) -> bool:
+def host_matches(host: str, name: str) -> bool:
     """Whether a rule for `host` matches `name`: exactly, or as a subdomain for `*.`. Both are in lower case."""
     return name.endswith(host[1:]) and len(name) >= len(host) if host.startswith("*.") else name == host
 

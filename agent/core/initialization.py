@@ -90,7 +90,7 @@ def _advanced(track: ContainerTrack, *, later_runs: bool, finished: bool, held: 
     return replace(track, passed=False) if held and track.stage is Stage.WAITING else track
 
 
-def begun_again(state: ReplicaState) -> ReplicaState:
+def restarted(state: ReplicaState) -> ReplicaState:
     """Resets all init containers to run again. No change if the replica has ended or a container is running."""
     if state.stopping or state.failed or is_finished(state):
         return state

@@ -138,7 +138,7 @@ class ReplicaState:
     clearing: bool = False  # with `failed`: remove the sandbox once no container runs
     held: str = ""  # the CamelCase reason why the replica may not run for now; empty: it may
     held_message: str = ""
-    must_look: bool = True  # dirty: something changed that an observation already requested may miss
+    dirty: bool = True  # dirty: something changed that an observation already requested may miss
     observing: bool = False  # an observation was requested and is pending
     containers: tuple[ContainerTrack, ...] = ()
     address: str = ""
@@ -187,7 +187,7 @@ class Released:
 
 
 @dataclass(frozen=True, slots=True)
-class SomethingChanged:
+class MarkedDirty:
     """The runtime hinted at a change, or a resync is due."""
 
 
@@ -273,7 +273,7 @@ Event: TypeAlias = (
     | SpaceNeeded
     | Held
     | Released
-    | SomethingChanged
+    | MarkedDirty
     | Observed
     | SandboxReady
     | ContainerStarted

@@ -69,7 +69,7 @@ class Terms:
 
 
 @dataclass(frozen=True, slots=True)
-class Situation:
+class DeviceConditions:
     """The device's current conditions. `weekday` (0: Monday) and `minute` are in local time."""
 
     weekday: int
@@ -135,7 +135,7 @@ def validated(stated: Terms) -> Terms:
     )
 
 
-def decide(stated: Terms | None, now: Situation, *, battery_low: bool) -> Verdict:
+def decide(stated: Terms | None, now: DeviceConditions, *, battery_low: bool) -> Verdict:
     """Decides whether the device accepts work now.
 
     If `stated` is None, the terms are unreadable: no new work is accepted, and running replicas continue. `battery_low`
@@ -163,7 +163,7 @@ def decide(stated: Terms | None, now: Situation, *, battery_low: bool) -> Verdic
     return Verdict()
 
 
-def told(stated: Terms | None, verdict: Verdict) -> OwnerTerms:
+def reported(stated: Terms | None, verdict: Verdict) -> OwnerTerms:
     """The terms and verdict as reported to the coordinator."""
     known = stated or Terms()
     return OwnerTerms(
@@ -181,7 +181,7 @@ def told(stated: Terms | None, verdict: Verdict) -> OwnerTerms:
     )
 
 
-def _battery_low(stated: Terms | None, now: Situation, *, before: bool) -> bool:
+def _battery_low(stated: Terms | None, now: DeviceConditions, *, before: bool) -> bool:
     if now.power_source == "mains":
         return False
     if stated is None or now.battery_percent < 0:

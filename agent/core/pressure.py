@@ -69,31 +69,31 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """One pressure condition's measure. `short`: below its threshold; `well`: at or above the release level."""
+    """One pressure condition's measure. `low`: below its threshold; `recovered`: at or above the release level."""
 
-    short: bool
-    well: bool
-    story: str  # the measurements, for messages
+    low: bool
+    recovered: bool
+    detail: str  # the measurements, for messages
 
 
 @dataclass(frozen=True, slots=True)
 class ConditionState:
-    """One pressure condition. `said`: it is set. Each time is when that state last began; None: not in that state."""
+    """One pressure condition. `active`: it is set. Each time is when that state last began; None: not in that state."""
 
-    said: bool = False
-    short_since_ms: int | None = None
-    well_since_ms: int | None = None
+    active: bool = False
+    low_since_ms: int | None = None
+    recovered_since_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    words: Mapping[Resource, ConditionState] = field(default_factory=dict)
+    conditions: Mapping[Resource, ConditionState] = field(default_factory=dict)
     evicted_at_ms: int | None = None
 
     @property
-    def said(self) -> tuple[str, ...]:
+    def active(self) -> tuple[str, ...]:
         """The conditions that are set, as reported in heartbeats."""
-        return tuple(word.value for word in Resource if self.words.get(word, ConditionState()).said)
+        return tuple(resource.value for resource in Resource if self.conditions.get(resource, ConditionState()).active)
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +102,7 @@ class Decision:
 
     state: State
     evict_for: Resource | None
-    stories: Mapping[Resource, str]
+    details: Mapping[Resource, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,16 +126,21 @@ def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Deci
         Resource.DISK: disk(reading, limits),
         Resource.BATTERY: _battery(reading, limits),
     }
-    words = {
-        word: _watch(
-            state.words.get(word, ConditionState()), measure, now_ms=now_ms, waits=word is not Resource.BATTERY
+    conditions = {
+        resource: _watch(
+            state.conditions.get(resource, ConditionState()),
+            measure,
+            now_ms=now_ms,
+            waits=resource is not Resource.BATTERY,
         )
-        for word, measure in measures.items()
+        for resource, measure in measures.items()
     }
     due = state.evicted_at_ms is None or now_ms - state.evicted_at_ms >= EVICTION_INTERVAL_MS
-    wanted = next((word for word in EVICTED_FOR if words[word].said and measures[word].short), None)
-    stories = {word: measure.story for word, measure in measures.items()}
-    return Decision(replace(state, words=words), wanted if due else None, stories)
+    wanted = next(
+        (resource for resource in EVICTED_FOR if conditions[resource].active and measures[resource].low), None
+    )
+    details = {resource: measure.detail for resource, measure in measures.items()}
+    return Decision(replace(state, conditions=conditions), wanted if due else None, details)
 
 
 def evicted(state: State, *, now_ms: int) -> State:
@@ -165,15 +170,17 @@ def automatic(stated: int, *, of: int, at_most: int) -> int:
     return stated or min(of // 20, at_most)
 
 
-def _watch(watched: ConditionState, measure: Measure, *, now_ms: int, waits: bool) -> ConditionState:
-    short = (now_ms if watched.short_since_ms is None else watched.short_since_ms) if measure.short else None
-    well = (now_ms if watched.well_since_ms is None else watched.well_since_ms) if measure.well else None
-    said = watched.said
-    if not said and short is not None and now_ms - short >= SETTLE_MS * waits:
-        said = True
-    elif said and well is not None and now_ms - well >= RELEASE_MS * waits:
-        said = False
-    return ConditionState(said, short, well)
+def _watch(before: ConditionState, measure: Measure, *, now_ms: int, waits: bool) -> ConditionState:
+    low = (now_ms if before.low_since_ms is None else before.low_since_ms) if measure.low else None
+    recovered = (
+        (now_ms if before.recovered_since_ms is None else before.recovered_since_ms) if measure.recovered else None
+    )
+    active = before.active
+    if not active and low is not None and now_ms - low >= SETTLE_MS * waits:
+        active = True
+    elif active and recovered is not None and now_ms - recovered >= RELEASE_MS * waits:
+        active = False
+    return ConditionState(active, low, recovered)
 
 
 def _memory(reading: Reading, limits: Limits) -> Measure:
@@ -184,29 +191,29 @@ def _memory(reading: Reading, limits: Limits) -> Measure:
         and reading.memory_stall_percent >= max(1, limits.memory_stall_percent)
         and available < _STALL_MEMORY_TIMES * threshold
     )
-    story = f"{_mib(available)} of memory available, {_mib(threshold)} needed"
+    detail = f"{_mib(available)} of memory available, {_mib(threshold)} needed"
     if stalled:
-        story += f", all tasks stalled on memory {reading.memory_stall_percent:.0f} % of the time"
-    well = available * 1000 >= threshold * _RELEASE_PERMILLE and not stalled
-    return Measure(available < threshold or stalled, well, story)
+        detail += f", all tasks stalled on memory {reading.memory_stall_percent:.0f} % of the time"
+    recovered = available * 1000 >= threshold * _RELEASE_PERMILLE and not stalled
+    return Measure(available < threshold or stalled, recovered, detail)
 
 
 def disk(reading: Reading, limits: Limits) -> Measure:
     """The disk pressure measure over the file systems of a reading."""
-    short, well, stories = False, True, []
+    low, recovered, details = False, True, []
     for volume in reading.volumes:
         threshold = automatic(limits.disk_bytes, of=volume.size_bytes, at_most=2**30)
         inodes = volume.inodes * limits.inodes_percent // 100
         full = volume.free_bytes < threshold
         crowded = volume.inodes_free < inodes
-        short = short or full or crowded
-        well = well and volume.free_bytes * 1000 >= threshold * _RELEASE_PERMILLE
-        well = well and volume.inodes_free * 1000 >= inodes * _RELEASE_PERMILLE
+        low = low or full or crowded
+        recovered = recovered and volume.free_bytes * 1000 >= threshold * _RELEASE_PERMILLE
+        recovered = recovered and volume.inodes_free * 1000 >= inodes * _RELEASE_PERMILLE
         if full:
-            stories.append(f"{_mib(volume.free_bytes)} free at {volume.where}, {_mib(threshold)} needed")
+            details.append(f"{_mib(volume.free_bytes)} free at {volume.where}, {_mib(threshold)} needed")
         if crowded:
-            stories.append(f"{volume.inodes_free} inodes free at {volume.where}, {inodes} needed")
-    return Measure(short, well, "; ".join(stories))
+            details.append(f"{volume.inodes_free} inodes free at {volume.where}, {inodes} needed")
+    return Measure(low, recovered, "; ".join(details))
 
 
 def _battery(reading: Reading, limits: Limits) -> Measure:
@@ -217,8 +224,8 @@ def _battery(reading: Reading, limits: Limits) -> Measure:
     level = reading.battery_percent
     if level < 0:
         return Measure(False, False, "")
-    story = f"battery at {level} %, new work requires {threshold} %"
-    return Measure(level < threshold, level >= min(100, threshold + _BATTERY_RELEASE_PERCENT), story)
+    detail = f"battery at {level} %, new work requires {threshold} %"
+    return Measure(level < threshold, level >= min(100, threshold + _BATTERY_RELEASE_PERCENT), detail)
 
 
 def _mib(amount: int) -> str:

@@ -20,7 +20,7 @@ from cloudless.resources.networkpolicy.matching import denied_by_policy
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class Target:
     """An endpoint: a serving replica, or an address outside the fabric, which has no ids."""
 
     address: str
@@ -30,25 +30,25 @@ class Way:
 
 
 @dataclass(frozen=True, slots=True)
-class Ways:
+class Targets:
     """A service's endpoints in round-robin order, as in `Backends.targets`; never empty. `sticky`: each client always
     starts with the same endpoint."""
 
     service: tuple[str, str]
-    turns: tuple[Way, ...]
+    turns: tuple[Target, ...]
     sticky: bool = False
 
-    def beginning_with(self, turn: int) -> tuple[Way, ...]:
+    def beginning_with(self, turn: int) -> tuple[Target, ...]:
         """Every endpoint once: the one for this turn, then the fallbacks."""
         start = turn % len(self.turns)
         return tuple(dict.fromkeys(self.turns[start:] + self.turns[:start]))
 
-    def for_client(self, client: str) -> tuple[Way, ...]:
+    def for_client(self, client: str) -> tuple[Target, ...]:
         return self.beginning_with(zlib.crc32(client.encode()))
 
 
 @dataclass(eq=False)
-class Reach:
+class ServiceRouter:
     """Resolves against `services`, keyed by namespace and name, which is read at each lookup. `admits` returns
     whether network policies leave a TCP port of an endpoint open to processes."""
 
@@ -56,7 +56,7 @@ class Reach:
     distance: Distance
     admits: Callable[[ServiceEndpoint, int], bool] = lambda *_: True
 
-    def find(self, namespace: str, host: str, port: int) -> Ways | None:
+    def find(self, namespace: str, host: str, port: int) -> Targets | None:
         """The endpoints of `host` for a replica of `namespace`; None if the name is outside the fabric. Raises NotFound
         (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`, `NetworkPolicyDenied`) and
         FailedPrecondition (`NobodyReady`)."""
@@ -86,10 +86,12 @@ class Reach:
             )
         by_address = {each.address: each for each in service.endpoints}
         ends = ((by_address[address], target) for address, target in targets)
-        turns = tuple(Way(e.address, target, e.replica_id, e.node_id) for e, target in ends if self.admits(e, target))
+        turns = tuple(
+            Target(e.address, target, e.replica_id, e.node_id) for e, target in ends if self.admits(e, target)
+        )
         if not turns:
             raise denied_by_policy(service.namespace, f"service {service.namespace}/{service.name}", port)
-        return Ways(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
+        return Targets(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
 
     def outside(self, namespace: str, host: str) -> str:
         """The name to look up for a host that `find` does not know: itself, or the external name that it stands for."""

@@ -29,11 +29,11 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
             return replace(state, held=reason, held_message=message)
         case m.Released():
             return replace(state, held="", held_message="")
-        case m.SomethingChanged():
-            return replace(state, must_look=True)
+        case m.MarkedDirty():
+            return replace(state, dirty=True)
         case m.Observed(view):
             # A requested observation may predate a hint that arrived meanwhile. An unrequested one is current.
-            state = replace(state, must_look=state.must_look and state.observing, observing=False)
+            state = replace(state, dirty=state.dirty and state.observing, observing=False)
             return _observe(state, view, now=now)
         case m.SandboxReady(view):
             ready = replace(state, sandbox=SandboxStage.PRESENT, sandbox_failures=0, retry_at_ms=0, reason="")
@@ -43,7 +43,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
             if state.stopping:
                 return replace(removed, sandbox=SandboxStage.GONE)
             # Evicted, and not yet stopped by its coordinator: until then it is reported as failed.
-            return replace(removed, sandbox=SandboxStage.ABSENT, must_look=True)
+            return replace(removed, sandbox=SandboxStage.ABSENT, dirty=True)
         case m.ImageAwaited(name, reason, message):
             track = track_of(state, name)
             if track is None or track.stage is not Stage.STARTING or not track.busy:
@@ -61,7 +61,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
             if track is None:
                 return state
             # The next observation shows whether it exited and with which code. If it did not, the stop is retried.
-            return replace(with_track(state, _stop_again_later(track, now=now)), must_look=True)
+            return replace(with_track(state, _stop_again_later(track, now=now)), dirty=True)
         case m.PreStopFinished(name, attempt, _, _):
             track = track_of(state, name)
             if track is None or track.attempt != attempt or track.stage is not Stage.STOPPING or track.pre_stop_done:
@@ -124,11 +124,11 @@ def _observe(state: ReplicaState, view: SandboxView | None, *, now: Moment) -> R
             track, rules_of(state), container_of(state, track.name), views.get(track.name), now=now
         )
         state = with_track(state, seen)
-    return initialization.begun_again(state) if is_lost else state
+    return initialization.restarted(state) if is_lost else state
 
 
 def _operation_failed(state: ReplicaState, event: m.OperationFailed, *, now: Moment) -> ReplicaState:
-    state = replace(state, must_look=state.must_look or event.ambiguous)
+    state = replace(state, dirty=state.dirty or event.ambiguous)
     if not event.container:
         failures = state.sandbox_failures + 1
         wait = backoff.delay_ms(_OPERATION_DELAYS, failures=failures, jitter=now.jitter)

@@ -65,8 +65,8 @@ def step(
     folded = initialization.advanced(note_failure(fold(state, event, now=now)))
     # Act on an observation that may predate a hint, then request another. If it were discarded instead, a replica that
     # produces hints continuously could never be stopped.
-    again = folded.must_look and isinstance(event, m.Observed) and folded.sandbox is not SandboxStage.GONE
-    decided, operations = _decide(replace(folded, must_look=False) if again else folded, now=now)
+    again = folded.dirty and isinstance(event, m.Observed) and folded.sandbox is not SandboxStage.GONE
+    decided, operations = _decide(replace(folded, dirty=False) if again else folded, now=now)
     if again:
         decided, operations = replace(decided, observing=True), [*operations, m.Observe()]
     after = lifecycle.move(state.phase, phase_of(decided), context=f"replica {state.replica_id}, after {event!r}")
@@ -77,7 +77,7 @@ def step(
 
 def wake_at_ms(state: ReplicaState) -> int | None:
     """When to send TimerFired if no other event comes first; always after the last step. None: no timer."""
-    if state.must_look or state.observing or state.sandbox not in (SandboxStage.ABSENT, SandboxStage.PRESENT):
+    if state.dirty or state.observing or state.sandbox not in (SandboxStage.ABSENT, SandboxStage.PRESENT):
         return None
     idle = [track for track in state.containers if not track.busy]
     if state.sandbox is SandboxStage.ABSENT:
@@ -126,8 +126,8 @@ def _decide(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Eff
         return state, []
     if state.observing:
         return state, []  # one observation at a time
-    if state.must_look:
-        return replace(state, must_look=False, observing=True), [m.Observe()]
+    if state.dirty:
+        return replace(state, dirty=False, observing=True), [m.Observe()]
     if state.stopping:
         return _decide_stop(state, now=now)
     if state.failed:

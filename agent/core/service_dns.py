@@ -37,7 +37,7 @@ class Client:
     server: str = ""
 
 
-_NOBODY: Final = Client()
+_NODE_ITSELF: Final = Client()
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,14 +53,14 @@ class Referral:
         make = dns.a if self.query.type == dns.A else dns.aaaa
         try:
             found = sorted(each for each in dns.read_addresses(upstream)[1] if (":" in each) == (make is dns.aaaa))
-            code = dns.read_foreign(upstream).code
+            code = dns.read_upstream(upstream).code
         except ValueError:
             found, code = [], dns.SERVER_FAILURE
         records = [*self.records, *(make(each, ttl_s=TTL_S, owner=self.target) for each in found)]
         return dns.answer(self.query, records, code=code, authoritative=False, bytes_max=bytes_max)
 
 
-class Names:
+class ServiceResolver:
     """Answers queries from `services`, keyed by namespace and name, which is read at each query."""
 
     def __init__(self, services: Mapping[tuple[str, str], CatalogueService], ipv6: Embedding | None = None) -> None:
@@ -81,7 +81,7 @@ class Names:
         self._is_inside = is_inside
         self._by_address = {each.virtual_ip: key for key, each in self._services.items() if each.virtual_ip}
 
-    def answer(self, query: dns.Query, *, bytes_max: int, client: Client = _NOBODY) -> bytes | Referral | None:
+    def answer(self, query: dns.Query, *, bytes_max: int, client: Client = _NODE_ITSELF) -> bytes | Referral | None:
         """The response, or None if the name is outside the fabric."""
         labels = query.labels
         if labels[-2:] == _REVERSE and len(labels) == 6:

@@ -154,5 +154,5 @@ def _may_run(state: ReplicaState) -> bool:
     if state.sandbox is SandboxStage.GONE:
         return False
     # A failed start may have taken effect anyway; the next observation shows whether it did.
-    unsure = state.must_look or state.observing or state.sandbox in (SandboxStage.UNKNOWN, SandboxStage.REMOVING)
+    unsure = state.dirty or state.observing or state.sandbox in (SandboxStage.UNKNOWN, SandboxStage.REMOVING)
     return unsure or any(track.busy or track.stage not in (Stage.WAITING, Stage.EXITED) for track in state.containers)

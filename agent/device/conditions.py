@@ -52,7 +52,7 @@ class Conditions:
                     self._asked = reported
             if link:
                 interface = self._interface
-                metered = await asyncio.to_thread(network.networkmanager_says_metered, interface)
+                metered = await asyncio.to_thread(network.is_metered_in_networkmanager, interface)
                 if interface == self._interface:
                     self.metered = metered or network.is_cellular(self._system, interface)
             await asyncio.sleep(_PROGRAMS_INTERVAL_S)

@@ -67,7 +67,7 @@ def detect(
         iops_class=iops.iops_class(config.data_dir, now_ms=clock.now_ms()),
         gpus=gpus(system),
         power_source=_power(system).source,
-        metered=network.is_cellular(system, interface) or network.networkmanager_says_metered(interface),
+        metered=network.is_cellular(system, interface) or network.is_metered_in_networkmanager(interface),
         runtimes=tuple(info for info, _ in runtimes),
         features=features.combined(
             (features.consent(allow_privileged=config.owner.allow_privileged),),

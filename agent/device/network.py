@@ -110,7 +110,7 @@ def networkmanager_program() -> str:
     return shutil.which("nmcli") or ""
 
 
-def networkmanager_says_metered(interface: str) -> bool:
+def is_metered_in_networkmanager(interface: str) -> bool:
     """Whether NetworkManager considers the link metered, which covers phone hotspots and the owner's setting. False
     without NetworkManager."""
     program = networkmanager_program()

@@ -83,11 +83,11 @@ async def obtain(
         )
     if clock.now_ms() >= known.expires_at_ms and has_token(config):
         # The certificate expired while the node was offline. The token may be the old one, in which case nothing
-        # changes. Do not wait for a coordinator either: `renewal.Reentry` keeps retrying.
+        # changes. Do not wait for a coordinator either: `renewal.Readmission` keeps retrying.
         try:
             return await _enroll(config, jitter=jitter, patient=False, known=known)
         except CloudlessError as error:
-            say_not_renewed(error)
+            log_not_renewed(error)
     learnt = load_addresses(directory)
     if not learnt and not config.coordinators and not (config.data_dir / "journal" / FACTS).exists():
         if not has_token(config):
@@ -120,7 +120,7 @@ def has_token(config: AgentConfig) -> bool:
     return config.join_token_file != Path() and config.join_token_file.exists()
 
 
-def say_not_renewed(error: CloudlessError) -> None:
+def log_not_renewed(error: CloudlessError) -> None:
     """Logs that the join token did not readmit a device with an expired certificate."""
     log.warning("enrollment.not_renewed", reason=error.reason, cause=error.message, remedy=error.remedy or None)
 

@@ -16,8 +16,8 @@ from cloudless.agent.identity.enrollment import (
     has_token,
     identity_directory,
     load_addresses,
+    log_not_renewed,
     read_token,
-    say_not_renewed,
 )
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
@@ -35,7 +35,7 @@ _BREAK_MS: Final = 10 * 60_000  # a gap this long, without a coordinator or in s
 _PARTS: Final = 8
 
 
-async def keep_young(
+async def renew_early(
     renewer: Renewer, clock: Clock, *, connected: Callable[[], bool], jitter: Callable[[], float]
 ) -> None:
     """Renews the certificate early, until cancelled.
@@ -67,7 +67,7 @@ def _life_ms(renewer: Renewer) -> int:
     return renewer.credentials.expires_at_ms - renewer.credentials.not_before_ms
 
 
-class Reentry:
+class Readmission:
     """Readmits a device whose certificate has expired: with the join token, if it has one that was not refused yet, and
     otherwise by an administrator's approval."""
 
@@ -89,7 +89,7 @@ class Reentry:
         except CloudlessError as error:
             if not error.retryable:
                 self._refused = token
-            say_not_renewed(error)
+            log_not_renewed(error)
         entrances = load_addresses(identity_directory(self._config), ENTRANCES_FILE)
         return await readmit(entrances, credentials, csr_der)
 
@@ -101,16 +101,16 @@ async def renewed(
     *,
     now_ms: int,
     ask: Callable[[bytes], Renewing],
-    reentry: Reentry,
+    readmission: Readmission,
 ) -> tuple[bytes, int]:
-    """A new certificate chain (PEM) and its expiry. Uses `ask` on the session, or `reentry` if the old certificate has
-    expired and cannot open one. Raises the coordinator's error."""
+    """A new certificate chain (PEM) and its expiry. Uses `ask` on the session, or `readmission` if the old certificate
+    has expired and cannot open one. Raises the coordinator's error."""
     try:
         chain_pem, expires_at_ms, entrances = await ask(csr_der)
     except (Unauthenticated, Unavailable):
         if now_ms < credentials.expires_at_ms:
             raise
-        return await reentry.ask(credentials, csr_der)
+        return await readmission.ask(credentials, csr_der)
     directory = identity_directory(config)
     if entrances and entrances != load_addresses(directory, ENTRANCES_FILE):
         with contextlib.suppress(OSError):  # a full disk must not lose the certificate; the next renewal repeats these

@@ -19,7 +19,7 @@ from cloudless.core.syntax.registry_credentials import CONFIG_BYTES_MAX, Credent
 from cloudless.errors import FailedPrecondition
 
 SECRET_MISSING: Final = "SecretMissing"  # noqa: S105 (a reason: a workload names one that does not exist)
-SECRETS_AWAY: Final = "CredentialsUnavailable"  # they are on a coordinator, and none is reachable
+SECRETS_UNAVAILABLE: Final = "CredentialsUnavailable"  # they are on a coordinator, and none is reachable
 
 AskSecrets: TypeAlias = Callable[[PullSecrets], Awaitable[Mapping[str, Credential]]]
 """Fetches the credentials in these secrets from a coordinator, by registry. Raises CloudlessError (SecretMissing,

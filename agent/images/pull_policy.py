@@ -17,9 +17,9 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.agent.images import reference as references
-from cloudless.agent.images.credentials import SECRETS_AWAY
+from cloudless.agent.images.credentials import SECRETS_UNAVAILABLE
 from cloudless.agent.images.login import UNAUTHORIZED
-from cloudless.agent.images.pulls import NEXT_WORD_S, Pulls, Tell
+from cloudless.agent.images.pulls import NEXT_REPORT_S, Pulls, Tell
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.registry import NOT_FOUND, Registry
 from cloudless.agent.images.transport import UNAVAILABLE
@@ -134,14 +134,14 @@ class ImageManager:
                 # For example, an archive imported as `web`. Users see only the message of a waiting replica.
                 way = "this node has a cached image with that name: to start it, set imagePullPolicy to IfNotPresent"
                 raise type(error)(f"{error.message}; {way}", reason=error.reason, remedy=error.remedy) from None
-            if not present or error.reason not in (UNAVAILABLE, SECRETS_AWAY):
+            if not present or error.reason not in (UNAVAILABLE, SECRETS_UNAVAILABLE):
                 raise
             FROM_CACHE.inc()
             log.warning("image.from_cache", image=name, cause=error.message)
             return f"started from this node's cache: {error.message}"
         return f"layers of its image came from node {', '.join(image.from_nodes)}" if image.from_nodes else ""
 
-    async def pull(self, text: str, *, tell: Tell, every_s: float = NEXT_WORD_S) -> Image:
+    async def pull(self, text: str, *, tell: Tell, every_s: float = NEXT_REPORT_S) -> Image:
         """Resolves the name and pulls it, even if it is cached. Raises InvalidArgument(BadReference),
         FailedPrecondition. Unavailable always refers to this node, never the registry, as a remote caller would retry
         it immediately."""

@@ -52,9 +52,9 @@ _FAILURES_KEPT: Final = 512
 _FORGOTTEN_S: Final = 600.0
 _POLL_S: Final = 1.0
 # Progress is not reported for a short pull, and rarely afterwards, because each report goes to the coordinator.
-FIRST_WORD_S: Final = 1.0
-NEXT_WORD_S: Final = 5.0
-LAST_WORD_S: Final = 30.0
+FIRST_REPORT_S: Final = 1.0
+NEXT_REPORT_S: Final = 5.0
+REPORT_INTERVAL_S_MAX: Final = 30.0
 
 Tell: TypeAlias = Callable[[str, str], None]  # reason (CamelCase), message
 Pull: TypeAlias = Callable[[Reference, Progress], Awaitable[Image]]
@@ -88,7 +88,7 @@ class _ReportSchedule:
 
     every_s: float
     most_s: float
-    wait_s: float = field(default=FIRST_WORD_S)
+    wait_s: float = field(default=FIRST_REPORT_S)
 
     def next_s(self) -> float:
         now_s, self.wait_s = self.wait_s, self.every_s
@@ -126,11 +126,11 @@ class Pulls:
         return bool(running)
 
     async def get(
-        self, reference: Reference, *, tell: Tell, every_s: float = NEXT_WORD_S, backs_off: bool = True
+        self, reference: Reference, *, tell: Tell, every_s: float = NEXT_REPORT_S, backs_off: bool = True
     ) -> Image:
         """Pulls the image, or joins the running pull. `tell` periodically receives the progress. Raises CloudlessError.
         `backs_off`: wait for the backoff after a failure."""
-        schedule = _ReportSchedule(every_s, most_s=LAST_WORD_S if backs_off else every_s)
+        schedule = _ReportSchedule(every_s, most_s=REPORT_INTERVAL_S_MAX if backs_off else every_s)
         if backs_off:
             await self._pause(reference, tell)
         flight = self._running.get(reference)

@@ -16,7 +16,7 @@ from prometheus_client import Counter
 from cloudless.agent.images import challenge, registry_errors
 from cloudless.agent.images.credentials import (
     SECRET_MISSING,
-    SECRETS_AWAY,
+    SECRETS_UNAVAILABLE,
     Anonymous,
     AskSecrets,
     Credentials,
@@ -53,7 +53,7 @@ BAD_MANIFEST: Final = "BadManifest"
 # The failure reasons after which another host is tried.
 ELSEWHERE: Final = (
     *(NOT_FOUND, MISMATCH, UNAUTHORIZED, UNAVAILABLE, BAD_MANIFEST, SIGNATURE_MISSING, SIGNATURE_INVALID),
-    *(SECRET_MISSING, SECRETS_AWAY),  # the next host may need no credentials
+    *(SECRET_MISSING, SECRETS_UNAVAILABLE),  # the next host may need no credentials
 )
 ACCEPT: Final = ", ".join((*MANIFESTS, *INDEXES))
 _ATTEMPTS: Final = 4

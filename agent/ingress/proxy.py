@@ -172,7 +172,7 @@ class Proxy:
                 found[scheme] = listeners.listener(address, advertise, last_port=self._ports.get(scheme, 0))
         user = None
         if users.is_root():
-            user = ids.INGRESS if users.are_here(range(ids.INGRESS, ids.INGRESS + 1)) else ids.NOBODY
+            user = ids.INGRESS if users.ids_available(range(ids.INGRESS, ids.INGRESS + 1)) else ids.NOBODY
         (jail := root / "jail").mkdir(exist_ok=True)
         jail.chmod(0o711)
         files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]

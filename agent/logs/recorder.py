@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 
 from cloudless.agent.logs import retention, run_index
-from cloudless.agent.logs.retention import KeptLogs, RetainedLog
+from cloudless.agent.logs.retention import RetainedLog, RetainedLogs
 from cloudless.agent.runtime_api import Runtime
 from cloudless.core.model import Assignment
 from cloudless.errors import CloudlessError
 
 
-class LogBook:
+class LogRecorder:
     """Event loop only; files are touched in threads."""
 
-    def __init__(self, runtime: Runtime, kept: KeptLogs) -> None:
+    def __init__(self, runtime: Runtime, kept: RetainedLogs) -> None:
         self._runtime = runtime
         self.kept = kept
 

@@ -38,7 +38,7 @@ class RetainedLog:
     kept_at_ms: int
 
 
-class KeptLogs:
+class RetainedLogs:
     """`bytes_max` or `hours` 0: nothing is kept."""
 
     def __init__(self, folder: Path, *, bytes_max: int, hours: int) -> None:

@@ -248,7 +248,7 @@ class Isolation:
             name, addresses = dns.read_addresses(answer)
         except ValueError:  # a malformed response is of no use to the replica either
             return None
-        meant = [host for host in egress.hosts([allowed]) if egress_hosts.is_meant(host, name)]
+        meant = [host for host in egress.hosts([allowed]) if egress_hosts.host_matches(host, name)]
         new = [self._named.learn(host, addresses) for host in meant]
         # A concurrent query must also wait for the kernel update in progress.
         if not any(new) and not (meant and self._opening):

@@ -21,7 +21,7 @@ from prometheus_client import Histogram
 
 from cloudless.agent.core.backends import Backends, Key, backends_of, entrances_on, within, without
 from cloudless.agent.core.locality import distance_from
-from cloudless.agent.core.service_dns import Names
+from cloudless.agent.core.service_dns import ServiceResolver
 from cloudless.agent.network import conntrack, denials, load_balancer, netfilter, nft
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.catalogue import CatalogueCache
@@ -32,7 +32,7 @@ from cloudless.agent.network.isolation import Isolation, elsewhere
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.node_ports import NodePorts
 from cloudless.agent.network.outlier_detection import OutlierDetector
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1.session_pb2 import EgressDenial
@@ -71,7 +71,7 @@ class ServiceNetwork:
         self._bridge = bridge
         self._node_id = node_id
         self.seen: dict[tuple[str, str], CatalogueService] = {}  # the services as this node sees them; updated in place
-        self._names = Names(self.seen, ipv6)
+        self._names = ServiceResolver(self.seen, ipv6)
         servers = HostServers(lambda address: self.resolver.is_own(address), now_s=time.monotonic)
         self.resolver = Resolver(
             self._names,
@@ -90,7 +90,7 @@ class ServiceNetwork:
         self._local_endpoints: frozenset[str] = frozenset()  # local replicas that are endpoints in the catalog
         self._left_s: dict[str, float] = {}  # when each recently left the catalog
         self._synced = asyncio.Condition()
-        self._reports: ReportBook | None = None  # once all of the node's replicas are known
+        self._reports: StatusReports | None = None  # once all of the node's replicas are known
 
     def open(self, networks: Collection[IPv4Network]) -> None:
         """Loads the saved catalog, and starts answering DNS queries from these networks."""
@@ -113,7 +113,7 @@ class ServiceNetwork:
 
     async def run(
         self,
-        reports: ReportBook,
+        reports: StatusReports,
         all_known: asyncio.Event,
         *,
         denied: Callable[[EgressDenial], None] = lambda _: None,
@@ -160,7 +160,7 @@ class ServiceNetwork:
             self._local_endpoints = named
             self._synced.notify_all()
 
-    async def _follow(self, reports: ReportBook, all_known: asyncio.Event) -> None:
+    async def _follow(self, reports: StatusReports, all_known: asyncio.Event) -> None:
         await all_known.wait()
         self._reports = reports
         while True:
@@ -191,7 +191,7 @@ class ServiceNetwork:
                 if not self._programming and self.entrances.retry():
                     self.catalogue.changed.set()
 
-    async def _program(self, reports: Callable[[], ReportBook | None]) -> None:
+    async def _program(self, reports: Callable[[], StatusReports | None]) -> None:
         changed = self.catalogue.changed
         changed.set()  # the kernel's state is unknown
         backoff = Backoff(first_s=1.0, max_s=_RETRY_S_MAX)
@@ -223,7 +223,7 @@ class ServiceNetwork:
             finally:
                 self._programming = False
 
-    def _local_view(self, reports: ReportBook | None) -> dict[tuple[str, str], CatalogueService]:
+    def _local_view(self, reports: StatusReports | None) -> dict[tuple[str, str], CatalogueService]:
         return {key: self._as_seen(each, reports) for key, each in self.catalogue.services.items()}
 
     def _isolate(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
@@ -238,7 +238,7 @@ class ServiceNetwork:
         network = IPv4Network(self.catalogue.network) if self.catalogue.network else None
         self._names.renew(network, self._is_inside())
 
-    def _as_seen(self, service: CatalogueService, reports: ReportBook | None) -> CatalogueService:
+    def _as_seen(self, service: CatalogueService, reports: StatusReports | None) -> CatalogueService:
         if reports is None or all(each.node_id != self._node_id for each in service.endpoints):
             return service
         found = (
@@ -315,7 +315,7 @@ class ServiceNetwork:
                     kernel.add_link_route(link.index, ip_network(family.address(network)))
 
 
-def _present(endpoint: ServiceEndpoint, reports: ReportBook, *, not_ready: bool) -> ServiceEndpoint | None:
+def _present(endpoint: ServiceEndpoint, reports: StatusReports, *, not_ready: bool) -> ServiceEndpoint | None:
     """An endpoint on this node as the node knows it; None: it does not serve. `not_ready`: it need not be ready."""
     local = reports.get(endpoint.replica_id)
     if local is None or local.gone or not is_reachable(local.status.address):

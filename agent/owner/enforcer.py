@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from cloudless.agent.core.owner import Claim, Terms, surplus
 from cloudless.agent.owner.watcher import OwnerWatch
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.core.host_access import host_access_refusal
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.rules.security import reaches_out
@@ -25,10 +25,10 @@ OWNER_TERMS: Final = "OwnerTerms"
 _OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPING)
 
 
-class Holder(Protocol):
+class ReplicaControl(Protocol):
     """The supervisor, as used by the rules."""
 
-    reports: ReportBook
+    reports: StatusReports
 
     def evict(self, replica_id: str, reason: str, message: str) -> bool: ...
     def hold(self, reason: str, message: str, *, only: Callable[[Assignment], bool] | None = None) -> None: ...
@@ -39,7 +39,7 @@ class Holder(Protocol):
 class OwnerRules:
     """Event loop only. Call `apply` once before the supervisor runs and whenever the watch reports a change."""
 
-    def __init__(self, watch: OwnerWatch, supervisor: Holder) -> None:
+    def __init__(self, watch: OwnerWatch, supervisor: ReplicaControl) -> None:
         self._watch = watch
         self._supervisor = supervisor
         self._applied: tuple[str, str, Terms | None] | None = None

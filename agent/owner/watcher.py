@@ -45,8 +45,8 @@ SETTINGS: Final = tuple(field.name for field in dataclasses.fields(OwnerConfig) 
 
 
 class OwnerWatch:
-    """Event loop only. `terms`, `verdict` and `told` are as of the last `poll`; `terms` is None while they are unknown.
-    Only `run` calls `on_change`, whenever one of them changes."""
+    """Event loop only. `terms`, `verdict` and `reported` are as of the last `poll`; `terms` is None while they are
+    unknown. Only `run` calls `on_change`, whenever one of them changes."""
 
     def __init__(self, config: AgentConfig, conditions: Conditions, clock: Clock) -> None:
         """Raises InvalidArgument when the settings themselves are wrong."""
@@ -61,11 +61,11 @@ class OwnerWatch:
         self._problem = ""
         self._warning = ""
         self._started = False
-        self._poked = asyncio.Event()
+        self._reload_wanted = asyncio.Event()
         self._since_ms = clock.now_ms()
         self.terms: owner.Terms | None = self._settings
         self.verdict = owner.Verdict()
-        self.told = OwnerTerms()
+        self.reported = OwnerTerms()
 
     @property
     def limits(self) -> OwnerConfig:
@@ -81,10 +81,10 @@ class OwnerWatch:
             allow_privileged=terms.allow_privileged,
         )
 
-    def poke(self) -> None:
+    def reload(self) -> None:
         """Forces the files to be read again immediately."""
         self._seen = None
-        self._poked.set()
+        self._reload_wanted.set()
 
     async def start(self) -> None:
         """Evaluates the terms before anything runs. Idempotent."""
@@ -95,8 +95,8 @@ class OwnerWatch:
     async def run(self, on_change: Callable[[], None]) -> None:
         """Evaluates the terms until cancelled."""
         while True:
-            await wait_for_event(self._poked, _INTERVAL_S)
-            self._poked.clear()
+            await wait_for_event(self._reload_wanted, _INTERVAL_S)
+            self._reload_wanted.clear()
             before = self._all()
             await self.poll()
             if self._all() != before:
@@ -104,7 +104,7 @@ class OwnerWatch:
                 on_change()
 
     def _all(self) -> object:
-        return self.terms, self.told, self._problem, self._warning
+        return self.terms, self.reported, self._problem, self._warning
 
     async def poll(self) -> None:
         """Evaluates the terms once, without calling `on_change`."""
@@ -115,7 +115,7 @@ class OwnerWatch:
         self._conditions.refresh()
         now_ms, power = self._clock.now_ms(), self._conditions.power
         weekday, minute = local_time(now_ms, self._zone)
-        situation = owner.Situation(
+        situation = owner.DeviceConditions(
             weekday=weekday,
             minute=minute,
             paused=self._pause is not None and self._pause.holds(now_ms),
@@ -125,7 +125,7 @@ class OwnerWatch:
         )
         before = self.verdict
         self.verdict = owner.decide(self.terms, situation, battery_low=before.battery_low)
-        self.told = owner.told(self.terms, self.verdict)
+        self.reported = owner.reported(self.terms, self.verdict)
         if (before.accepting, before.reason) != (self.verdict.accepting, self.verdict.reason):
             self._since_ms = now_ms
             step = f"{before.reason or 'Accepting'}->{self.verdict.reason or 'Accepting'}"

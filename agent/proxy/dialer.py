@@ -17,8 +17,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, Protocol, TypeAlias
 
 from cloudless.agent.channels import port_forward
-from cloudless.agent.channels.frames import Broken, HungUp
-from cloudless.agent.core.proxy_routing import Way
+from cloudless.agent.channels.frames import PeerDisconnected, StreamBroken
+from cloudless.agent.core.proxy_routing import Target
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb
@@ -61,7 +61,7 @@ class Dialer:
     def __post_init__(self) -> None:
         self._lookups = threading.Semaphore(_LOOKUPS_AT_ONCE)
 
-    async def to_service(self, namespace: str, ways: Sequence[Way]) -> Connection:
+    async def to_service(self, namespace: str, ways: Sequence[Target]) -> Connection:
         """Connects to the first of these endpoints that answers. Raises the last one's error."""
         *others, last = ways[:_TRIED_MAX]
         for way in others:
@@ -69,7 +69,7 @@ class Dialer:
                 return await self._to(namespace, way)
         return await self._to(namespace, last)
 
-    async def _to(self, namespace: str, way: Way) -> Connection:
+    async def _to(self, namespace: str, way: Target) -> Connection:
         near = way.node_id in ("", self.node_id)
         if near or self.meshed():
             try:
@@ -181,7 +181,7 @@ class _Relayed:
 
     @classmethod
     async def open(
-        cls, stream: MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse], namespace: str, way: Way
+        cls, stream: MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse], namespace: str, way: Target
     ) -> _Relayed:
         start = pb.ReachReplicaStart(namespace=namespace, replica_id=way.replica_id, port=way.port)
         try:
@@ -205,9 +205,9 @@ class _Relayed:
             await self._stream.send(pb.ReachReplicaRequest(data=first))
         try:
             await port_forward.join(self._stream, reader, writer, frame=pb.ReachReplicaRequest)
-        except HungUp:
+        except PeerDisconnected:
             raise Unavailable("the connection was interrupted", reason="ConnectionReset") from None
-        except Broken as broken:
+        except StreamBroken as broken:
             raise broken.error from None
 
     async def close(self) -> None:

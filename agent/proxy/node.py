@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.core.locality import distance_from
-from cloudless.agent.core.proxy_routing import Reach
+from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.proxy.dialer import Address, Dialer, Relay
 from cloudless.agent.proxy.server import ServiceProxy
@@ -31,7 +31,7 @@ class NodeProxy:
         self._server = ServiceProxy(data_dir / "proxy")
         self._keeps = services is None
         self._node_id = node_id
-        self._reach = Reach(
+        self._reach = ServiceRouter(
             services.seen if services is not None else self.catalogue.services,
             self._distance,
             self.catalogue.admits_process,

@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 from prometheus_client import Counter, Gauge
 
-from cloudless.agent.core.proxy_routing import Reach
+from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.agent.proxy import protocol
 from cloudless.agent.proxy.credentials import ProxyCredentials
 from cloudless.agent.proxy.dialer import Connection, Dialer
@@ -64,7 +64,7 @@ class ServiceProxy:
         place = f"{replica_id}:{self._credentials.password(replica_id)}@{ADDRESS}:{self._credentials.port}"
         return {HTTP_PROXY: f"http://{place}", SOCKS_PROXY: f"socks5h://{place}"}
 
-    async def serve(self, *, home: Callable[[str], str], reach: Reach, dialer: Dialer) -> None:
+    async def serve(self, *, home: Callable[[str], str], reach: ServiceRouter, dialer: Dialer) -> None:
         """`home`: the namespace of a replica of this node; empty for others. Runs until cancelled."""
         assert self._listening is not None
         self._home, self._reach, self._dialer = home, reach, dialer

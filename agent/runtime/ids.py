@@ -23,7 +23,7 @@ ALL: Final = range(_FIRST, INGRESS + 1)
 NOBODY: Final = 65534
 
 
-class IdBook:
+class IdAllocator:
     """Allocates ids from `ids` to replicas, so that no two replicas of a device share one."""
 
     def __init__(self, ids: range) -> None:

@@ -23,7 +23,7 @@ from cloudless.agent.runtime_api import (
     FileAccess,
     Image,
     ImageBlob,
-    ListedInPart,
+    PartialListing,
     Runtime,
     RuntimeEvent,
     Sandbox,
@@ -141,7 +141,7 @@ class RouterRuntime:
         first = next(iter(silent.values()))
         if len(silent) == len(self._runtimes):
             raise first
-        error = ListedInPart(first.message, reason=first.reason, remedy=first.remedy)
+        error = PartialListing(first.message, reason=first.reason, remedy=first.remedy)
         error.views = views
         known = self._tried | self._holders
         error.answered = frozenset(replica for replica, runtime in known.items() if runtime not in silent)

@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Fabric:
+class TokenSource:
     """`issue` returns a replica's new token and its lifetime in ms, or raises a CloudlessError."""
 
     issue: Callable[[str], Awaitable[tuple[str, int]]]
@@ -54,7 +54,7 @@ class ServiceAccounts:
     """Set `fabric` before a replica starts. Calls for one replica must not overlap."""
 
     def __init__(self) -> None:
-        self.fabric: Fabric | None = None
+        self.fabric: TokenSource | None = None
         self._accounts: dict[str, _Account] = {}  # by replica
 
     def outdated(self, sandbox: Sandbox) -> bool:
@@ -110,7 +110,7 @@ class ServiceAccounts:
         for replica_id in tuple(self._accounts):
             self.release(replica_id)
 
-    def _fabric(self) -> Fabric:
+    def _fabric(self) -> TokenSource:
         if self.fabric is None:
             raise FailedPrecondition("this runtime has no source of service account tokens", reason=_UNAVAILABLE)
         return self.fabric

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping, Sequence
 
-from cloudless.agent.images.credentials import SECRETS_AWAY
+from cloudless.agent.images.credentials import SECRETS_UNAVAILABLE
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.runtime import bucket_variables
 from cloudless.agent.session.client import Session
@@ -41,7 +41,7 @@ class CoordinatorCalls:
             raise FailedPrecondition(
                 f"the registry requires credentials, and pull secret {', '.join(secrets.names)} cannot be fetched from "
                 f"a coordinator: {error.message}",
-                reason=SECRETS_AWAY,
+                reason=SECRETS_UNAVAILABLE,
                 remedy=_REMEDY,
             ) from None
 

@@ -50,7 +50,7 @@ _UNDISPUTED_S: Final = 2 * CONTESTED_DELAY_S_MAX
 
 
 @dataclass(slots=True)
-class _Live:
+class _OpenLink:
     link: Link
     task: asyncio.Task[None]
     address: str
@@ -71,7 +71,7 @@ class Session:
     jitter: Callable[[], float]
 
     def __post_init__(self) -> None:
-        self._live: _Live | None = None
+        self._live: _OpenLink | None = None
         self._wake = asyncio.Event()  # the live link ended, or a rotation is wanted
         self._rotate = False
         self._round: list[str] = []  # addresses that are still to be tried before the next pause
@@ -121,19 +121,19 @@ class Session:
         failures, failures_beside = 0, 0  # consecutive failures without a link, and while one is open
         try:
             while True:
-                if self.connected and not self._rotate and not self._doubt():
+                if self.connected and not self._rotate and not self._suspicion():
                     failures_beside = 0
                     await self._wake.wait()
                     self._wake.clear()
                     continue
-                failures, failures_beside = await self._another(failures, failures_beside)
+                failures, failures_beside = await self._reconnect(failures, failures_beside)
         finally:
             if self._live is not None:
                 await _end(self._live)
                 self._live = None
             metrics.SESSION_CONNECTED.set(0)
 
-    async def _another(self, failures: int, failures_beside: int) -> tuple[int, int]:
+    async def _reconnect(self, failures: int, failures_beside: int) -> tuple[int, int]:
         """Tries to open a new link. Returns the consecutive failures without a link, and while one is open.
 
         Separate from `run`, whose local variables live as long as the new link and would keep the old link's connection
@@ -211,26 +211,26 @@ class Session:
         rounds, place = divmod(failures, count)
         if place:
             return
-        longest_s = LEADERLESS_DELAY_S_MAX if self._doubt() == LEADERLESS else RETRY_DELAY_S_MAX
+        longest_s = LEADERLESS_DELAY_S_MAX if self._suspicion() == LEADERLESS else RETRY_DELAY_S_MAX
         delay_s = exponential_delay(rounds, first=RETRY_DELAY_S_MIN, limit=longest_s) * (0.5 + 0.5 * self.jitter())
         if until is None:
             await asyncio.sleep(delay_s)
         else:
             await asyncio.wait([until], timeout=delay_s)
 
-    async def _open_next(self, failures: int) -> _Live | None:
+    async def _open_next(self, failures: int) -> _OpenLink | None:
         addresses = tuple(dict.fromkeys(self.addresses()))
         if not addresses:
             log.error("session.no_address", cause="no coordinator is known", remedy="set coordinators")
             return None
-        doubt = self._doubt()
-        address = self._next_address(addresses, doubt)
+        suspicion = self._suspicion()
+        address = self._next_address(addresses, suspicion)
         timeout_s = CONNECT_TIMEOUT_S
         if len(addresses) > 1:
             timeout_s = exponential_delay(failures // len(addresses), first=CONNECT_TIMEOUT_S_FIRST, limit=timeout_s)
         try:
             async with asyncio.timeout(timeout_s):
-                link = await self._greet(address, only_with_leader=doubt == LEADERLESS)
+                link = await self._handshake(address, only_with_leader=suspicion == LEADERLESS)
         except (CloudlessError, OSError, TimeoutError) as error:
             metrics.SESSION_CONNECTS.labels("failed").inc()
             reason = error.reason if isinstance(error, CloudlessError) else type(error).__name__
@@ -249,24 +249,24 @@ class Session:
         log.info("session.established", coordinator=address, id=link.coordinator_id, rotation=self._live is not None)
         task = asyncio.get_running_loop().create_task(link.run())
         task.add_done_callback(lambda _: self._wake.set())
-        return _Live(link, task, address, asyncio.get_running_loop().time())
+        return _OpenLink(link, task, address, asyncio.get_running_loop().time())
 
-    def _doubt(self) -> str:
+    def _suspicion(self) -> str:
         """Why the session should switch coordinators; empty if it should not, or no other is known."""
         live = self._live
         if live is None or live.task.done() or self._rotate:
             return ""
-        return live.link.doubt if any(address != live.address for address in self.addresses()) else ""
+        return live.link.suspicion if any(address != live.address for address in self.addresses()) else ""
 
-    def _next_address(self, addresses: Sequence[str], doubt: str) -> str:
+    def _next_address(self, addresses: Sequence[str], suspicion: str) -> str:
         """The next address of this round. A new round shuffles all addresses and puts the one that failed last at the
         end. The current coordinator comes first for a certificate rotation, and is omitted if it is suspect."""
         live = self._live if self.connected else None
-        wanted = (doubt, live.address if live is not None else "")
+        wanted = (suspicion, live.address if live is not None else "")
         self._round = [address for address in self._round if address in addresses]
         if self._round_for != wanted or not self._round:
             shuffled = sorted(addresses, key=lambda _: self.jitter())
-            if live is not None and doubt:
+            if live is not None and suspicion:
                 self._round = [address for address in shuffled if address != live.address]
             elif live is not None:
                 self._round = sorted(shuffled, key=lambda address: address != live.address)
@@ -275,18 +275,18 @@ class Session:
             self._round_for = wanted
         return self._round.pop(0)
 
-    async def _greet(self, address: str, *, only_with_leader: bool) -> Link:
+    async def _handshake(self, address: str, *, only_with_leader: bool) -> Link:
         stream = await self.connect(address)
         try:
-            link = Link(stream, self.services, on_doubt=self._wake.set)
-            await link.greet(only_with_leader=only_with_leader)
+            link = Link(stream, self.services, on_suspicion=self._wake.set)
+            await link.handshake(only_with_leader=only_with_leader)
             return link
         except BaseException:
             await stream.close()
             raise
 
 
-async def _end(live: _Live) -> None:
+async def _end(live: _OpenLink) -> None:
     live.task.cancel()
     await asyncio.wait([live.task])
     _failure(live.task)  # only to log an unexpected exception

@@ -60,7 +60,7 @@ class DeviceWatch:
         known, lent_bytes = self.known, 0
         if owner.terms is not None and any(each.name == FEATURE and each.available for each in known.features):
             lent_bytes = owner.terms.volume_bytes(offered_bytes=known.capacity.storage_bytes)
-        self.known = dataclasses.replace(known, owner=dataclasses.replace(owner.told, volume_bytes=lent_bytes))
+        self.known = dataclasses.replace(known, owner=dataclasses.replace(owner.reported, volume_bytes=lent_bytes))
         if owner.terms is not None:
             phone = known.device_class is DeviceClass.PHONE
             self.object_bytes = owner.terms.object_bytes(offered_bytes=known.capacity.storage_bytes, phone=phone)
@@ -108,7 +108,7 @@ class DeviceWatch:
             group.create_task(owner.run(note))
             group.create_task(report())
 
-    async def look(
+    async def poll(
         self,
         runtimes: Runtimes,
         session: Session,

@@ -26,8 +26,8 @@ _INTERVAL_MS_DEFAULT: Final = 1_000
 _SILENT_HEARTBEATS: Final = 10
 _SILENCE_S_MIN: Final = 10.0
 # Fewer than a coordinator may miss before it declares the node lost, so that the agent switches in time.
-_DOUBTFUL_HEARTBEATS: Final = 3
-_DOUBT_S_MIN: Final = 1.0
+_SUSPECT_HEARTBEATS: Final = 3
+_SUSPECT_S_MIN: Final = 1.0
 # Longer than an election takes.
 _LEADERLESS_S: Final = 2.0
 SILENT: Final = "silent"
@@ -35,12 +35,12 @@ LEADERLESS: Final = "leaderless"
 
 
 class Heartbeats:
-    """Event loop only. `on_doubt` is called with each heartbeat while `doubt` is not empty."""
+    """Event loop only. `on_suspicion` is called with each heartbeat while `suspicion` is not empty."""
 
-    def __init__(self, clock: Clock, usage: Callable[[], NodeUsage], *, on_doubt: Callable[[], None]) -> None:
+    def __init__(self, clock: Clock, usage: Callable[[], NodeUsage], *, on_suspicion: Callable[[], None]) -> None:
         self._clock = clock
         self._usage = usage
-        self._on_doubt = on_doubt
+        self._on_suspicion = on_suspicion
         self._leaderless_since_s: float | None = None
         self._interval_s = _INTERVAL_MS_DEFAULT / 1000  # as configured on the coordinator
         self._asked_s = 0.0  # the longer interval that the coordinator currently requests, if any
@@ -51,10 +51,10 @@ class Heartbeats:
         self._rtt_us = 0
 
     @property
-    def doubt(self) -> str:
+    def suspicion(self) -> str:
         """SILENT, LEADERLESS, or empty."""
         now_s = _now_s()
-        if now_s - self._heard_s > max(_DOUBT_S_MIN, _DOUBTFUL_HEARTBEATS * self._interval_s) + self._stretch_s:
+        if now_s - self._heard_s > max(_SUSPECT_S_MIN, _SUSPECT_HEARTBEATS * self._interval_s) + self._stretch_s:
             return SILENT
         since_s = self._leaderless_since_s
         return LEADERLESS if since_s is not None and now_s - since_s > _LEADERLESS_S else ""
@@ -85,8 +85,8 @@ class Heartbeats:
             silence_s = max(_SILENCE_S_MIN, _SILENT_HEARTBEATS * self._interval_s) + 2 * self._stretch_s
             if _now_s() - self._heard_s > silence_s:
                 raise Unavailable(f"no message from the coordinator for {silence_s:.0f} s", reason="CoordinatorSilent")
-            if self.doubt:
-                self._on_doubt()
+            if self.suspicion:
+                self._on_suspicion()
             sequence += 1
             beat = pb.Heartbeat(sequence=sequence, wall_clock_ms=self._clock.now_ms())
             self._stretch_s = self._next_stretch_s()

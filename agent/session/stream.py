@@ -19,8 +19,8 @@ from cloudless.agent.session.catalogue_position import CataloguePosition
 from cloudless.agent.session.heartbeats import Heartbeats
 from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
-from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
-from cloudless.agent.state.status import Observation, ReportBook
+from cloudless.agent.state.signed_assignments import REFUSED, AssignmentVerifier, Renewal, VerifiedAssignments
+from cloudless.agent.state.status import Observation, StatusReports
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
@@ -40,19 +40,19 @@ Stream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 # A report larger than this is sent in parts, far below the transport's limit.
 _OBSERVATIONS_PER_REPORT: Final = 500
 _REPORT_BYTES_MAX: Final = 2**20  # coordinators reject messages over 4 MiB
-_SKEW_TOLD_MS: Final = 5_000
+_SKEW_WARNING_MS: Final = 5_000
 _NOTES_WAITING: Final = 16
 
 
 class Node(Protocol):
     """The supervisor, as used by a link."""
 
-    reports: ReportBook
+    reports: StatusReports
     ready: asyncio.Event
     revision: int
 
     async def assign(
-        self, revision: int, assignments: Sequence[Assignment], granted: Granted | None = None
+        self, revision: int, assignments: Sequence[Assignment], granted: VerifiedAssignments | None = None
     ) -> bool: ...
 
     async def renew(self, renewal: Renewal) -> bool: ...
@@ -87,7 +87,7 @@ class LinkServices:
     usage: Callable[[], NodeUsage]
     open_channel: Callable[[pb.OpenChannel, Stream], None]
     learn_coordinators: Callable[[tuple[str, ...]], None]
-    grants: Grants | None = None
+    grants: AssignmentVerifier | None = None
     journal_refused: Callable[[], str] = str
     learn_catalogue: Callable[[Sequence[pb.Catalogue]], None] | None = None
     network: Membership | None = None
@@ -101,14 +101,14 @@ class LinkServices:
 
 
 class Link:
-    """One stream of a session. Call `greet`, then `run`, and always `close`. `on_doubt` is called periodically while
-    `doubt` is not empty."""
+    """One stream of a session. Call `handshake`, then `run`, and always `close`. `on_suspicion` is called periodically
+    while `suspicion` is not empty."""
 
-    def __init__(self, stream: Stream, services: LinkServices, *, on_doubt: Callable[[], None]) -> None:
+    def __init__(self, stream: Stream, services: LinkServices, *, on_suspicion: Callable[[], None]) -> None:
         self.coordinator_id = ""
         self.stream = stream
         self._services = services
-        self._heartbeats = Heartbeats(services.clock, services.usage, on_doubt=on_doubt)
+        self._heartbeats = Heartbeats(services.clock, services.usage, on_suspicion=on_suspicion)
         self._sending = asyncio.Lock()
         self._acknowledged = asyncio.Event()
         self._report_sequence = 0
@@ -116,7 +116,7 @@ class Link:
         self._device_changed = asyncio.Event()
         self._endpoints_changed = asyncio.Event()
         self._notes: asyncio.Queue[pb.ConnectRequest] = asyncio.Queue(maxsize=_NOTES_WAITING)
-        self._greeted_with = types_pb2.DeviceInfo()
+        self._hello_device = types_pb2.DeviceInfo()
         self._assignments: asyncio.Queue[pb.ConnectResponse] = asyncio.Queue(maxsize=16)
         self._identity = object()  # outlives this link in `CataloguePosition`, without keeping its connection open
         self._catalogue: list[pb.Catalogue] = []  # buffered until the last part arrives
@@ -126,11 +126,11 @@ class Link:
         self._sets = ReceivedSets()
 
     @property
-    def doubt(self) -> str:
+    def suspicion(self) -> str:
         """Why this coordinator is suspect: `silent` or `leaderless`; empty if it is not."""
-        return self._heartbeats.doubt
+        return self._heartbeats.suspicion
 
-    async def greet(self, *, only_with_leader: bool = False) -> None:
+    async def handshake(self, *, only_with_leader: bool = False) -> None:
         """Exchanges Hello and Welcome. Raises Unavailable on any other answer, or, with `only_with_leader`, if the
         coordinator knows no leader (NoLeader)."""
         services = self._services
@@ -149,8 +149,8 @@ class Link:
             assignment_patches=True,
         )
         services.catalogue_position.offer(hello, self._identity)
-        self._greeted_with = to_proto(services.device(), types_pb2.DeviceInfo)
-        hello.device.CopyFrom(self._greeted_with)
+        self._hello_device = to_proto(services.device(), types_pb2.DeviceInfo)
+        hello.device.CopyFrom(self._hello_device)
         await self._send(pb.ConnectRequest(hello=hello))
         answer = await self.stream.receive()
         if answer is None or answer.WhichOneof("message") != "welcome":
@@ -159,7 +159,7 @@ class Link:
         self.coordinator_id = welcome.coordinator_id
         self._heartbeats.welcomed(welcome)
         skew_ms = services.clock.now_ms() - welcome.wall_clock_ms
-        if abs(skew_ms) > _SKEW_TOLD_MS and welcome.wall_clock_ms:
+        if abs(skew_ms) > _SKEW_WARNING_MS and welcome.wall_clock_ms:
             log.warning("session.clock_skew", skew_ms=skew_ms)
         services.learn_coordinators(tuple(welcome.coordinators))
 
@@ -185,9 +185,9 @@ class Link:
                 group.create_task(self._report_volumes()),
                 group.create_task(self._report_ingress()),
                 group.create_task(self._report_ports()),
-                group.create_task(self._tell_endpoints()),
+                group.create_task(self._report_endpoints()),
                 group.create_task(self._send_notes()),
-                group.create_task(self._tell_device()),
+                group.create_task(self._report_device()),
                 group.create_task(self._take_assignments()),
             ]
 
@@ -251,8 +251,8 @@ class Link:
     async def _send_report(self, observations: tuple[Observation, ...], *, full: bool) -> int:
         """Sends one full report or several deltas, and returns the last sequence number. A full report that exceeds one
         message is sent as deltas, because no part of it is complete."""
-        told = [to_proto(observation, pb.ReplicaObservation) for observation in observations]
-        parts = list(in_parts(told, count_max=max(1, len(told)) if full else _OBSERVATIONS_PER_REPORT))
+        sent = [to_proto(observation, pb.ReplicaObservation) for observation in observations]
+        parts = list(in_parts(sent, count_max=max(1, len(sent)) if full else _OBSERVATIONS_PER_REPORT))
         for part in parts or [[]]:
             self._report_sequence += 1
             report = pb.ReplicaReport(sequence=self._report_sequence, full=full and len(parts) <= 1, replicas=part)
@@ -279,10 +279,10 @@ class Link:
             report = await next_report(report)
             await self._send(pb.ConnectRequest(node_ports=report))
 
-    async def _tell_device(self) -> None:
+    async def _report_device(self) -> None:
         """Sends each change of the device description, starting with any since Hello: a link is not notified of changes
         until it becomes the current one."""
-        if to_proto(self._services.device(), types_pb2.DeviceInfo) != self._greeted_with:
+        if to_proto(self._services.device(), types_pb2.DeviceInfo) != self._hello_device:
             self._device_changed.set()
         while True:
             await self._device_changed.wait()
@@ -290,16 +290,16 @@ class Link:
             device = to_proto(self._services.device(), types_pb2.DeviceInfo)
             await self._send(pb.ConnectRequest(device=device))
 
-    async def _tell_endpoints(self) -> None:
+    async def _report_endpoints(self) -> None:
         network = self._services.network
         if network is None:
             return
-        told = None
+        sent = None
         while True:
             self._endpoints_changed.clear()
             endpoints = network.endpoints()
-            if told is None or _without_known(endpoints) != _without_known(told):
-                told = endpoints
+            if sent is None or _without_known(endpoints) != _without_known(sent):
+                sent = endpoints
                 await self._send(pb.ConnectRequest(endpoints=endpoints))
             await self._endpoints_changed.wait()
 
@@ -312,16 +312,16 @@ class Link:
             messages = [await self._assignments.get()]
             while not self._assignments.empty():
                 messages.append(self._assignments.get_nowait())
-            newest: tuple[int, Sequence[Assignment], Granted | None] | None = None  # supersedes older sets
+            newest: tuple[int, Sequence[Assignment], VerifiedAssignments | None] | None = None  # supersedes older sets
             renewal: Renewal | None = None
             causes: dict[str, str] = {}
             for message in messages:
                 causes |= message.traceparents
-                match self._understood(message):
+                match self._decode(message):
                     case Renewal() as renewal:
                         pass
-                    case (revision, _, _) as said if newest is None or revision >= newest[0]:
-                        newest, renewal = said, None
+                    case (revision, _, _) as received if newest is None or revision >= newest[0]:
+                        newest, renewal = received, None
             if newest is not None:
                 revision, assignments, granted = newest
                 if self._services.learn_causes is not None:
@@ -331,9 +331,9 @@ class Link:
             if renewal is not None:
                 await self._services.node.renew(renewal)
 
-    def _understood(
+    def _decode(
         self, message: pb.ConnectResponse
-    ) -> tuple[int, Sequence[Assignment], Granted | None] | Renewal | None:
+    ) -> tuple[int, Sequence[Assignment], VerifiedAssignments | None] | Renewal | None:
         """Decodes an assignment set or a renewal. None if verification fails: the node keeps its current
         assignments."""
         grants = self._services.grants

@@ -34,7 +34,7 @@ from google.protobuf.message import DecodeError, Message
 
 from cloudless.agent.core.leases import Lease, TimePoint
 from cloudless.agent.core.model import ContainerFacts
-from cloudless.agent.state.signed_assignments import Granted, Grants, Renewal
+from cloudless.agent.state.signed_assignments import AssignmentVerifier, Renewal, VerifiedAssignments
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.model import AssignedVolume, Assignment
@@ -153,7 +153,7 @@ def decode_facts(payload: bytes) -> tuple[dict[str, tuple[ContainerFacts, ...]],
         raise Corrupt(f"not a set of facts: {error}", reason="JournalDamaged") from None
 
 
-def told_coordinators(directory: Path) -> tuple[str, ...]:
+def journaled_coordinators(directory: Path) -> tuple[str, ...]:
     """Reads the coordinator addresses from an agent's journal without changing it; empty if it is unreadable."""
     try:
         data = (directory / FACTS).read_bytes()
@@ -177,7 +177,7 @@ class Journal:
     `grants` verifies signatures on load; without it, unsigned sets are accepted.
     """
 
-    def __init__(self, directory: Path, *, fabric: str = "", grants: Grants | None = None) -> None:
+    def __init__(self, directory: Path, *, fabric: str = "", grants: AssignmentVerifier | None = None) -> None:
         self._directory = directory
         self._fabric = fabric
         self._grants = grants
@@ -242,7 +242,7 @@ class Journal:
         return path.rename(path.with_name(f"{path.name}.broken-1"))
 
     async def save_assignments(
-        self, revision: int, assignments: Iterable[Assignment], granted: Granted | None = None
+        self, revision: int, assignments: Iterable[Assignment], granted: VerifiedAssignments | None = None
     ) -> None:
         """Durable on return. `granted` is the same set as a coordinator signed it. Raises OSError: the old set
         stays, until `run` has written this one."""

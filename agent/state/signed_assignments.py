@@ -42,7 +42,7 @@ class Renewal:
 
 
 @dataclass(frozen=True, slots=True)
-class Granted:
+class VerifiedAssignments:
     """A set that a coordinator signed for this node. `message` is the form to store, including its certificates."""
 
     lease: Lease
@@ -52,7 +52,7 @@ class Granted:
     volume_tasks: tuple[VolumeTask, ...] = ()
 
 
-class Grants:
+class AssignmentVerifier:
     """Verifies leases and assignments for `node` against the fabric's root certificates."""
 
     def __init__(self, bundle_pem: bytes, node: SpiffeId) -> None:
@@ -82,7 +82,7 @@ class Grants:
             Lease(lease.revision, lease.assignments_sha256, lease.issued_at_ms, lease.expires_at_ms), message
         )
 
-    def granted(self, message: pb.SignedAssignments) -> Granted:
+    def granted(self, message: pb.SignedAssignments) -> VerifiedAssignments:
         """As `renewal`, for a whole set. Raises Unauthenticated with reason `AssignmentsAltered`, too."""
         lease = self.renewal(message.lease).lease
         if hashlib.sha256(message.assignments).digest() != lease.digest:
@@ -95,4 +95,4 @@ class Grants:
             tasks = tuple(from_proto(each, VolumeTask) for each in listed.volume_tasks)
         except (DecodeError, ValueError, TypeError) as error:
             raise Corrupt(f"not a list of assignments: {error}", reason="AssignmentsMalformed") from None
-        return Granted(lease, assignments, message, volumes, tasks)
+        return VerifiedAssignments(lease, assignments, message, volumes, tasks)

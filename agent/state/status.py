@@ -30,7 +30,7 @@ class _Entry:
     assigned: bool = True  # False: dropped once the coordinator has acknowledged that the replica is gone
 
 
-class ReportBook:
+class StatusReports:
     """Event loop only. `trace_of` returns a replica's traceparent, for `tracing.span`."""
 
     def __init__(self, trace_of: Callable[[str], str | None] = lambda _: None) -> None:

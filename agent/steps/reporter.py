@@ -16,7 +16,7 @@ from typing import Any, Final, Protocol, TypeVar
 import structlog
 
 from cloudless.agent.runtime_api import Runtime, Sandbox
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.agent.steps import outputs, uploads
 from cloudless.aio.backoff import Backoff
 from cloudless.api.v1 import step_job_pb2 as pb
@@ -43,7 +43,7 @@ _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 class Replicas(Protocol):
     """The supervisor, as used by the reporter."""
 
-    reports: ReportBook
+    reports: StatusReports
 
     def assignment(self, replica_id: str) -> Assignment | None: ...
 

@@ -40,7 +40,7 @@ _EVICTABLE: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.R
 
 @dataclass(eq=False)
 class PressureWatch:
-    """Event loop only. `said`: the pressure conditions for the next heartbeat. `battery_floor_percent` returns the
+    """Event loop only. `active`: the pressure conditions for the next heartbeat. `battery_floor_percent` returns the
     owner's current floor.
 
     `reclaim` frees disk space without stopping anything, until its argument returns True. It returns the number of
@@ -64,8 +64,8 @@ class PressureWatch:
         self._clearing = False  # at the last check, evicted replicas still used disk space
 
     @property
-    def said(self) -> tuple[str, ...]:
-        return self._state.said
+    def active(self) -> tuple[str, ...]:
+        return self._state.active
 
     async def run(self) -> None:
         """Checks every second, until cancelled."""
@@ -76,29 +76,31 @@ class PressureWatch:
     async def poll(self) -> None:
         """Measures pressure once, and evicts a replica if necessary."""
         reading = await asyncio.to_thread(self._read)
-        before = self._state.said
+        before = self._state.active
         decision = pressure.step(self._state, reading, self._limits(), now_ms=self.clock.monotonic_ms())
         self._state = decision.state
-        for word in Resource:
-            if (word.value in self.said) != (word.value in before):
-                step = "low->ok" if word.value in before else "ok->low"
-                log.warning("node.pressure", resource=word.value, transition=step, message=decision.stories[word])
-            PRESSURE.labels(word.value).set(word.value in self.said)
+        for resource in Resource:
+            if (resource.value in self.active) != (resource.value in before):
+                step = "low->ok" if resource.value in before else "ok->low"
+                log.warning(
+                    "node.pressure", resource=resource.value, transition=step, message=decision.details[resource]
+                )
+            PRESSURE.labels(resource.value).set(resource.value in self.active)
         clearing = self._clears()
         if decision.evict_for is Resource.DISK and (await self._freed_space() or clearing):
             return
         if decision.evict_for is not None and not self._ending():
-            await self._evict(decision.evict_for, decision.stories[decision.evict_for])
+            await self._evict(decision.evict_for, decision.details[decision.evict_for])
 
-    async def relieve_memory(self, story: str) -> None:
-        """Evicts one replica because of `story`, unless one that was evicted is still stopping."""
+    async def relieve_memory(self, detail: str) -> None:
+        """Evicts one replica because of `detail`, unless one that was evicted is still stopping."""
         if not self._ending():
-            await self._evict(Resource.MEMORY, story)
+            await self._evict(Resource.MEMORY, detail)
 
     def _clears(self) -> bool:
         """Whether replicas evicted for disk pressure are still being removed. No other is evicted until a later check
         shows how much space that freed."""
-        before, self._clearing = self._clearing, Resource.DISK.value in self.said and self.supervisor.clear_evicted()
+        before, self._clearing = self._clearing, Resource.DISK.value in self.active and self.supervisor.clear_evicted()
         return before or self._clearing
 
     async def _freed_space(self) -> bool:
@@ -112,14 +114,14 @@ class PressureWatch:
             return pressure.disk(Reading(0, 0, volumes=volumes(self.folders, self.system)), limits)
 
         try:
-            removed = await self.reclaim(lambda: disk().well)
+            removed = await self.reclaim(lambda: disk().recovered)
         except (CloudlessError, OSError) as error:
             log.warning("node.reclaim_failed", cause=str(error))
             return False
         if removed:
             log.info("node.reclaimed", images=removed)
             self._state = pressure.evicted(self._state, now_ms=self.clock.monotonic_ms())
-        return removed > 0 or not disk().short
+        return removed > 0 or not disk().low
 
     def _limits(self) -> Limits:
         config = self.config
@@ -149,13 +151,13 @@ class PressureWatch:
         evicted = (each for each in self.supervisor.reports.everything() if each.status.reason == EVICTED)
         return any(c.state == "running" for each in evicted if not each.gone for c in each.status.containers)
 
-    async def _evict(self, word: Resource, story: str) -> None:
+    async def _evict(self, resource: Resource, detail: str) -> None:
         candidates = []
         for replica_id, assignment in sorted(self.supervisor.running().items()):
             observation = self.supervisor.reports.get(replica_id)
             if observation is None or observation.gone or observation.status.phase not in _EVICTABLE:
                 continue
-            used = await (self._memory_of if word is Resource.MEMORY else self._disk_of)(replica_id, assignment)
+            used = await (self._memory_of if resource is Resource.MEMORY else self._disk_of)(replica_id, assignment)
             containers = running_containers(assignment.spec)
             requests = [container.resources.requests for container in containers]
             started = [c.started_at_ms for c in observation.status.containers if c.started_at_ms]
@@ -166,22 +168,24 @@ class PressureWatch:
                     priority=assignment.spec.priority,
                     used_bytes=used,
                     requested_bytes=sum(
-                        r.memory_bytes if word is Resource.MEMORY else r.storage_bytes for r in requests
+                        r.memory_bytes if resource is Resource.MEMORY else r.storage_bytes for r in requests
                     ),
                     since_ms=min(started, default=observation.status.since_ms),
-                    unlimited=word is Resource.MEMORY and any(map(_is_unlimited, containers)),
+                    unlimited=resource is Resource.MEMORY and any(map(_is_unlimited, containers)),
                 )
             )
         chosen = pressure.victim(candidates)
         if chosen is None:
             return
-        message = f"the node is low on {word.value}: {story}; priority {chosen.priority}, {_uses(word, chosen)}"
+        message = (
+            f"the node is low on {resource.value}: {detail}; priority {chosen.priority}, {_uses(resource, chosen)}"
+        )
         if chosen.unlimited:
             message += "; replicas without a memory limit are evicted first"
         if self.supervisor.evict(chosen.replica_id, EVICTED, message):
             self._state = pressure.evicted(self._state, now_ms=self.clock.monotonic_ms())
-            EVICTIONS.labels(word.value).inc()
-            log.warning("replica.evicted", replica=chosen.replica_id, resource=word.value, message=message)
+            EVICTIONS.labels(resource.value).inc()
+            log.warning("replica.evicted", replica=chosen.replica_id, resource=resource.value, message=message)
 
     async def _memory_of(self, replica_id: str, assignment: Assignment) -> int:
         total = 0
@@ -212,8 +216,8 @@ def _is_unlimited(container: Container) -> bool:
     return container.resources.unlimited and not container.resources.limits.memory_bytes
 
 
-def _uses(word: Resource, chosen: Candidate) -> str:
-    what = "of memory" if word is Resource.MEMORY else "of logs"
+def _uses(resource: Resource, chosen: Candidate) -> str:
+    what = "of memory" if resource is Resource.MEMORY else "of logs"
     return f"it uses {chosen.used_bytes / 2**20:.0f}Mi {what}, {chosen.requested_bytes / 2**20:.0f}Mi requested"
 
 

@@ -20,7 +20,7 @@ import structlog
 
 from cloudless.agent.core import model as m
 from cloudless.agent.runtime.variables import REFUSALS
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.agent.supervisor.events import announce, count_containers, labels_of
 from cloudless.agent.supervisor.host_ports import HostPortRouter, has_host_ports
 from cloudless.agent.supervisor.operations import OperationRunner
@@ -69,7 +69,7 @@ class EffectExecutor:
     prober: Prober
     resyncer: Resyncer
     port_router: HostPortRouter
-    reports: ReportBook
+    reports: StatusReports
     runtime_name: Callable[[WorkloadSpec], str]
     withdrawn: Callable[[str], Awaitable[None]] | None
     post: Callable[[str, m.Event], None]

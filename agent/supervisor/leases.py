@@ -17,7 +17,7 @@ from prometheus_client import Gauge
 
 from cloudless.agent.core import leases as rules
 from cloudless.agent.core.leases import Lease, TimePoint
-from cloudless.agent.state.signed_assignments import Granted
+from cloudless.agent.state.signed_assignments import VerifiedAssignments
 from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import wait_for_event
 from cloudless.core.model import Assignment
@@ -39,7 +39,7 @@ def boottime_ms() -> int:
     return time.clock_gettime_ns(clock) // 1_000_000
 
 
-class Tenure:
+class LeaseTracker:
     """The node's lease and trusted time; one per supervisor. `boottime` is a clock like `boottime_ms`, and `boot_id`
     identifies this boot. Event loop only.
 
@@ -79,7 +79,7 @@ class Tenure:
             self._time = TimePoint(lease.issued_at_ms, self._boottime(), self._boot_id)
         self._changed.set()
 
-    def covers(self, granted: Granted | None) -> bool:
+    def covers(self, granted: VerifiedAssignments | None) -> bool:
         """Whether the journal has this very set already, signed or not, so that only its lease is new."""
         if granted is None:
             return self.lease is None
@@ -117,13 +117,13 @@ class Tenure:
         try:
             while True:
                 self._changed.clear()
-                self._look(assignments(), on_change)
+                self._check_expiry(assignments(), on_change)
                 await self._save_if_due(save)
                 await wait_for_event(self._changed, self._delay_s(assignments()))
         finally:
             await self._save(save)
 
-    def _look(self, assignments: Iterable[Assignment], on_change: Callable[[], None]) -> None:
+    def _check_expiry(self, assignments: Iterable[Assignment], on_change: Callable[[], None]) -> None:
         now = tuple(sorted(each.replica_id for each in assignments if self.expired(each)))
         if now == self._expired:
             return

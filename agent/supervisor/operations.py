@@ -13,7 +13,7 @@ from opentelemetry import trace
 
 from cloudless.agent import metrics
 from cloudless.agent.core import model as m
-from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.runtime.sources import check_config_maps
 from cloudless.agent.runtime_api import Runtime, Sandbox, VolumesRequested
 from cloudless.core.model import Assignment
@@ -56,7 +56,7 @@ class OperationRunner:
     runtime: Runtime
     _: KW_ONLY
     operations_at_once: int
-    logbook: LogBook | None = None
+    log_recorder: LogRecorder | None = None
     before_removal: BeforeRemoval | None = None
 
     def __post_init__(self) -> None:
@@ -137,8 +137,8 @@ class OperationRunner:
                 return m.SandboxReady(await runtime.ensure_sandbox(sandbox_of(assignment)))
             case m.StartContainer(assignment, name, attempt):
                 container = next(c for c in all_containers(assignment.spec) if c.name == name)
-                if self.logbook is not None:
-                    await self.logbook.starting(replica_id, name, attempt)
+                if self.log_recorder is not None:
+                    await self.log_recorder.starting(replica_id, name, attempt)
                 if known is not None:  # these may have changed during a long pull
                     assignment = replace(assignment, config_maps=known.config_maps, labels=known.labels)
                 view = await runtime.start_container(sandbox_of(assignment), container, attempt=attempt)
@@ -147,8 +147,8 @@ class OperationRunner:
                 await runtime.stop_container(replica_id, name, grace_ms=grace_ms)
                 return m.ContainerStopped(name)
             case m.RemoveSandbox():
-                if self.logbook is not None:
-                    await self.logbook.removing(replica_id, known)
+                if self.log_recorder is not None:
+                    await self.log_recorder.removing(replica_id, known)
                 await runtime.remove_sandbox(replica_id)
                 return m.SandboxRemoved()
 

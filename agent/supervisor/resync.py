@@ -15,7 +15,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.core import model as m
-from cloudless.agent.runtime_api import ListedInPart, Runtime, SandboxView
+from cloudless.agent.runtime_api import PartialListing, Runtime, SandboxView
 from cloudless.aio.backoff import Backoff
 from cloudless.errors import CloudlessError
 
@@ -84,7 +84,7 @@ class Resyncer:
                 async for event in self.runtime.events():
                     backoff.reset()
                     if event.kind != "start":  # the agent caused the start, and already has its result
-                        self.post(event.replica_id, m.SomethingChanged())
+                        self.post(event.replica_id, m.MarkedDirty())
             except CloudlessError as error:
                 cause = str(error)
             finally:
@@ -111,10 +111,10 @@ class Resyncer:
             try:
                 async with asyncio.timeout(LIST_TIMEOUT_S):
                     views = {view.replica_id: view for view in await self.runtime.list()}
-            except ListedInPart as error:
+            except PartialListing as error:
                 log.warning("runtime.listed_in_part", cause=str(error), retry_in_ms=backoff.delay_ms)
                 views = {view.replica_id: view for view in error.views}
-                covered = {replica_id for replica_id in marked if error.tells_of(replica_id)}
+                covered = {replica_id for replica_id in marked if error.covers(replica_id)}
                 self._marked |= marked - covered
                 ended = {replica_id: before for replica_id, before in ended.items() if replica_id in covered}
                 self._full_wanted |= full

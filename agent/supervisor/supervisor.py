@@ -18,15 +18,15 @@ from cloudless.agent.core import model as m
 from cloudless.agent.core import plan, replica
 from cloudless.agent.core.leases import LEASE_EXPIRED
 from cloudless.agent.core.reducer import is_evicted
-from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.runtime_api import Runtime, SandboxView
 from cloudless.agent.state.journal import Journal
-from cloudless.agent.state.signed_assignments import Granted, Renewal
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.signed_assignments import Renewal, VerifiedAssignments
+from cloudless.agent.state.status import StatusReports
 from cloudless.agent.supervisor.events import count_containers, labels_of
 from cloudless.agent.supervisor.executor import EffectExecutor, LocalReplica
 from cloudless.agent.supervisor.host_ports import HostPortRouter
-from cloudless.agent.supervisor.leases import Tenure
+from cloudless.agent.supervisor.leases import LeaseTracker
 from cloudless.agent.supervisor.operations import BeforeRemoval, OperationRunner
 from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Resyncer
@@ -67,15 +67,15 @@ class Supervisor:
         *,
         jitter: Callable[[], float],
         runtime_name: Callable[[WorkloadSpec], str] | None = None,
-        tenure: Tenure | None = None,
-        logbook: LogBook | None = None,
+        lease_tracker: LeaseTracker | None = None,
+        log_recorder: LogRecorder | None = None,
         before_removal: BeforeRemoval | None = None,
         withdrawn: Callable[[str], Awaitable[None]] | None = None,
         volume_disk: VolumeDisk | None = None,
         operations_at_once: int = 4,
         resync_interval_s: float = RESYNC_INTERVAL_S,
     ) -> None:
-        self.reports = ReportBook(self._trace_of)
+        self.reports = StatusReports(self._trace_of)
         self.ready = asyncio.Event()
         self.revision = 0
         self.causes = TraceParents()
@@ -100,7 +100,7 @@ class Supervisor:
         self._effects = EffectExecutor(
             self._replicas,
             runner=OperationRunner(
-                runtime, operations_at_once=operations_at_once, logbook=logbook, before_removal=before_removal
+                runtime, operations_at_once=operations_at_once, log_recorder=log_recorder, before_removal=before_removal
             ),
             prober=prober,
             resyncer=self._resyncer,
@@ -120,7 +120,7 @@ class Supervisor:
         self._stepping = False
         self._assigning = asyncio.Lock()
         self._hold: _Hold | None = None
-        self._tenure = tenure or Tenure(clock)
+        self._lease_tracker = lease_tracker or LeaseTracker(clock)
 
     # Lifecycle -------------------------------------------------------------------------------------------
 
@@ -132,7 +132,7 @@ class Supervisor:
         if journaled.assignments is not None:
             self._assignments = {a.replica_id: a for a in journaled.assignments}
         self.volumes.assign(journaled.volumes)
-        self._tenure.resume(journaled.lease, journaled.time)
+        self._lease_tracker.resume(journaled.lease, journaled.time)
         assigned = None if self._assignments is None else len(self._assignments)
         log.info("supervisor.loaded", revision=self.revision, assignments=assigned)
 
@@ -145,7 +145,7 @@ class Supervisor:
                 group.create_task(self._port_router.run(self.ready))
                 group.create_task(self.volumes.run(self.ready))
                 group.create_task(
-                    self._tenure.run(
+                    self._lease_tracker.run(
                         lambda: (self._assignments or {}).values(), self._apply_hold, self._journal.save_time
                     )
                 )
@@ -157,7 +157,9 @@ class Supervisor:
             await self._effects.close()
             await self._journal.close()
 
-    async def assign(self, revision: int, assignments: Sequence[Assignment], granted: Granted | None = None) -> bool:
+    async def assign(
+        self, revision: int, assignments: Sequence[Assignment], granted: VerifiedAssignments | None = None
+    ) -> bool:
         """Journals a new assignment set, then acts on it. Returns False for an older set, which is ignored. `granted`
         is the same set as signed by a coordinator; without it, the set does not survive an agent restart.
 
@@ -168,23 +170,23 @@ class Supervisor:
                 log.warning("assignments.stale", revision=revision, known=self.revision)
                 return False
             wanted = {a.replica_id: a for a in assignments}
-            if wanted == self._assignments and self._tenure.covers(granted):
+            if wanted == self._assignments and self._lease_tracker.covers(granted):
                 self.revision = revision
                 if granted is not None:
                     self.volumes.assign_tasks(granted.volume_tasks)  # a restarted agent has not resumed them
                     await self._take_renewal(Renewal(granted.lease, granted.message.lease))
                 return True
-            self._tenure.saved(None)  # a broken link cancels this call, but the write continues
+            self._lease_tracker.saved(None)  # a broken link cancels this call, but the write continues
             try:
                 await self._journal.save_assignments(revision, assignments, granted)
-                self._tenure.saved(granted.lease if granted else None)
+                self._lease_tracker.saved(granted.lease if granted else None)
             except OSError as error:
                 log.error("journal.write_failed", file="assignments", revision=revision, cause=str(error))
             self.revision = revision
             self._assignments = wanted
             self.volumes.assign(granted.volumes if granted else ())
             self.volumes.assign_tasks(granted.volume_tasks if granted else ())
-            self._tenure.take(granted.lease if granted else None)
+            self._lease_tracker.take(granted.lease if granted else None)
             log.info("assignments.received", revision=revision, assignments=len(wanted))
             if self.ready.is_set():
                 self._reconcile(self._unclaimed)
@@ -196,20 +198,20 @@ class Supervisor:
     async def renew(self, renewal: Renewal) -> bool:
         """Extends the current set's lease, and journals it if possible. False: the renewal is for another set."""
         async with self._assigning:
-            if not self._tenure.renewed_by(renewal.lease):
+            if not self._lease_tracker.renewed_by(renewal.lease):
                 log.debug("lease.of_another_set", revision=renewal.lease.revision, known=self.revision)
                 return False
             await self._take_renewal(renewal)
             return True
 
     async def _take_renewal(self, renewal: Renewal) -> None:
-        if self._tenure.worth_saving(renewal.lease, (self._assignments or {}).values()):
+        if self._lease_tracker.worth_saving(renewal.lease, (self._assignments or {}).values()):
             try:
                 await self._journal.save_lease(renewal)
-                self._tenure.saved(renewal.lease)
+                self._lease_tracker.saved(renewal.lease)
             except OSError as error:
                 log.error("journal.write_failed", file="lease", cause=str(error))
-        self._tenure.take(renewal.lease)
+        self._lease_tracker.take(renewal.lease)
 
     # Eviction and holds ----------------------------------------------------------------------------------
 
@@ -269,7 +271,7 @@ class Supervisor:
 
     def _hold_on(self, assignment: Assignment | None) -> m.Held | m.Released:
         hold = self._hold
-        if assignment is not None and self._tenure.expired(assignment):
+        if assignment is not None and self._lease_tracker.expired(assignment):
             return m.Held(LEASE_EXPIRED, "no coordinator has renewed its lease in time")
         if assignment is not None and assignment.volumes:
             # Use the newest set, which raises the epochs of a volume and of its remaining holders together.
@@ -327,7 +329,7 @@ class Supervisor:
                 case plan.Adopt(assignment):
                     view = views.get(assignment.replica_id) if views else None
                     log.info("replica.adopted", **labels_of(assignment.replica_id, assignment))
-                    self._begin(assignment, m.Observed(view) if view else m.SomethingChanged())
+                    self._begin(assignment, m.Observed(view) if view else m.MarkedDirty())
                 case plan.Update(assignment):
                     local = self._replicas[assignment.replica_id]
                     local.assigned = True
@@ -341,7 +343,7 @@ class Supervisor:
                     log.warning("replica.unknown", replica=replica_id)
                     state = replica.unknown(replica_id, wall_ms=self._clock.now_ms())
                     self._replicas[replica_id] = LocalReplica(state, assigned=False)
-                    self._post(replica_id, m.SomethingChanged())
+                    self._post(replica_id, m.MarkedDirty())
                 case plan.LeaveAlone(replica_id):
                     self._unclaimed |= {replica_id}
         for replica_id in sorted(set(self._facts) - set(self._assignments or ()) - set(self._replicas)):
@@ -354,7 +356,7 @@ class Supervisor:
             self._facts.get(assignment.replica_id, ()),
             now_ms=self._clock.monotonic_ms(),
             wall_ms=self._clock.now_ms(),
-            rebooted=self._tenure.rebooted,
+            rebooted=self._lease_tracker.rebooted,
         )
         local = self._replicas[assignment.replica_id] = LocalReplica(state, assigned=True)
         if cause is not None:
@@ -438,7 +440,7 @@ class Supervisor:
     def _resyncing(self) -> None:
         self._port_router.refresh()
         for replica_id in list(self._replicas):
-            self._post(replica_id, m.SomethingChanged())
+            self._post(replica_id, m.MarkedDirty())
 
     def _operations_ended(self, replica_id: str) -> int | None:
         local = self._replicas.get(replica_id)

@@ -14,7 +14,7 @@ from typing import Any
 
 from cloudless.agent.core import dns
 from cloudless.agent.core.backends import backends_of
-from cloudless.agent.core.service_dns import Names
+from cloudless.agent.core.service_dns import ServiceResolver
 from cloudless.agent.network import load_balancer, nft
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream
@@ -42,7 +42,7 @@ def main() -> None:
     report = Report("services", f"a node and {SERVICES:,} services of three replicas")
     services = {("shop", f"s{number}"): service(number) for number in range(SERVICES)}
     _kernel(report, services)
-    names = Names(services)
+    names = ServiceResolver(services)
     names.renew(NETWORK)
     question = ask("s500.shop.svc.cloudless")
 
@@ -75,7 +75,7 @@ def _kernel(report: Report, services: dict[tuple[str, str], CatalogueService]) -
         load_balancer.remove_table(bridge)
 
 
-async def _over_udp(names: Names, question: bytes) -> float:
+async def _over_udp(names: ServiceResolver, question: bytes) -> float:
     """Answers per second."""
     upstream = Upstream(lambda: (), now_s=time.monotonic)
     resolver = Resolver(names, upstream, port=0)

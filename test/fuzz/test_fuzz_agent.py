@@ -154,8 +154,8 @@ def test_no_coordinator_message_breaks_the_supervisor(script: list[pb.ConnectRes
             open_channel=channels.open,
             learn_coordinators=lambda addresses: None,
         )
-        link = Link(Script([pb.ConnectResponse(welcome={}), *script]), services, on_doubt=lambda: None)  # type: ignore[arg-type]
-        await link.greet()
+        link = Link(Script([pb.ConnectResponse(welcome={}), *script]), services, on_suspicion=lambda: None)  # type: ignore[arg-type]
+        await link.handshake()
         with contextlib.suppress(CloudlessError, ExceptionGroup):
             await link.run()
         await asyncio.sleep(30)

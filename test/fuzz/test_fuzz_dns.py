@@ -9,14 +9,14 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Client, Names
+from cloudless.agent.core.service_dns import Client, ServiceResolver
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.testing.network.dns import ask, read_answer
 
 PORT = ServicePort("http", 80, "80", Protocol.TCP)
 ENDPOINTS = tuple(ServiceEndpoint(f"r{n}", "n1", "", f"10.160.0.{n + 2}", (80,)) for n in range(40))
-NAMES = Names(
+NAMES = ServiceResolver(
     {
         ("a", "v"): CatalogueService("a", "v", "10.192.0.1", (PORT,), endpoints=ENDPOINTS),
         ("a", "h"): CatalogueService("a", "h", "", (PORT,), endpoints=ENDPOINTS),
@@ -46,7 +46,7 @@ def test_a_question_is_answered_or_refused(message: bytes) -> None:
     if answer is not None:
         assert len(answer) <= query.udp_bytes
         assert read_answer(answer).number == query.id
-        assert dns.read_foreign(answer).code in (dns.NO_ERROR, dns.NO_SUCH_NAME)
+        assert dns.read_upstream(answer).code in (dns.NO_ERROR, dns.NO_SUCH_NAME)
 
 
 @st.composite
@@ -62,6 +62,6 @@ def damaged(draw: st.DrawFn) -> bytes:
 @given(st.binary(max_size=80) | damaged(), st.integers(0, 400))
 def test_upstream_answer_is_parsed_or_refused(message: bytes, age_s: int) -> None:
     with contextlib.suppress(ValueError):
-        foreign = dns.read_foreign(message)
+        foreign = dns.read_upstream(message)
         assert len(dns.aged(message, foreign, number=7, age_s=age_s)) == len(message)
         dns.read_addresses(message)

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from cloudless.agent.core import leases
 from cloudless.agent.core.leases import Lease, TimePoint
 from cloudless.agent.state import journal as j
-from cloudless.agent.state.signed_assignments import Granted, Grants
+from cloudless.agent.state.signed_assignments import AssignmentVerifier, VerifiedAssignments
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.leases import LEASE_MS_MAX, lease_ms, renewal_ms
 from cloudless.core.model import Assignment
@@ -28,13 +28,13 @@ TIMES = st.integers(-(2**63), 2**63 - 1)
 
 
 @cache
-def world() -> tuple[Coordinator, Grants]:
+def world() -> tuple[Coordinator, AssignmentVerifier]:
     with tempfile.TemporaryDirectory() as name:  # the authority is needed in memory alone
         fabric = Fabric(Path(name) / "ca")
         return Coordinator(fabric, fabric.clock), grants(fabric)
 
 
-def read(message: pb.SignedAssignments) -> Granted | None:
+def read(message: pb.SignedAssignments) -> VerifiedAssignments | None:
     with contextlib.suppress(Corrupt, Unauthenticated):
         return world()[1].granted(message)
     return None

@@ -9,7 +9,7 @@ from typing import Any, cast
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.core.proxy_routing import Reach
+from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.agent.proxy import protocol
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.errors import CloudlessError
@@ -77,7 +77,7 @@ def test_a_request_is_understood_or_refused(data: bytes) -> None:
     _, *fields = request.first.split(b"\r\n\r\n")[0].lower().split(b"\r\n")
     assert not any(field.startswith(b"proxy-authorization") for field in fields)
     with contextlib.suppress(CloudlessError):
-        Reach(SERVICES, lambda _: 0).find("a", request.host, request.port)
+        ServiceRouter(SERVICES, lambda _: 0).find("a", request.host, request.port)
 
 
 def test_a_head_without_an_end_is_refused() -> None:

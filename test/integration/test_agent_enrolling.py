@@ -13,7 +13,7 @@ import pytest
 import structlog.testing
 
 from cloudless.agent.identity import enrollment
-from cloudless.agent.identity.renewal import Reentry
+from cloudless.agent.identity.renewal import Readmission
 from cloudless.agent.main import Agent
 from cloudless.agent.session.transport import Connection
 from cloudless.aio.clock import SystemClock
@@ -229,15 +229,15 @@ async def test_a_token_lets_a_device_back_in_whose_coordinator_was_away_when_it_
     config.join_token_file.write_text(await fabric.token(node_pattern="n*"))
     await _obtain(config)
     expired = _expire(config)
-    reentry = Reentry(config)
+    readmission = Readmission(config)
     csr = make_csr(load_key_pem(expired.key_pem), expired.spiffe_id)
     config.join_token_file.write_text("spent")
     for _ in range(2):
         with pytest.raises(PermissionDenied) as refused:
-            await reentry.ask(expired, csr)
+            await readmission.ask(expired, csr)
         assert refused.value.reason == "ApprovalNeeded"
     config.join_token_file.write_text(await fabric.token(node_pattern="n*"))
-    chain_pem, expires_at_ms = await reentry.ask(expired, csr)
+    chain_pem, expires_at_ms = await readmission.ask(expired, csr)
     assert expired.renewed(chain_pem).expires_at_ms == expires_at_ms > SystemClock().now_ms()
 
 

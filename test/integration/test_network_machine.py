@@ -22,7 +22,7 @@ from cloudless.agent.overlay import service
 from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.service import Overlay
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.api.v1.session_pb2 import Catalogue, NetworkMap, NetworkPeer
 from cloudless.config import MeshConfig
 from cloudless.core.model import PortBinding
@@ -181,7 +181,7 @@ def test_the_tables_of_services_come_back_as_well(on_machine, tmp_path):
     async def body(machine):
         services = ServiceNetwork(bridge=BRIDGE, node_id="a", path=tmp_path / "catalogue", fabric="f")
         services.catalogue.take([Catalogue(full=True, network="10.192.0.0/16", isolated=True)])
-        running = asyncio.create_task(services.run(ReportBook(), asyncio.Event()))
+        running = asyncio.create_task(services.run(StatusReports(), asyncio.Event()))
         table = f"ip {load_balancer.table_name(BRIDGE)}"
         try:
             await until(lambda: table in tables())

@@ -61,7 +61,7 @@ def fabric(tmp_path_factory: pytest.TempPathFactory, supplies: Path):
 def owner(fabric: LocalFabric, *arguments: str, node: str = "one") -> str:
     """`cloudless-agent owner` on that device."""
     out = io.StringIO()
-    with contextlib.redirect_stdout(out), mock.patch.object(owner_cli, "_TOLD_TIMEOUT_S", 60.0):
+    with contextlib.redirect_stdout(out), mock.patch.object(owner_cli, "_APPLY_TIMEOUT_S", 60.0):
         code = owner_cli.main([f"--data-dir={fabric.directory / 'agents' / node}", *arguments])
     assert code == 0
     return out.getvalue()

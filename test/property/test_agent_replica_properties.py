@@ -90,7 +90,7 @@ def test_nothing_runs_twice_and_all_converges(assignment: Assignment, data, stop
             case "exit" | "oom" | "exit0" if names:
                 name = data.draw(st.sampled_from(names))
                 h.world.exit(name, 0 if action == "exit0" else 1, oom=action == "oom", wall_ms=h.now_ms)
-                h.post(m.SomethingChanged())
+                h.post(m.MarkedDirty())
             case "crash":
                 h.boot()
             case "boot":  # the device restarts: all that ran is dead, its records perhaps gone too
@@ -111,7 +111,7 @@ def test_nothing_runs_twice_and_all_converges(assignment: Assignment, data, stop
             case "release":
                 h.post(m.Released())
             case "hint":
-                h.post(m.SomethingChanged())
+                h.post(m.MarkedDirty())
             case _:
                 pass
     h.post(m.Released())

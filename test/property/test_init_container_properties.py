@@ -51,7 +51,7 @@ class Checked(Harness):
         if name in self.running() and name in self.once and code == 0:
             self.completed.add(name)
         self.world.exit(name, code, wall_ms=self.now_ms)
-        self.post(m.SomethingChanged())
+        self.post(m.MarkedDirty())
 
     def reboot(self, *, loses_records: bool) -> None:
         for name in self.running():

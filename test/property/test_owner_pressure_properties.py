@@ -17,18 +17,18 @@ LIMITS = Limits(memory_bytes=100 * MIB)
 
 def words(levels: list[int], *, step_ms: int = 1000) -> list[bool]:
     """Whether memory is said to be short after each reading (in MiB)."""
-    state, said = State(), []
+    state, active = State(), []
     for at, level in enumerate(levels):
         reading = Reading(memory_available_bytes=level * MIB, memory_bytes=4096 * MIB)
         state = pressure.step(state, reading, LIMITS, now_ms=at * step_ms).state
-        said.append("memory" in state.said)
-    return said
+        active.append("memory" in state.active)
+    return active
 
 
 @given(st.lists(st.integers(0, 300), max_size=400), st.sampled_from([200, 1000, 5000]))
 def test_noise_cannot_make_a_pressure_condition_flap(levels: list[int], step_ms: int) -> None:
-    said = words(levels, step_ms=step_ms)
-    changes = [at * step_ms for at, (was, now) in enumerate(itertools.pairwise([False, *said])) if was != now]
+    active = words(levels, step_ms=step_ms)
+    changes = [at * step_ms for at, (was, now) in enumerate(itertools.pairwise([False, *active])) if was != now]
     for before, after, third in zip(changes, changes[1:], changes[2:], strict=False):
         assert third - before >= SETTLE_MS + RELEASE_MS
         assert after - before >= min(SETTLE_MS, RELEASE_MS)
@@ -42,9 +42,9 @@ def test_pressure_is_unchanged_between_the_thresholds(noise: list[int], short: b
 
 @given(st.lists(st.integers(0, 99), min_size=5, max_size=50), st.lists(st.integers(150, 400), min_size=32, max_size=60))
 def test_sustained_pressure_is_reported_and_later_cleared(short: list[int], well: list[int]) -> None:
-    said = words(short + well)
-    assert said[len(short) - 1]
-    assert not said[-1]
+    active = words(short + well)
+    assert active[len(short) - 1]
+    assert not active[-1]
 
 
 @given(
@@ -58,7 +58,7 @@ def test_a_battery_changes_sides_only_at_its_two_levels(floor: int, above: int, 
     for level in levels:
         before = low
         low = owner.decide(
-            terms, owner.Situation(0, 0, power_source="battery", battery_percent=level), battery_low=before
+            terms, owner.DeviceConditions(0, 0, power_source="battery", battery_percent=level), battery_low=before
         ).battery_low
         if low and not before:
             assert 0 <= level < floor

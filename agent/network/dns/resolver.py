@@ -22,7 +22,7 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Client, Names, Referral
+from cloudless.agent.core.service_dns import Client, Referral, ServiceResolver
 from cloudless.agent.core.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.dns.upstream import Upstream
@@ -58,7 +58,7 @@ class Resolver:
     with a replica's address and an answer before it is sent; the coroutine that it returns, if any, is awaited
     first."""
 
-    names: Names
+    names: ServiceResolver
     upstream: Upstream
     _: KW_ONLY
     port: int = PORT
@@ -176,7 +176,7 @@ class Resolver:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_FALLBACK_S):
                 found = await upstream.ask(message, query, tcp=tcp)
-            if dns.read_foreign(found).code == dns.NO_ERROR:
+            if dns.read_upstream(found).code == dns.NO_ERROR:
                 return await self._after_egress_update(source, found)
         return fallback
 

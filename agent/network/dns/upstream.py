@@ -82,7 +82,7 @@ class Upstream:
         # One replica's server must not exhaust the shared resolver.
         self._pending_max = _PENDING_MAX if self.namespace is None else _REPLICA_PENDING_MAX
         # cached at, expires at
-        self._cache: OrderedDict[bytes, tuple[bytes, dns.Foreign, float, float]] = OrderedDict()
+        self._cache: OrderedDict[bytes, tuple[bytes, dns.UpstreamResponse, float, float]] = OrderedDict()
         self._pending = 0
 
     def remembered(self, message: bytes) -> bytes | None:
@@ -110,7 +110,7 @@ class Upstream:
                 try:
                     async with asyncio.timeout(_ATTEMPT_S):
                         answer = await self._exchange(server, message, query, tcp=tcp)
-                        foreign = dns.read_foreign(answer)
+                        foreign = dns.read_upstream(answer)
                 except (OSError, TimeoutError, ValueError, EOFError):
                     continue
                 if foreign.code in (dns.SERVER_FAILURE, dns.REFUSED):
@@ -123,7 +123,7 @@ class Upstream:
         FORWARDED.labels("failed").inc()
         return dns.answer(query, code=dns.SERVER_FAILURE, authoritative=False)
 
-    def _remember(self, message: bytes, answer: bytes, foreign: dns.Foreign) -> None:
+    def _remember(self, message: bytes, answer: bytes, foreign: dns.UpstreamResponse) -> None:
         life_s = min(foreign.ttl_s, _TTL_S_MAX if foreign.code == dns.NO_ERROR else _NEGATIVE_S_MAX)
         lasting = foreign.code in (dns.NO_ERROR, dns.NO_SUCH_NAME) and not foreign.truncated and life_s > 0
         if not lasting or len(answer) > CACHE_BYTES_MAX:

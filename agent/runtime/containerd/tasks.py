@@ -122,9 +122,7 @@ class Tasks:
             with tracing.span(tracer, "runtime.start"):
                 return int((await self._client.call(self._client.tasks.Start, start, timeout=TASK_TIMEOUT_S)).pid)
         except BaseException as error:
-            # containerd may be unreachable; the replica's next start or removal cleans up.
-            with contextlib.suppress(CloudlessError):
-                await self.remove(plan.container_id)
+            await self._give_up(plan.container_id)
             if isinstance(error, Internal):
                 raise start_failure(error.message) from None
             if isinstance(error, NotFound):  # the parent snapshot: the image was deleted meanwhile
@@ -267,6 +265,11 @@ class Tasks:
             else:
                 return
         raise Unavailable(f"containerd is still cleaning up {request.container_id}", reason="TaskEnding")
+
+    async def _give_up(self, container_id: str) -> None:
+        # containerd may be unreachable; the replica's next start or removal cleans up.
+        with contextlib.suppress(CloudlessError):
+            await self.remove(container_id)
 
     async def _signal(self, container_id: str, number: int, *, everyone: bool) -> None:
         request = tasks_pb2.KillRequest(container_id=container_id, signal=number, all=everyone)

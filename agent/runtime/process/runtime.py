@@ -88,7 +88,7 @@ class ProcessRuntime:
         self._secrets = ReplicaSecrets(read_secret)
         self._accounts = accounts or ServiceAccounts()
         self._confinement: confine.Confinement | None = None
-        self._users = ids.IdBook(self.user_ids)
+        self._users = ids.IdAllocator(self.user_ids)
         self._hub = EventHub()
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
         self._watches = ExitWatcher(directory, clock, self._hub, lambda: self._ready().cgroups, self._close_sessions)
@@ -118,7 +118,7 @@ class ProcessRuntime:
         cgroups = Cgroups.prepare(self._cgroup_prefix, root=self._root)
         arch = _ARCHITECTURES.get(platform.machine(), platform.machine())
         root = users.is_root()
-        own_users = root and users.are_here(self.user_ids)
+        own_users = root and users.ids_available(self.user_ids)
         return confine.Confinement(root, arch, probes, cgroups, own_users)
 
     async def close(self) -> None:

@@ -25,7 +25,7 @@ def is_root() -> bool:
     return next(line for line in lines if line.startswith(b"Uid:")).split()[2] == b"0"
 
 
-def are_here(wanted: range) -> bool:
+def ids_available(wanted: range) -> bool:
     """Whether this device has all of these user and group ids."""
     return all(_has(_TABLES / name, wanted) for name in ("uid_map", "gid_map"))
 

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.state.journal import Journal
-from cloudless.agent.state.signed_assignments import Grants
-from cloudless.agent.supervisor.leases import Tenure
+from cloudless.agent.state.signed_assignments import AssignmentVerifier
+from cloudless.agent.supervisor.leases import LeaseTracker
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2 as pb
@@ -64,8 +64,8 @@ class Coordinator:
             lease.certificates.extend(self.signer.sign(b"", b"").certificates)
 
 
-def grants(fabric: Fabric, node: str = NAME) -> Grants:
-    return Grants(fabric.ca.trust_bundle_pem, SpiffeId(fabric.trust_domain, NODE, node))
+def grants(fabric: Fabric, node: str = NAME) -> AssignmentVerifier:
+    return AssignmentVerifier(fabric.ca.trust_bundle_pem, SpiffeId(fabric.trust_domain, NODE, node))
 
 
 def leased(assignment: Assignment, lease_ms: int) -> Assignment:
@@ -102,14 +102,14 @@ class LeasedNode(Node):
     async def agent(self, *, ready: bool = True, settled: bool = True, **_: object) -> AsyncIterator[Supervisor]:
         """One life of the agent; leaving it kills it. With `settled` False its last words are not written."""
         journal = Journal(self.journal, fabric="f", grants=self.grants)
-        tenure = Tenure(self.clock, boottime=self.boottime_ms, boot_id=f"boot-{self.boots}")
+        lease_tracker = LeaseTracker(self.clock, boottime=self.boottime_ms, boot_id=f"boot-{self.boots}")
         self.supervisor = Supervisor(
             FakeRuntime(self.device),
             journal,
             self.clock,
             self._probe,
             jitter=lambda: 0.5,
-            tenure=tenure,
+            lease_tracker=lease_tracker,
             volume_disk=self.device.volume_disk,
         )
         self.supervisor.load()

@@ -80,7 +80,7 @@ class Harness:
         self.state = replica.assigned(
             self.assigned, self.facts, now_ms=self.now_ms, wall_ms=self.now_ms, rebooted=rebooted
         )
-        self.post(m.SomethingChanged())
+        self.post(m.MarkedDirty())
 
     def post(self, event: m.Event) -> None:
         self.state, effects = replica.step(

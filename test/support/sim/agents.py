@@ -15,8 +15,8 @@ from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.stream import LinkServices, Stream
 from cloudless.agent.state.journal import Journal
-from cloudless.agent.state.signed_assignments import Granted, Renewal
-from cloudless.agent.supervisor.leases import Tenure
+from cloudless.agent.state.signed_assignments import Renewal, VerifiedAssignments
+from cloudless.agent.supervisor.leases import LeaseTracker
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, Feature, NodeUsage, ReplicaPhase, RuntimeInfo
 from cloudless.core.replacing import replace
@@ -87,7 +87,9 @@ class _Supervisor(Supervisor):
 
     agent: SimAgent
 
-    async def assign(self, revision: int, assignments: Sequence[Assignment], granted: Granted | None = None) -> bool:
+    async def assign(
+        self, revision: int, assignments: Sequence[Assignment], granted: VerifiedAssignments | None = None
+    ) -> bool:
         accepted = await super().assign(revision, assignments, granted)
         if accepted:
             self.agent.world.ledger.assigned(self.agent, revision, assignments)
@@ -107,13 +109,13 @@ class _Owner:
     def __init__(self) -> None:
         self.terms: owner.Terms | None = _TERMS
         self.verdict = owner.Verdict()
-        self.told = owner.told(self.terms, self.verdict)
+        self.reported = owner.reported(self.terms, self.verdict)
 
     def look(self, percent: int) -> None:
         source = "mains" if percent >= MAINS_PERCENT else "battery"
-        now = owner.Situation(weekday=0, minute=0, power_source=source, battery_percent=percent)
+        now = owner.DeviceConditions(weekday=0, minute=0, power_source=source, battery_percent=percent)
         self.verdict = owner.decide(self.terms, now, battery_low=self.verdict.battery_low)
-        self.told = owner.told(self.terms, self.verdict)
+        self.reported = owner.reported(self.terms, self.verdict)
 
 
 class SimAgent(Host):
@@ -165,10 +167,10 @@ class SimAgent(Host):
             network = self.network = NodeNetwork(self.identity, self._directory)
             network.load()
             runtime = NetworkRuntime(self.device, network.subnets)
-        tenure = Tenure(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
+        lease_tracker = LeaseTracker(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
         disk = self.device.volume_disk if world.profile.volumes else None
         supervisor = _Supervisor(
-            runtime, journal, self.clock, _probe, jitter=rng.random, tenure=tenure, volume_disk=disk
+            runtime, journal, self.clock, _probe, jitter=rng.random, lease_tracker=lease_tracker, volume_disk=disk
         )
         supervisor.agent = self
         self.supervisor = supervisor
@@ -218,13 +220,13 @@ class SimAgent(Host):
             hostname=self.name,
             capacity=self.capacity,
             runtimes=(RuntimeInfo(name="containerd", version="sim", available=True),),
-            owner=self._owner.told,
+            owner=self._owner.reported,
             spec_schema=SPEC_SCHEMA,
         )
         if not self.world.profile.volumes:
             return info
         lent_gib = 14 if self.world.profile.transfers else 6
-        lent = replace(self._owner.told, volume_bytes=2**40 if self.capacity is ROOMY else lent_gib * 2**30)
+        lent = replace(self._owner.reported, volume_bytes=2**40 if self.capacity is ROOMY else lent_gib * 2**30)
         names = ("containerd.volumes", *([SNAPSHOTS] if self.world.profile.transfers else []))
         return replace(info, owner=lent, features=tuple(Feature(name, True) for name in names))
 

@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.state.signed_assignments import AssignmentVerifier
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.csr import CertificateInfo
 from cloudless.identity.signing import Signer
@@ -56,6 +56,6 @@ def certificate(node: str, enrolment: int, *, now_ms: int) -> CertificateInfo:
 
 
 @cache
-def grants(node: str) -> Grants:
+def grants(node: str) -> AssignmentVerifier:
     """What a node checks them with; it remembers nothing but whose certificates are good."""
-    return Grants(_fabric().ca.trust_bundle_pem, SpiffeId(TRUST_DOMAIN, NODE, node))
+    return AssignmentVerifier(_fabric().ca.trust_bundle_pem, SpiffeId(TRUST_DOMAIN, NODE, node))

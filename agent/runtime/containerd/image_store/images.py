@@ -26,7 +26,7 @@ from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
 from cloudless.agent.runtime.containerd.image_store import archive, content
-from cloudless.agent.runtime.containerd.image_store.signatures import KeptSignatures
+from cloudless.agent.runtime.containerd.image_store.signatures import StoredSignatures
 from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive
 from cloudless.agent.runtime.containerd.oci import users
 from cloudless.agent.runtime_api import Image
@@ -113,7 +113,7 @@ class ImageStore:
         self._accounts: dict[str, tuple[str, str]] = {}  # passwd and group by chain id; bounded
         self._importing = asyncio.Lock()
         self._blobs: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self.signatures = KeptSignatures(client, self.blob_lock)
+        self.signatures = StoredSignatures(client, self.blob_lock)
         self.snapshotter = "overlayfs"
 
     async def import_archive(self, path: Path, *, reference: str = "") -> list[Image]:

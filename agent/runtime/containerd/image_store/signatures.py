@@ -20,7 +20,7 @@ from cloudless.errors import Corrupt, NotFound
 LABEL: Final = "containerd.io/gc.ref.content.cloudless-signatures"
 
 
-class KeptSignatures:
+class StoredSignatures:
     """Implements `images.trust.SignatureStore`. Event loop only."""
 
     def __init__(self, client: Client, blob_lock: Callable[[str], asyncio.Lock]) -> None:

@@ -28,7 +28,7 @@ from cloudless.agent.runtime.containerd.sandbox import sandbox_names
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.tasks import RUNTIME, SPEC_TYPE, Tasks
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
-from cloudless.agent.runtime.ids import CONTAINERS, IdBook
+from cloudless.agent.runtime.ids import CONTAINERS, IdAllocator
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.config import RuntimeConfig
 from cloudless.core.model import PortBinding
@@ -52,7 +52,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
 
     def __post_init__(self) -> None:
         self._networks = self._new_networks()
-        self._ids = IdBook(CONTAINERS)
+        self._ids = IdAllocator(CONTAINERS)
         self._records: dict[str, labels.SandboxRecord] = {}
 
     def __getitem__(self, replica_id: str) -> labels.SandboxRecord:

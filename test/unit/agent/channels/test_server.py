@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.channels.image_blobs import BlobServer, unwilling
+from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import CHANNELS_AT_ONCE, ChannelServer
 from cloudless.agent.core.owner import Verdict
 from cloudless.agent.images import archive_import
-from cloudless.agent.logs.recorder import LogBook
-from cloudless.agent.logs.retention import KeptLogs
+from cloudless.agent.logs.recorder import LogRecorder
+from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ExecRequest, Image, Sandbox
 from cloudless.aio.clock import SystemClock
@@ -161,17 +161,17 @@ async def test_replica_is_not_reported_missing_before_the_first_listing(node: No
 
 
 async def test_retained_log_is_served_while_a_replica_is_being_removed(node: Node, tmp_path: Path) -> None:
-    kept = KeptLogs(tmp_path / "kept", bytes_max=2**20, hours=1)
+    kept = RetainedLogs(tmp_path / "kept", bytes_max=2**20, hours=1)
     node.server = ChannelServer(
         node.runtime,
         node.replicas,
         node.watcher,
         dial=node._dial,
         spool=node.spool,
-        logbook=LogBook(node.runtime, kept),
+        log_recorder=LogRecorder(node.runtime, kept),
     )
     node.log(b"last words\n")
-    await LogBook(node.runtime, kept).removing("r1", node.replicas.known["r1"])
+    await LogRecorder(node.runtime, kept).removing("r1", node.replicas.known["r1"])
     node.runtime.log_path("r1", "main").unlink()  # as a removal does, before the agent forgets the replica
     frames = await node.open(logs=pb.LogsOpen(replica_id="r1", tail_lines=-1)).all()
     assert logged(frames) == b"last words\n"
@@ -465,7 +465,7 @@ def sharing(node: Node) -> Node:
     """A node that gives one other node at a time the blob of an image."""
     node.device.blobs["r.lan/team/app", "sha256:1"] = BLOB
     node.why = ""  # type: ignore[attr-defined]
-    blobs = BlobServer(node.runtime, at_once=1, unwilling=lambda: node.why)  # type: ignore[attr-defined]
+    blobs = BlobServer(node.runtime, at_once=1, why_not_serving=lambda: node.why)  # type: ignore[attr-defined]
     node.server = ChannelServer(
         node.runtime, node.replicas, node.watcher, dial=node._dial, spool=node.spool, blobs=blobs
     )
@@ -532,4 +532,4 @@ async def test_node_without_image_sharing_refuses_blob_requests(node: Node) -> N
 )
 def test_conditions_for_serving_images_to_peers(changed: dict[str, Any], why: str) -> None:
     usual = {"neighbours": True, "metered": False, "power_source": "mains", "verdict": Verdict()}
-    assert unwilling(**{**usual, **changed}) == why
+    assert why_not_serving(**{**usual, **changed}) == why

@@ -9,7 +9,7 @@ from ipaddress import IPv4Network, IPv6Address
 import pytest
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Names
+from cloudless.agent.core.service_dns import ServiceResolver
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import own_configuration
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
@@ -30,7 +30,7 @@ SERVICES = {
 
 
 def answer(name: str, kind: int = dns.A, *, udp_bytes: int = 0, number: int = 2) -> Answer | None:
-    names = Names(SERVICES)
+    names = ServiceResolver(SERVICES)
     names.renew(NETWORK)
     query = dns.read_query(ask(name, kind, number=number, udp_bytes=udp_bytes))
     found = names.answer(query, bytes_max=query.udp_bytes)
@@ -93,7 +93,7 @@ def test_names_have_addresses_of_the_families_that_their_service_asks_for(
     name: str, families: list[str], kind: int, records: list[str] | None
 ) -> None:
     asked = {key: dataclasses.replace(each, ip_families=tuple(families)) for key, each in SERVICES.items()}
-    names = Names(asked, IPV6)
+    names = ServiceResolver(asked, IPV6)
     names.renew(NETWORK)
     found = names.answer(dns.read_query(ask(name, kind, number=2)), bytes_max=512)
     assert (None if found is None else read_answer(found).records) == records
@@ -106,7 +106,7 @@ def test_external_names_are_forwarded_upstream(name: str) -> None:
 
 def test_query_before_the_first_catalog_gets_servfail() -> None:
     query = dns.read_query(ask("web.shop.svc.cloudless"))
-    data = Names({}).answer(query, bytes_max=512)
+    data = ServiceResolver({}).answer(query, bytes_max=512)
     assert data is not None
     assert read_answer(data).code == dns.SERVER_FAILURE
 
@@ -118,7 +118,7 @@ def test_answers_rotate_the_first_replica() -> None:
 
 def test_oversized_udp_answer_is_truncated() -> None:
     many = tuple(ServiceEndpoint(f"r{n}", "n1", "", f"10.160.0.{n + 2}", (1,)) for n in range(60))
-    names = Names({("a", "b"): CatalogueService("a", "b", "", (HTTP,), endpoints=many)})
+    names = ServiceResolver({("a", "b"): CatalogueService("a", "b", "", (HTTP,), endpoints=many)})
     names.renew(NETWORK)
     for udp_bytes, all_fit in ((0, False), (1232, True)):
         query = dns.read_query(ask("b.a.svc.cloudless", dns.A, udp_bytes=udp_bytes))
@@ -149,11 +149,11 @@ def test_malformed_query_is_rejected(message: bytes) -> None:
 def test_cached_answer_ttl_decreases_with_age() -> None:
     query = dns.read_query(ask("a.b"))
     message = dns.answer(query, [dns.a("1.2.3.4", ttl_s=60), dns.a("1.2.3.5", ttl_s=30)])
-    foreign = dns.read_foreign(message)
+    foreign = dns.read_upstream(message)
     assert (foreign.ttl_s, len(foreign.ttl_positions), foreign.code) == (30, 2, 0)
     later = dns.aged(message, foreign, number=77, age_s=20)
     assert later[:2] == struct.pack("!H", 77)
-    assert dns.read_foreign(later).ttl_s == 10
+    assert dns.read_upstream(later).ttl_s == 10
 
 
 def test_a_replica_asks_the_node_and_searches_its_namespace_first() -> None:

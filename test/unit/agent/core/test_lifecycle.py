@@ -44,7 +44,7 @@ def until_idle(h: Harness) -> None:
 
 def exits(h: Harness, name: str, code: int, *, oom: bool = False) -> None:
     h.world.exit(name, code, oom=oom, wall_ms=h.now_ms)
-    h.post(m.SomethingChanged())
+    h.post(m.MarkedDirty())
     until_idle(h)
 
 

@@ -43,10 +43,10 @@ def test_stopping_is_final_and_finished_phases_lead_only_to_stopping(phase: Repl
     for before in (P.STOPPING, P.SUCCEEDED, P.FAILED):
         allowed = phase is before or (phase is P.STOPPING and before is not P.STOPPING)
         if allowed:
-            assert lifecycle.move(before, phase, story="") is phase
+            assert lifecycle.move(before, phase, context="") is phase
         else:
             with pytest.raises(lifecycle.IllegalTransition, match="the story"):
-                lifecycle.move(before, phase, story="the story")
+                lifecycle.move(before, phase, context="the story")
 
 
 def test_every_phase_is_in_the_table() -> None:

@@ -24,7 +24,7 @@ from cloudless.agent.core.pressure import (
 )
 from cloudless.agent.device import Conditions, System, UsageSampler
 from cloudless.agent.runtime_api import ContainerStats
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.agent.supervisor.eviction import PressureWatch
 from cloudless.config import PressureConfig
 from cloudless.core.model import Assignment, ContainerStatus, ReplicaPhase, ReplicaStatus
@@ -84,18 +84,18 @@ def with_disk(**changes: int) -> Reading:
     ],
 )
 def test_reading_maps_to_pressure_conditions(reading: Reading, limits: Limits, expected: tuple[str, ...]) -> None:
-    assert after((reading, SETTLE_MS + 1000), limits=limits).said == expected
+    assert after((reading, SETTLE_MS + 1000), limits=limits).active == expected
 
 
 def test_pressure_condition_has_a_settle_time_and_hysteresis() -> None:
-    assert after((SHORT, SETTLE_MS)).said == ()
-    said = [(SHORT, SETTLE_MS + 1000)]
-    assert after(*said).said == ("memory",)
-    assert after(*said, (BETWEEN, 10 * RELEASE_MS)).said == ("memory",)
-    assert after(*said, (FINE, RELEASE_MS)).said == ("memory",)
-    assert after(*said, (FINE, RELEASE_MS), (BETWEEN, 1000), (FINE, RELEASE_MS)).said == ("memory",)
-    assert after(*said, (FINE, RELEASE_MS + 1000)).said == ()
-    assert after(*[(SHORT, 2000), (FINE, 1000)] * 10).said == ()
+    assert after((SHORT, SETTLE_MS)).active == ()
+    active = [(SHORT, SETTLE_MS + 1000)]
+    assert after(*active).active == ("memory",)
+    assert after(*active, (BETWEEN, 10 * RELEASE_MS)).active == ("memory",)
+    assert after(*active, (FINE, RELEASE_MS)).active == ("memory",)
+    assert after(*active, (FINE, RELEASE_MS), (BETWEEN, 1000), (FINE, RELEASE_MS)).active == ("memory",)
+    assert after(*active, (FINE, RELEASE_MS + 1000)).active == ()
+    assert after(*[(SHORT, 2000), (FINE, 1000)] * 10).active == ()
 
 
 def test_battery_pressure_applies_without_a_settle_time() -> None:
@@ -104,7 +104,7 @@ def test_battery_pressure_applies_without_a_settle_time() -> None:
     for level, on_mains in [(40, False), (39, False), (44, False), (45, False), (39, False), (39, True), (-1, False)]:
         reading = dataclasses.replace(FINE, battery_percent=level, on_mains=on_mains)
         state = pressure.step(state, reading, limits, now_ms=0).state
-        seen.append("battery" in state.said)
+        seen.append("battery" in state.active)
     assert seen == [False, True, True, False, True, False, False]
 
 
@@ -159,7 +159,7 @@ class Node:
     """Supervisor and runtime of a small device, whose memory and disk the test says."""
 
     def __init__(self, directory: Path) -> None:
-        self.reports = ReportBook()
+        self.reports = StatusReports()
         self.assigned: dict[str, Assignment] = {}
         self.used: dict[str, int] = {}
         self.evicted: list[tuple[str, str, str]] = []
@@ -255,10 +255,10 @@ async def test_memory_pressure_evicts_one_replica_at_a_time(node: Node) -> None:
     node.report("ended", ReplicaPhase.SUCCEEDED, state="exited")
     await node.after(5_000)
     assert node.evicted == []
-    assert node.watch.said == ()
+    assert node.watch.active == ()
     node.available(50 * MIB)
     await node.after(SETTLE_MS + 2_000)
-    assert node.watch.said == ("memory",)
+    assert node.watch.active == ("memory",)
     [(first, reason, message)] = node.evicted
     assert (first, reason) == ("greedy", "Evicted")
     assert "50Mi of memory available, 100Mi needed" in message
@@ -272,7 +272,7 @@ async def test_memory_pressure_evicts_one_replica_at_a_time(node: Node) -> None:
     node.available(GIB)
     await node.after(RELEASE_MS + 1_000)
     assert len(node.evicted) == 2
-    assert node.watch.said == ()
+    assert node.watch.active == ()
 
 
 async def test_replica_without_usage_stats_can_be_evicted(node: Node) -> None:
@@ -288,7 +288,7 @@ async def test_disk_pressure_evicts_the_replica_with_the_largest_logs(node: Node
     node.log_path("loud", "main").write_bytes(b"x" * 2 * MIB)
     node.free_bytes = GIB // 2
     await node.after(SETTLE_MS + 1_000)
-    assert node.watch.said == ("disk",)
+    assert node.watch.active == ("disk",)
     [(first, _, message)] = node.evicted
     assert first == "loud"
     assert "512Mi free at" in message
@@ -298,7 +298,7 @@ async def test_disk_pressure_evicts_the_replica_with_the_largest_logs(node: Node
 async def test_pressure_is_reported_with_nothing_to_evict(node: Node) -> None:
     node.available(50 * MIB)
     await node.after(SETTLE_MS + 20_000)
-    assert node.watch.said == ("memory",)
+    assert node.watch.active == ("memory",)
     assert node.evicted == []
 
 
@@ -310,7 +310,7 @@ async def test_disk_pressure_prunes_images_before_evicting(node: Node) -> None:
     assert node.evicted == []
     assert node.unused == [GIB]  # no more than it takes
     await node.after(RELEASE_MS + 1_000)
-    assert node.watch.said == ()
+    assert node.watch.active == ()
 
     node.free_bytes, node.unused = GIB // 2, [1]  # they do not help
     await node.after(SETTLE_MS + 1_000)

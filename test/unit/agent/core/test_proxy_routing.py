@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from cloudless.agent.core.proxy_routing import Reach
+from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort, SessionAffinity
 from cloudless.core.spec import Protocol
 from cloudless.errors import CloudlessError
@@ -24,8 +24,8 @@ WEB = CatalogueService(
 EACH = dataclasses.replace(WEB, name="each", virtual_ip="", allow_from=("billing",))
 
 
-def reach(*services: CatalogueService) -> Reach:
-    return Reach({each.key: each for each in services}, lambda node: 0 if node == "n2" else 3)
+def reach(*services: CatalogueService) -> ServiceRouter:
+    return ServiceRouter({each.key: each for each in services}, lambda node: 0 if node == "n2" else 3)
 
 
 def found(service: CatalogueService, host: str, port: int = 80, *, namespace: str = "shop") -> list[str]:

@@ -54,7 +54,7 @@ class Story:
 def exits(code: int, *, oom: bool = False, name: str = "c0") -> Callable[[Harness], None]:
     def happen(h: Harness) -> None:
         h.world.exit(name, code, oom=oom, wall_ms=h.now_ms)
-        h.post(m.SomethingChanged())
+        h.post(m.MarkedDirty())
 
     return happen
 
@@ -79,12 +79,12 @@ def short_of_disk(h: Harness) -> None:
 
 def reboot(h: Harness) -> None:
     h.world.lose_records(h.facts)
-    h.post(m.SomethingChanged())
+    h.post(m.MarkedDirty())
 
 
 def exits_while_looked_at(h: Harness) -> None:
     """The look began before the end, and its answer comes after."""
-    h.post(m.SomethingChanged())
+    h.post(m.MarkedDirty())
     exits(1)(h)
 
 
@@ -176,10 +176,10 @@ def test_duplicate_events_are_harmless() -> None:
 def test_stop_proceeds_despite_continuous_runtime_events() -> None:
     h = Harness(assignment(K.ALWAYS))
     h.settle()
-    h.post(m.SomethingChanged())
+    h.post(m.MarkedDirty())
     stop(h)
     for _ in range(3):  # children that run out of memory one after the other tell of it faster than anybody looks
-        h.post(m.SomethingChanged())
+        h.post(m.MarkedDirty())
         h.answer([type(effect) for effect in h.pending].index(m.Observe), fail=False, happens=True)
     assert m.StopContainer in [type(effect) for effect in h.pending]
 

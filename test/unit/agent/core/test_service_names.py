@@ -8,8 +8,8 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.proxy_routing import Reach
-from cloudless.agent.core.service_dns import Names
+from cloudless.agent.core.proxy_routing import ServiceRouter
+from cloudless.agent.core.service_dns import ServiceResolver
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.agent.network.isolation import AttachedReplica
@@ -54,7 +54,7 @@ class World(Upstream):
 
 async def resolve(namespace: str, name: str, kind: int = dns.A) -> tuple[int, list[str], list[str]]:
     """The code, the records, and the names outside the fabric that egress rules were told of."""
-    names, told = Names(SERVICES), []
+    names, told = ServiceResolver(SERVICES), []
     names.renew(IPv4Network("10.192.0.0/16"))
     resolver = Resolver(
         names,
@@ -109,7 +109,7 @@ async def test_only_upstream_answers_open_egress_rules() -> None:
 
 
 def test_the_proxy_knows_the_same_names() -> None:
-    reach = Reach(SERVICES, lambda _: 0)
+    reach = ServiceRouter(SERVICES, lambda _: 0)
 
     def ways(host: str, port: int, namespace: str = "shop") -> list[tuple[str, int]] | str | None:
         try:
@@ -125,4 +125,4 @@ def test_the_proxy_knows_the_same_names() -> None:
     assert (ways("api", 443), reach.outside("shop", "api")) == (None, "api.example.com")
     assert ways("loop", 80) == ways("broken", 80) == "ServiceMissing"
     with pytest.raises(CloudlessError, match="a network policy closes port 80 of service shop/web"):
-        Reach(SERVICES, lambda _: 0, lambda *_: False).find("shop", "web", 80)
+        ServiceRouter(SERVICES, lambda _: 0, lambda *_: False).find("shop", "web", 80)

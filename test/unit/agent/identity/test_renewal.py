@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.identity.renewal import Reentry, keep_young, renewed
+from cloudless.agent.identity.renewal import Readmission, renew_early, renewed
 from cloudless.config import AgentConfig
 from cloudless.errors import Unavailable
 from cloudless.identity.credentials import Credentials
@@ -47,7 +47,7 @@ class Device:
             clock=self.clock,
             jitter=lambda: 0.5,
         )
-        young = keep_young(self.renewer, self.clock, connected=lambda: self.connected, jitter=lambda: 0.5)
+        young = renew_early(self.renewer, self.clock, connected=lambda: self.connected, jitter=lambda: 0.5)
         self._tasks = [asyncio.create_task(self.renewer.run()), asyncio.create_task(young)]
 
     async def stop(self) -> None:
@@ -136,7 +136,7 @@ def test_clock_jumps_cause_at_most_one_renewal_each(tmp_path: Path) -> None:
     run(main, limit_s=1e7)
 
 
-class NobodyAsked(Reentry):
+class NobodyAsked(Readmission):
     async def ask(self, credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
         raise AssertionError("an administrator would be asked to approve of a node that is connected")
 
@@ -149,7 +149,10 @@ def test_fast_clock_does_not_trigger_readmission_while_connected(tmp_path: Path)
         credentials = Fabric(tmp_path / "ca").member("node", "n1")
         config = AgentConfig(data_dir=tmp_path)
         now_ms = credentials.expires_at_ms + HOUR_MS
-        reentry = NobodyAsked(config)
-        assert await renewed(config, credentials, b"", now_ms=now_ms, ask=answer, reentry=reentry) == (b"chain", 7)
+        readmission = NobodyAsked(config)
+        assert await renewed(config, credentials, b"", now_ms=now_ms, ask=answer, readmission=readmission) == (
+            b"chain",
+            7,
+        )
 
     run(main)

@@ -16,7 +16,7 @@ import pytest
 from cloudless.agent.logs import files as logs
 from cloudless.agent.logs import run_index
 from cloudless.agent.logs.reader import LogReader
-from cloudless.agent.logs.retention import KeptLogs
+from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.ctl.commands.logs import merge
 from cloudless.errors import FailedPrecondition
@@ -131,7 +131,7 @@ async def test_reader_resumes_from_a_position_across_rotations(tmp_path: Path, s
     assert numbers == sorted(set(numbers))
 
 
-def kept(tmp_path: Path, replica: str, kept_logs: KeptLogs, *, data: bytes, now_ms: int) -> None:
+def kept(tmp_path: Path, replica: str, kept_logs: RetainedLogs, *, data: bytes, now_ms: int) -> None:
     folder = tmp_path / "logs" / replica
     folder.mkdir(parents=True)
     path = folder / "main.log"
@@ -145,7 +145,7 @@ def kept(tmp_path: Path, replica: str, kept_logs: KeptLogs, *, data: bytes, now_
 
 
 async def test_logs_of_removed_replicas_are_retained_within_limits(tmp_path: Path) -> None:
-    kept_logs = KeptLogs(tmp_path / "kept", bytes_max=50_000, hours=2)  # each takes a folder and four small files
+    kept_logs = RetainedLogs(tmp_path / "kept", bytes_max=50_000, hours=2)  # each takes a folder and four small files
     for number in range(4):
         kept(tmp_path, f"web-{number}", kept_logs, data=b"x" * 999 + b"\n", now_ms=number * 1000)
     assert [kept_logs.find(f"web-{number}") is not None for number in range(4)] == [False, False, True, True]
@@ -161,7 +161,7 @@ async def test_logs_of_removed_replicas_are_retained_within_limits(tmp_path: Pat
 
 def test_retained_logs_of_short_jobs_respect_the_limit_in_disk_blocks(tmp_path: Path) -> None:
     """A file of five bytes takes a block."""
-    kept_logs = KeptLogs(tmp_path / "kept", bytes_max=2**20, hours=2)
+    kept_logs = RetainedLogs(tmp_path / "kept", bytes_max=2**20, hours=2)
     for number in range(1000):
         kept(tmp_path, f"job-{number:03}", kept_logs, data=b"done\n", now_ms=number)
     files = [file for folder in (tmp_path / "kept").iterdir() for file in folder.iterdir()]
@@ -173,13 +173,13 @@ def test_retained_logs_of_short_jobs_respect_the_limit_in_disk_blocks(tmp_path: 
 
 @pytest.mark.parametrize("limits", [{"bytes_max": 0, "hours": 1}, {"bytes_max": 1000, "hours": 0}])
 def test_keeping_can_be_switched_off(tmp_path: Path, limits: dict[str, int]) -> None:
-    kept(tmp_path, "web-0", KeptLogs(tmp_path / "kept", **limits), data=b"x\n", now_ms=0)
+    kept(tmp_path, "web-0", RetainedLogs(tmp_path / "kept", **limits), data=b"x\n", now_ms=0)
     assert not (tmp_path / "kept").exists()
 
 
 @pytest.mark.parametrize("name", ["", "..", "../x", ".x", "a/b"])
 def test_unsafe_replica_names_are_not_found(tmp_path: Path, name: str) -> None:
-    assert KeptLogs(tmp_path / "kept", bytes_max=1, hours=1).find(name) is None
+    assert RetainedLogs(tmp_path / "kept", bytes_max=1, hours=1).find(name) is None
 
 
 class Log:

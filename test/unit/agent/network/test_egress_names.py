@@ -8,7 +8,7 @@ from ipaddress import IPv4Address
 import pytest
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.egress_hosts import ADDRESSES_MAX, KEPT_S, NamedAddresses, is_meant
+from cloudless.agent.core.egress_hosts import ADDRESSES_MAX, KEPT_S, NamedAddresses, host_matches
 from cloudless.agent.network import isolation as isolations
 from cloudless.agent.network.egress import leaving
 from cloudless.agent.network.families import families
@@ -41,7 +41,7 @@ def answer(name: str, *addresses: str) -> bytes:
     ],
 )
 def test_rule_matches_host_names(host: str, name: str, meant: bool) -> None:
-    assert is_meant(host, name) is meant
+    assert host_matches(host, name) is meant
 
 
 def test_addresses_are_read_from_records_of_any_name() -> None:

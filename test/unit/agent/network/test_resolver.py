@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Names
+from cloudless.agent.core.service_dns import ServiceResolver
 from cloudless.agent.network.dns import resolver as resolver_module
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream, nameservers
@@ -24,8 +24,8 @@ LOOPBACK = IPv4Network("127.0.0.0/8")
 WEB = CatalogueService("a", "web", "10.192.0.1", (ServicePort("", 80),))
 
 
-def known() -> Names:
-    names = Names({("a", "web"): WEB})
+def known() -> ServiceResolver:
+    names = ServiceResolver({("a", "web"): WEB})
     names.renew(IPv4Network("10.192.0.0/16"))
     return names
 
@@ -165,12 +165,12 @@ def test_cached_tcp_answer_is_truncated_over_udp() -> None:
     resolver, message = Resolver(known(), upstream), ask("big.example")
     query = dns.read_query(message)
     whole = dns.answer(query, [dns.a(f"192.0.2.{n}", ttl_s=60) for n in range(60)])
-    upstream._remember(message, whole, dns.read_foreign(whole))
+    upstream._remember(message, whole, dns.read_upstream(whole))
     assert resolver.answer(message, "127.0.0.1", LOOPBACK, tcp=True) == whole
     found = resolver.answer(message, "127.0.0.1", LOOPBACK, tcp=False)
     assert isinstance(found, bytes)
     assert len(found) <= query.udp_bytes == 512
-    assert dns.read_foreign(found).truncated
+    assert dns.read_upstream(found).truncated
     assert read_answer(found).records == []
 
 

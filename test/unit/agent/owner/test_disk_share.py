@@ -25,7 +25,9 @@ GI = 2**30
 )
 def test_lent_disk_space(tmp_path: Path, stated: str, possible: bool, lent: int) -> None:
     (tmp_path / "owner.yaml").write_text(stated)
-    owner: Any = SimpleNamespace(terms=terms_file.read_terms(OwnerConfig(), tmp_path / "owner.yaml"), told=OwnerTerms())
+    owner: Any = SimpleNamespace(
+        terms=terms_file.read_terms(OwnerConfig(), tmp_path / "owner.yaml"), reported=OwnerTerms()
+    )
     device = DeviceWatch(AgentConfig(), SystemClock())
     device.known = DeviceInfo(capacity=ResourceAmounts(storage_bytes=100 * GI), features=(Feature(FEATURE, possible),))
     device.take_owner(owner)

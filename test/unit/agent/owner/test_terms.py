@@ -16,12 +16,12 @@ import pytest
 
 from cloudless.agent.cli import owner as owner_cli
 from cloudless.agent.core import owner
-from cloudless.agent.core.owner import Situation
+from cloudless.agent.core.owner import DeviceConditions
 from cloudless.agent.device import Conditions, System
 from cloudless.agent.owner import terms_file
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import STATE_FILE, OwnerWatch, local_time
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
@@ -94,10 +94,10 @@ def test_the_next_change_is_the_first_moment_that_differs() -> None:
     ],
 )
 def test_verdicts(stated: dict, now: dict, reason: str, evicting: bool) -> None:
-    verdict = owner.decide(terms(**stated), Situation(**at("Mon", "12:00"), **now), battery_low=False)
+    verdict = owner.decide(terms(**stated), DeviceConditions(**at("Mon", "12:00"), **now), battery_low=False)
     assert (verdict.accepting, verdict.reason, verdict.evicting) == (not reason, reason, evicting)
     assert bool(verdict.message) == bool(reason)
-    said = owner.told(terms(**stated), verdict)
+    said = owner.reported(terms(**stated), verdict)
     assert (said.accepting, said.not_accepting_reason, said.evicting) == (not reason, reason, evicting)
 
 
@@ -108,7 +108,7 @@ def test_a_low_battery_stays_low_until_the_resume_level_or_mains() -> None:
         ("battery", 31), ("battery", 29), ("battery", 35), ("battery", 49), ("battery", -1), ("battery", 50),
         ("battery", 40), ("battery", 20), ("mains", 20), ("battery", 35),
     ]:  # fmt: skip
-        now = Situation(0, 0, power_source=source, battery_percent=level)
+        now = DeviceConditions(0, 0, power_source=source, battery_percent=level)
         low = owner.decide(stated, now, battery_low=low).battery_low
         seen.append(low)
     assert seen == [False, True, True, True, True, False, False, True, False, False]
@@ -116,14 +116,14 @@ def test_a_low_battery_stays_low_until_the_resume_level_or_mains() -> None:
 
 
 def test_low_battery_with_an_unknown_level_stays_low() -> None:
-    now = Situation(0, 0, power_source="unknown", battery_percent=-1)
+    now = DeviceConditions(0, 0, power_source="unknown", battery_percent=-1)
     verdict = owner.decide(terms(battery_floor_percent=30), now, battery_low=True)
     assert (verdict.reason, verdict.evicting) == ("BatteryLow", True)
     assert verdict.message.startswith("battery was low and its level is now unknown, floor 30 %")
 
 
 def test_unreadable_terms_refuse_new_work_and_evict_nothing() -> None:
-    verdict = owner.decide(None, Situation(0, 0), battery_low=False)
+    verdict = owner.decide(None, DeviceConditions(0, 0), battery_low=False)
     assert (verdict.accepting, verdict.reason, verdict.evicting) == (False, "OwnerTermsUnreadable", False)
 
 
@@ -271,7 +271,7 @@ async def changed(watch: OwnerWatch, *, by_itself: bool = False) -> None:
     """Runs the watch until it tells of a change, which it shall look for at once or, `by_itself`, when it does."""
     told = asyncio.Event()
     if not by_itself:
-        watch.poke()
+        watch.reload()
     running = asyncio.ensure_future(watch.run(told.set))
     try:
         async with asyncio.timeout(60):
@@ -294,7 +294,7 @@ async def test_the_battery_of_the_device_decides(tmp_path: Path) -> None:
     ]:
         device.set_battery(level, status)
         await watch.poll()
-        seen.append(watch.told.not_accepting_reason)
+        seen.append(watch.reported.not_accepting_reason)
     assert seen == ["", "BatteryLow", "BatteryLow", "", "BatteryLow"]
 
 
@@ -306,7 +306,7 @@ async def test_unreadable_battery_level_gives_a_warning(tmp_path: Path) -> None:
     device.clock.pass_ms(10_000)
     await changed(watch)
     assert "cannot be read" in device.state()["warning"]
-    assert watch.told.accepting
+    assert watch.reported.accepting
     device.set_battery(80)
     await changed(watch)
     assert device.state()["warning"] == ""
@@ -315,28 +315,28 @@ async def test_unreadable_battery_level_gives_a_warning(tmp_path: Path) -> None:
 async def test_changes_to_the_terms_and_pause_files_are_applied(tmp_path: Path) -> None:
     device = Device(tmp_path)
     watch = await device.agent()
-    assert watch.told.accepting
+    assert watch.reported.accepting
     assert device.state()["accepting"]
     device.file.write_text("share: 0.25\nhours: ['22:00-06:00']\n")
     await changed(watch)
     assert watch.limits.share == 0.25
-    assert (watch.told.share_percent, watch.told.not_accepting_reason, watch.told.evicting) == (
+    assert (watch.reported.share_percent, watch.reported.not_accepting_reason, watch.reported.evicting) == (
         25,
         "OutsideHours",
         True,
     )
     device.clock.pass_ms(10 * 3_600_000)
     await changed(watch)
-    assert watch.told.accepting
+    assert watch.reported.accepting
     terms_file.write_pause(terms_file.pause_file(device.config), until_ms=device.clock.now_ms() + 60_000)
     await changed(watch)
     assert device.state()["reason"] == "Paused"
     device.clock.pass_ms(60_000)
     await changed(watch)
-    assert watch.told.accepting
+    assert watch.reported.accepting
     device.file.unlink()
     await changed(watch)
-    assert watch.told == dataclasses.replace(watch.told, share_percent=100, hours=())
+    assert watch.reported == dataclasses.replace(watch.reported, share_percent=100, hours=())
 
 
 async def test_bad_file_keeps_the_last_good_terms_across_a_restart(tmp_path: Path) -> None:
@@ -345,7 +345,7 @@ async def test_bad_file_keeps_the_last_good_terms_across_a_restart(tmp_path: Pat
     watch = await device.agent()
     device.file.write_text("share: lots\n")
     await changed(watch, by_itself=True)
-    assert watch.told.accepting
+    assert watch.reported.accepting
     assert watch.limits.share == 0.25
     assert "share" in device.state()["problem"]
     again = await device.agent()
@@ -361,15 +361,15 @@ async def test_first_start_with_an_invalid_file_accepts_no_work(tmp_path: Path) 
     device = Device(tmp_path)
     device.file.write_text("share: lots\n")
     watch = await device.agent()
-    assert (watch.told.accepting, watch.told.not_accepting_reason, watch.told.evicting) == (
+    assert (watch.reported.accepting, watch.reported.not_accepting_reason, watch.reported.evicting) == (
         False,
         "OwnerTermsUnreadable",
         False,
     )
     device.file.write_text("share: 1\n")
-    watch.poke()
+    watch.reload()
     await changed(watch)
-    assert watch.told.accepting
+    assert watch.reported.accepting
 
 
 # The rules ----------------------------------------------------------------------------------------------------
@@ -377,7 +377,7 @@ async def test_first_start_with_an_invalid_file_accepts_no_work(tmp_path: Path) 
 
 class Supervisor:
     def __init__(self) -> None:
-        self.reports = ReportBook()
+        self.reports = StatusReports()
         self.calls: list[tuple[str, ...]] = []
         self.assigned: dict[str, Assignment] = {}
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.core.proxy_routing import Reach
+from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.agent.proxy import server
 from cloudless.agent.proxy.dialer import Dialer
 from cloudless.agent.proxy.server import ServiceProxy
@@ -63,7 +63,7 @@ async def running(path: Path, talk: Talk, *, meshed: bool = True) -> AsyncIterat
     proxy.open()
     dialer = Dialer("n1", meshed=lambda: meshed, is_inside=lambda each: str(each).startswith("10.160."), relay=no_relay)
     task = asyncio.create_task(
-        proxy.serve(home=lambda each: HOMES.get(each, ""), reach=Reach(services, lambda _: 0), dialer=dialer)
+        proxy.serve(home=lambda each: HOMES.get(each, ""), reach=ServiceRouter(services, lambda _: 0), dialer=dialer)
     )
     try:
         yield Running(proxy, services)

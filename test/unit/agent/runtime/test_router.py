@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.agent.core.model import Observed
 from cloudless.agent.runtime.router import RouterRuntime
-from cloudless.agent.runtime_api import ListedInPart, RuntimeEvent, Sandbox, SandboxView
+from cloudless.agent.runtime_api import PartialListing, RuntimeEvent, Sandbox, SandboxView
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.supervisor import Supervisor
@@ -107,14 +107,14 @@ async def test_a_runtime_that_does_not_answer_hides_no_other(two) -> None:
         await router.ensure_sandbox(sandbox(name, container))
     await FakeRuntime(one).remove_sandbox("gone")
     other.fail("list", Unavailable("the disk is full", reason="DiskFull"))
-    with pytest.raises(ListedInPart, match="the disk is full") as partly:
+    with pytest.raises(PartialListing, match="the disk is full") as partly:
         await router.list()
     assert [view.replica_id for view in partly.value.views] == ["r1"]
     assert partly.value.answered == {"r1", "gone"}
     one.reachable = other.reachable = False
     with pytest.raises(Unavailable) as refused:
         await router.list()
-    assert not isinstance(refused.value, ListedInPart)
+    assert not isinstance(refused.value, PartialListing)
 
 
 def test_replicas_of_a_healthy_runtime_are_resynced_while_another_fails(tmp_path: Path) -> None:
@@ -197,6 +197,6 @@ async def test_sandbox_state_is_unknown_while_its_runtime_is_unreachable(two) ->
     one.reachable = False
     with pytest.raises(Unavailable):
         await router.ensure_sandbox(sandbox("r1", IMAGE))
-    with pytest.raises(ListedInPart) as partly:
+    with pytest.raises(PartialListing) as partly:
         await router.list()
-    assert [partly.value.tells_of(replica_id) for replica_id in ("r1", "r2")] == [False, True]
+    assert [partly.value.covers(replica_id) for replica_id in ("r1", "r2")] == [False, True]

@@ -17,7 +17,7 @@ import structlog
 
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.stream import Link, LinkServices
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, ReplicaStatus
@@ -30,7 +30,7 @@ class FakeNode:
     """What a link sees of the supervisor."""
 
     def __init__(self) -> None:
-        self.reports = ReportBook()
+        self.reports = StatusReports()
         self.ready = asyncio.Event()
         self.ready.set()
         self.revision = 3

@@ -10,7 +10,7 @@ from prometheus_client import REGISTRY
 
 from cloudless.agent.core.leases import TimePoint
 from cloudless.agent.state import journal as j
-from cloudless.agent.state.signed_assignments import Grants, Renewal
+from cloudless.agent.state.signed_assignments import AssignmentVerifier, Renewal
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, WorkloadSpec
@@ -28,7 +28,7 @@ def fabric(tmp_path_factory: pytest.TempPathFactory) -> Fabric:
     return Fabric(tmp_path_factory.mktemp("ca"))
 
 
-def refusal(checks: Grants, message: pb.SignedAssignments) -> str:
+def refusal(checks: AssignmentVerifier, message: pb.SignedAssignments) -> str:
     try:
         checks.granted(message)
     except (Corrupt, Unauthenticated) as error:
@@ -58,7 +58,7 @@ def test_the_lease_of_another_node_is_refused(fabric: Fabric) -> None:
 def test_set_signed_by_another_fabric_is_refused(fabric: Fabric, tmp_path: Path) -> None:
     stranger = Fabric(tmp_path, trust_domain=fabric.trust_domain)
     assert refusal(grants(fabric), Coordinator(stranger, fabric.clock).grant(7, WANTED)) == "SignerNotTrusted"
-    elsewhere = Grants(fabric.ca.trust_bundle_pem, SpiffeId("other.example", NODE, "n1"))
+    elsewhere = AssignmentVerifier(fabric.ca.trust_bundle_pem, SpiffeId("other.example", NODE, "n1"))
     assert refusal(elsewhere, Coordinator(fabric, fabric.clock).grant(7, WANTED)) == "SignerNotTrusted"
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from cloudless.agent.runtime.step_variables import FILES
 from cloudless.agent.runtime_api import StepDirectory
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.agent.steps import uploads
 from cloudless.agent.steps.reporter import StepReporter
 from cloudless.api.v1 import step_job_pb2
@@ -24,7 +24,7 @@ class Node:
     """The runtime, the supervisor and the coordinator around a replica that has written one file."""
 
     def __init__(self, directory):
-        self.directory, self.reports, self.assigned = directory, ReportBook(), Assignment("r", spec=SPEC)
+        self.directory, self.reports, self.assigned = directory, StatusReports(), Assignment("r", spec=SPEC)
         self.ended, self.calls, self.uploads = False, [], []
         self.reporter = StepReporter(self, call=self.call, secret_of=self.text, gateway=self.text)
         (directory / FILES).mkdir()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.core import leases as tenure
+from cloudless.agent.core import leases as lease_tracker
 from cloudless.agent.core.leases import LEASE_EXPIRED, Lease, TimePoint
 from cloudless.agent.supervisor.leases import boottime_ms
 from cloudless.core.leases import LEASE_MS, LEASE_MS_MAX, LEASE_MS_MIN, lease_ms, renewal_ms
@@ -74,7 +74,7 @@ def test_renewals_come_often_enough_for_the_shortest(leases: list[int], interval
     ],
 )
 def test_trusted_time_after_a_restart(saved: TimePoint | None, wall: int, boottime: int, trusted: int) -> None:
-    found = tenure.resumed(LEASE, saved, wall_ms=wall, boottime_ms=boottime, boot_id="b1")
+    found = lease_tracker.resumed(LEASE, saved, wall_ms=wall, boottime_ms=boottime, boot_id="b1")
     assert found == TimePoint(trusted, boottime, "b1")
 
 
@@ -89,25 +89,25 @@ def test_trusted_time_after_a_restart(saved: TimePoint | None, wall: int, bootti
     ],
 )
 def test_whether_the_device_was_restarted(saved: TimePoint | None, boot_id: str, rebooted: bool) -> None:
-    assert tenure.rebooted(saved, boot_id=boot_id) is rebooted
+    assert lease_tracker.rebooted(saved, boot_id=boot_id) is rebooted
 
 
 def test_uptime_is_ignored_without_a_boot_id() -> None:
-    found = tenure.resumed(LEASE, TimePoint(3_000_000, 500), wall_ms=5, boottime_ms=9_000_000, boot_id="")
+    found = lease_tracker.resumed(LEASE, TimePoint(3_000_000, 500), wall_ms=5, boottime_ms=9_000_000, boot_id="")
     assert found.trusted_ms == 3_000_000
 
 
 def test_each_replica_has_a_lease_of_its_own() -> None:
     short, unstated = Assignment("r1", spec=_spec(60_000)), Assignment("r2")
     now_ms = LEASE.issued_at_ms
-    assert not tenure.expired(LEASE, short, now_ms=now_ms + 59_999)
-    assert tenure.expired(LEASE, short, now_ms=now_ms + 60_000)
-    assert not tenure.expired(LEASE, replace(short, stopping=True), now_ms=now_ms + LEASE_MS)
-    assert not tenure.expired(LEASE, unstated, now_ms=now_ms + 60_000)
-    assert tenure.expired(LEASE, unstated, now_ms=now_ms + LEASE_MS)
-    assert tenure.next_end_ms(LEASE, [short, unstated], now_ms=now_ms) == now_ms + 60_000
-    assert tenure.next_end_ms(LEASE, [short, unstated], now_ms=now_ms + 60_000) == now_ms + LEASE_MS
-    assert tenure.next_end_ms(LEASE, [short], now_ms=now_ms + 60_000) is None
+    assert not lease_tracker.expired(LEASE, short, now_ms=now_ms + 59_999)
+    assert lease_tracker.expired(LEASE, short, now_ms=now_ms + 60_000)
+    assert not lease_tracker.expired(LEASE, replace(short, stopping=True), now_ms=now_ms + LEASE_MS)
+    assert not lease_tracker.expired(LEASE, unstated, now_ms=now_ms + 60_000)
+    assert lease_tracker.expired(LEASE, unstated, now_ms=now_ms + LEASE_MS)
+    assert lease_tracker.next_end_ms(LEASE, [short, unstated], now_ms=now_ms) == now_ms + 60_000
+    assert lease_tracker.next_end_ms(LEASE, [short, unstated], now_ms=now_ms + 60_000) == now_ms + LEASE_MS
+    assert lease_tracker.next_end_ms(LEASE, [short], now_ms=now_ms + 60_000) is None
 
 
 # The node ---------------------------------------------------------------------------------------------------

@@ -86,7 +86,7 @@ def test_evicted_replica_frees_its_space_without_a_coordinator(on_node) -> None:
                 await asyncio.sleep(600)
                 assert failed(node) == ["db-0"]
                 assert disk.free_bytes() == SIZE
-                assert watch.said == ()
+                assert watch.active == ()
             status = supervisor.reports.get("db-0").status
             assert (status.phase, status.reason) == (ReplicaPhase.FAILED, "Evicted")
             assert not supervisor.reports.get("db-0").gone, "its coordinator has yet to stop it"

@@ -166,9 +166,9 @@ class Session:
             grants=self.node.grants if signed else None,
             journal_refused=lambda: self.node.supervisor._journal.refused,
         )
-        link = Link(near, services, on_doubt=lambda: None)  # type: ignore[arg-type]
+        link = Link(near, services, on_suspicion=lambda: None)  # type: ignore[arg-type]
         try:
-            await link.greet()
+            await link.handshake()
             with contextlib.suppress(Unavailable, ExceptionGroup):
                 await link.run()
         finally:
@@ -229,7 +229,7 @@ def test_node_keeps_running_until_its_lease_expires_after_a_disconnect(tmp_path:
             assert "assignments" not in session.kinds()
             assert 60 <= renewals <= 80  # 1,800 s at 22.5 to 30 s each, on the next heartbeat
             assert node.starts() == {"web-1": 1}
-            last = node.supervisor._tenure.lease
+            last = node.supervisor._lease_tracker.lease
             assert last is not None
             connected.cancel()
             await asyncio.gather(connected, return_exceptions=True)

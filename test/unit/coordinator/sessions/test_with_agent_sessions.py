@@ -13,7 +13,7 @@ import pytest
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.stream import LinkServices
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.heartbeat_interval import Cause, Load, fabric_interval, node_interval_ms
@@ -40,7 +40,7 @@ class Device:
         self.edit = lambda message: True
         self.sent = Counter()
         self.catalogue, self.full_catalogues = CatalogueCache(Path("/unused"), fabric="f"), 0
-        self.reports, self.ready, self.revision = ReportBook(), asyncio.Event(), 0
+        self.reports, self.ready, self.revision = StatusReports(), asyncio.Event(), 0
         services = LinkServices(
             node=self,
             clock=fabric.clock,

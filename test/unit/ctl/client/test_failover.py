@@ -348,7 +348,7 @@ def test_exec_warns_that_the_program_may_still_run_after_a_coordinator_fails(cli
     assert "may still be running" in caught.value.remedy
 
 
-class HungUp(grpc.RpcError):
+class PeerDisconnected(grpc.RpcError):
     """What gRPC says when a handshake is cut off."""
 
     def code(self) -> grpc.StatusCode:
@@ -370,10 +370,10 @@ class Ours:
 def test_shutdown_during_a_handshake_is_not_a_certificate_rejection(clients) -> None:
     client = make(clients, REFUSING)
     client._credentials = Ours
-    assert isinstance(client._failed(REFUSING, HungUp()), Unauthenticated)
+    assert isinstance(client._failed(REFUSING, PeerDisconnected()), Unauthenticated)
     client._succeeded("another:1", ())
     for address in ("another:1", REFUSING):  # also when that one is gone as well
-        assert isinstance(client._failed(address, HungUp()), Unavailable)
+        assert isinstance(client._failed(address, PeerDisconnected()), Unavailable)
 
 
 @pytest.mark.parametrize(("lasts", "works"), [(3, True), (1000, False)])
@@ -397,7 +397,7 @@ def test_only_repeated_hang_ups_count_as_a_rejection(clients, lasts: int, works:
 
 
 def test_call_fails_over_from_a_stopping_coordinator(clients, one: FakeControl) -> None:
-    class Ended(HungUp):
+    class Ended(PeerDisconnected):
         def code(self) -> grpc.StatusCode:
             return grpc.StatusCode.CANCELLED
 

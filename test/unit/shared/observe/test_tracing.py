@@ -13,7 +13,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import StatusCode, Tracer
 
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.state.status import StatusReports
 from cloudless.agent.supervisor import tracing as traces
 from cloudless.aio.clock import SystemClock
 from cloudless.config import CtlConfig, TracingConfig, from_environment
@@ -223,7 +223,7 @@ async def test_the_work_for_a_replica_is_below_one_span_until_it_is_ready(spans:
 
 def test_changed_traceparent_is_not_a_replica_change() -> None:
     known: list[str | None] = [ABOVE, None]
-    book = ReportBook(lambda _: known.pop(0))
+    book = StatusReports(lambda _: known.pop(0))
     book.put("web-1", ReplicaStatus())
     version = book.version
     book.put("web-1", ReplicaStatus())

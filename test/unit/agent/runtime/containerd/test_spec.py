@@ -404,11 +404,11 @@ def test_user_namespace_maps_a_range_of_ids():
 
 
 def test_no_two_replicas_have_the_same_ids():
-    book = ids.IdBook(ids.CONTAINERS)
+    book = ids.IdAllocator(ids.CONTAINERS)
     first = {name: book.allocate(name) for name in map(str, range(500))}
     assert len(set(first.values())) == 500, "some of these begin at the same place"
     assert all(2**30 <= value < 0x6FFF_0000 and value % 65_536 == 0 for value in first.values())
-    again = ids.IdBook(ids.CONTAINERS)
+    again = ids.IdAllocator(ids.CONTAINERS)
     again.restore({"a": first["7"]})
     assert again.allocate("a") == first["7"]
     assert again.allocate("7") != first["7"]
