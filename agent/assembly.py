@@ -67,8 +67,6 @@ LISTEN_FILE: Final = "listen.json"
 
 
 class Agent:
-    """One agent of this process, composed from its configuration."""
-
     def __init__(self, config: AgentConfig) -> None:
         self._config = config
         self._clock = SystemClock()
@@ -82,7 +80,6 @@ class Agent:
         self._ingress = IngressRole(config)
 
     def reload(self) -> None:
-        """Reloads the owner's terms."""
         if self._owner is not None:
             self._owner.reload()
 

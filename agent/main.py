@@ -113,7 +113,6 @@ async def _run(config: AgentConfig) -> None:
 
 
 def exit_code(error: CloudlessError) -> int:
-    """The process's exit code for this error."""
     by_reason = {
         "PortInUse": EXIT_ADDRESS_IN_USE,
         "AlreadyRunning": EXIT_DIRECTORY_IN_USE,
@@ -129,7 +128,7 @@ def exit_code(error: CloudlessError) -> int:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Runs the agent with these arguments (default: the command line's) and returns the exit code."""
+    """`argv` defaults to the command line. Returns the exit code."""
     arguments = sys.argv[1:] if argv is None else list(argv)
     if arguments[:1] == ["owner"]:
         from cloudless.agent.cli import owner

@@ -45,7 +45,7 @@ _FILE_CAPABILITIES: Final = (0, 1, 3, 4)  # CHOWN, DAC_OVERRIDE, FOWNER, FSETID
 _XATTR_CAPABILITIES: Final = (21, 31)  # SYS_ADMIN for trusted.overlay.*, SETFCAP for security.capability
 
 OpenVolume = Callable[[pb.CopyOpen], contextlib.AbstractAsyncContextManager[Path]]
-"""The directory of the volume, for the length of this copy. Raises FailedPrecondition."""
+"""The directory of the volume, available during this copy. Raises FailedPrecondition."""
 
 
 async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Stream) -> None:

@@ -97,7 +97,6 @@ class ChannelServer:
         self._tasks.spawn(self._serve(order, session))
 
     async def close(self) -> None:
-        """Ends every channel."""
         await cancel_all(self._tasks)
 
     async def _serve(self, order: pb.OpenChannel, session: SessionStream) -> None:
@@ -194,7 +193,7 @@ class ChannelServer:
         )
 
     def _container(self, replica_id: str, container: str) -> str:
-        """The container's name; without one given, the replica's first. Raises NotFound."""
+        """The container's name, by default that of the replica's first container. Raises NotFound."""
         assignment = self.replicas.assignment(replica_id)
         if assignment is None:
             raise self._absent(replica_id)
@@ -204,8 +203,6 @@ class ChannelServer:
         if container not in names:
             raise _no_container(replica_id, container, names)
         return container
-
-    # Logs ------------------------------------------------------------------------------------------------
 
     async def _logs(self, asked: pb.LogsOpen, stream: Stream) -> None:
         reader = LogReader(
@@ -255,8 +252,6 @@ class ChannelServer:
             raise _no_container(asked.replica_id, container, kept.containers)
         return self.log_recorder.kept.path(asked.replica_id, container)
 
-    # Exec ------------------------------------------------------------------------------------------------
-
     async def _exec(self, asked: pb.ExecOpen, stream: Stream) -> int:
         container = self._container(asked.replica_id, asked.container)
         if not asked.command:
@@ -278,16 +273,12 @@ class ChannelServer:
         finally:
             await asyncio.shield(session.close())
 
-    # Ports -----------------------------------------------------------------------------------------------
-
     async def _port(self, asked: pb.PortOpen, stream: Stream) -> None:
         if self.replicas.assignment(asked.replica_id) is None:
             raise self._absent(asked.replica_id)
         address = self.replicas.address(asked.replica_id)
         log.info("port.opened", replica=asked.replica_id, port=asked.port)
         await port_forward.forward(stream, replica_id=asked.replica_id, address=address, port=asked.port)
-
-    # Usage -----------------------------------------------------------------------------------------------
 
     async def _usage(self, asked: pb.UsageOpen, stream: Stream) -> None:
         containers = [
@@ -306,8 +297,6 @@ class ChannelServer:
                 await send(stream, pb.ChannelRequest(usage=found))
 
         await until_disconnected(work(), stream)
-
-    # Images ----------------------------------------------------------------------------------------------
 
     async def _import(self, asked: pb.ImportOpen, stream: Stream) -> None:
         await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
@@ -405,7 +394,6 @@ def _no_container(replica_id: str, container: str, names: Sequence[str]) -> NotF
 
 
 async def _archive(stream: Stream) -> AsyncIterator[bytes]:
-    """The bytes of an archive as they come; ends with its last byte."""
     while True:
         message = await receive(stream)
         match message.WhichOneof("frame"):

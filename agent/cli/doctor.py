@@ -104,7 +104,7 @@ def _agent(config: AgentConfig) -> Finding:
 
 
 def _port(config: AgentConfig) -> Iterator[Finding]:
-    """The one port that has to be free for an agent to start."""
+    """Checks the only port that must be free for an agent to start."""
     host, _, port = config.metrics.listen.rpartition(":")
     if not port:
         return
@@ -173,7 +173,7 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
 
 
 async def _ask_all(addresses: Sequence[str], known: Credentials) -> dict[str, CloudlessError | None]:
-    """Why each coordinator does not answer; None: it does."""
+    """The error of each coordinator; None if it answers."""
     return dict(zip(addresses, await asyncio.gather(*(_ask(address, known) for address in addresses)), strict=True))
 
 
@@ -191,7 +191,7 @@ async def _ask(address: str, known: Credentials) -> CloudlessError | None:
 
 
 def _abilities(config: AgentConfig) -> Iterator[Finding]:
-    """The kernel features and programs that workloads need and that are missing."""
+    """Reports missing kernel features and programs that workloads need."""
     system = System.here(config.power_supply_dir)
     found: list[Feature | RuntimeInfo] = [*device_features(system)]
     if "containerd" in config.runtime.names:

@@ -26,8 +26,6 @@ class Moment(NamedTuple):
 
 
 class Stage(StrEnum):
-    """The lifecycle stage of one container."""
-
     WAITING = "waiting"  # to be started, not before retry_at_ms
     STARTING = "starting"  # a start is in flight
     RUNNING = "running"
@@ -145,9 +143,6 @@ class ReplicaState:
     ports: tuple[PortBinding, ...] = ()
     phase: ReplicaPhase = ReplicaPhase.ASSIGNED
     since_wall_ms: int = 0  # when the phase began
-
-
-# Events ---------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -285,8 +280,6 @@ Event: TypeAlias = (
     | ProbeFinished
     | TimerFired
 )
-
-# Effects --------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

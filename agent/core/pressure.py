@@ -144,7 +144,6 @@ def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Deci
 
 
 def evicted(state: State, *, now_ms: int) -> State:
-    """The state after an eviction."""
     return replace(state, evicted_at_ms=now_ms)
 
 

@@ -94,7 +94,7 @@ class ServiceRouter:
         return Targets(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
 
     def outside(self, namespace: str, host: str) -> str:
-        """The name to look up for a host that `find` does not know: itself, or the external name that it stands for."""
+        """The name to look up for a host that `find` does not know: the host itself, or its external name."""
         plain = host.lower().rstrip(".")
         name = self._named(namespace, plain)[1]
         return host if name == plain else name

@@ -197,9 +197,6 @@ def note_failure(state: ReplicaState) -> ReplicaState:
     return state
 
 
-# Access ----------------------------------------------------------------------------------------------------
-
-
 def delays_of(state: ReplicaState) -> backoff.Delays:
     return backoff.from_spec(state.assignment.spec.restart_policy.backoff) if state.assignment else backoff.DEFAULT
 

@@ -118,9 +118,6 @@ def _stops_later(state: ReplicaState, track: ContainerTrack) -> bool:
     return initialization.stops_later(state, track, failed_stops_max=_STOPS_BEFORE_REMOVAL)
 
 
-# Deciding -------------------------------------------------------------------------------------------------
-
-
 def _decide(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     if state.sandbox is SandboxStage.GONE:
         return state, []
@@ -207,7 +204,6 @@ def _decide_stop(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, lis
 
 
 def _clear(state: ReplicaState, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
-    """Stops what runs, then removes the sandbox."""
     state, effects = _stop_running(state, cause, now=now)
     blocked = any(
         track.busy or (track.stage in (Stage.RUNNING, Stage.STOPPING) and track.start_failures < _STOPS_BEFORE_REMOVAL)
@@ -241,9 +237,6 @@ def _is_held(state: ReplicaState) -> bool:
 def _stop(state: ReplicaState, track: ContainerTrack, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     track, effect = termination.advance(state, track, cause, held=_is_held(state), now=now)
     return with_track(state, track), [effect] if effect is not None else []
-
-
-# Reporting ------------------------------------------------------------------------------------------------
 
 
 def _announcements(before: ReplicaState, after: ReplicaState, event: Event, *, now_ms: int) -> list[Effect]:

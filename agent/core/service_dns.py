@@ -157,7 +157,7 @@ class ServiceResolver:
             targets.append(((service.name, service.namespace, *zone), service.virtual_ip, numbers))
         for each in () if service.virtual_ip else service.endpoints:
             if host := each.hostname or each.replica_id:
-                # A replica with a host name is called what its own `hostname -f` prints.
+                # Use the name that `hostname -f` prints in the replica.
                 name = (
                     *host.split("."),
                     service.name,

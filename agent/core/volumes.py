@@ -49,7 +49,7 @@ class Action(StrEnum):
 def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use: bool) -> Action | None:
     """The next step towards `assigned`. A volume that has held data is never created again."""
     if assigned.restoring and stored is not None and stored.epoch > assigned.epoch:
-        return None  # replicas have used it, which a restored backup of the coordinators does not know yet
+        return None  # in use, though coordinators restored from a backup do not know it yet
     if assigned.deleted:
         return Action.DELETE if stored is not None and not in_use else None
     if stored is None:

@@ -42,7 +42,7 @@ def identity_directory(config: AgentConfig) -> Path:
 
 
 def node_name(config: AgentConfig) -> str:
-    """The configured name, or the host's made into a DNS label. Raises InvalidArgument with reason `BadSetting`."""
+    """The configured name, or the host name as a DNS label. Raises InvalidArgument with reason `BadSetting`."""
     name = config.node_name or re.sub(r"[^a-z0-9-]+", "-", socket.gethostname().split(".")[0].lower()).strip("-")
     if not is_dns_label(name):
         raise InvalidArgument(

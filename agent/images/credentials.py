@@ -35,15 +35,13 @@ class Credentials(Protocol):
 
 
 class Anonymous:
-    """Has no credentials."""
-
     async def find(self, registry: str, repository: str, secrets: PullSecrets | None = None) -> Credential | None:
         return None
 
 
 class FileCredentials:
     """A file as `docker login` writes it: `{"auths": {"ghcr.io": {"auth": "<base64 of name:password>"}}}`; a key may
-    name a part of a registry (`ghcr.io/team`), and the longest that fits is used. Read again when it has changed."""
+    include a path (`ghcr.io/team`), and the longest match is used. Reloaded when it changes."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

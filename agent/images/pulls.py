@@ -108,7 +108,6 @@ class Pulls:
 
     @property
     def in_progress(self) -> frozenset[Reference]:
-        """The references that are being pulled."""
         return frozenset(self._running)
 
     async def close(self) -> None:

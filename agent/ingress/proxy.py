@@ -1,4 +1,4 @@
-"""Brings HAProxy to a set of routes, by a reload, and to their endpoints, by commands."""
+"""Updates HAProxy: its routes by a reload, and their endpoints by runtime commands."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _NOTE_FILE: Final = "note.json"  # of a generation: its ports, and the digest of
 _NOTE_VERSION: Final = 1
 _CONNECTIONS_MAX: Final = 20_000
 _SPARE_FILES: Final = 500
-_BACKENDS_ASKED_MAX: Final = 50  # one by one; beyond, all at once
+_BACKENDS_ASKED_MAX: Final = 50  # queried one by one; above this, all at once
 _SERVER_COLUMNS: Final = ("pxname", "svname", "status", "addr", "uweight", "scur")
 
 
@@ -54,15 +54,15 @@ class Proxy:
 
     def __init__(self, settings: IngressConfig, directory: Path) -> None:
         self.listeners: Mapping[str, Listener] = {}  # by scheme
-        self.serving = Routing()  # with what HAProxy refused in `rejected`
+        self.serving = Routing()  # `rejected` includes what HAProxy refused
         self.generation: Generation | None = None
         self.metrics = metrics.RouteMetrics()
         self._settings = settings
         self._directory = directory
         self._digest = ""
         self._ports: dict[str, int] = {}
-        self._backends: dict[str, str] = {}  # by id of route
-        self._steered: dict[str, Endpoints] = {}  # by backend; what the process has, as far as that is known
+        self._backends: dict[str, str] = {}  # by route id
+        self._steered: dict[str, Endpoints] = {}  # by backend: the process's last known endpoints
         self._sticky: frozenset[str] = frozenset()
         self._refused: dict[Route | Certificate, str] = {}
         self._loading = False
@@ -76,7 +76,7 @@ class Proxy:
         return memory.ensure(self._directory, other_user=False)
 
     async def exited(self) -> bool:
-        """True once after the process has ended by itself. Raises TimeoutError."""
+        """True once after the process has exited unexpectedly. Raises TimeoutError."""
         generation = self.generation
         if self._loading or generation is None or await processes.adopt(generation.directory) is not None:
             return False
@@ -280,7 +280,7 @@ def _refusal(haproxy: Program, items: Sequence[Route | Certificate], setup: conf
 def _find_rejected(
     haproxy: Program, items: Sequence[Route | Certificate], setup: config.Setup
 ) -> dict[Route | Certificate, str]:
-    """Those that HAProxy refuses, found by bisection, and why. Blocks."""
+    """Finds the items that HAProxy rejects by bisection, each with its reason. Blocks."""
     if not items or not (failure := _refusal(haproxy, items, setup)):
         return {}
     if len(items) == 1:

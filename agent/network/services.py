@@ -175,7 +175,7 @@ class ServiceNetwork:
             async for _ in events:
                 try:
                     existing = netfilter.tables()
-                except OSError:  # there is no nftables, which the node's features say
+                except OSError:  # no nftables; the node's features report that
                     continue
                 lost = self._written_as is not None and not own <= existing
                 if self.isolation.is_lost(existing) or lost:
@@ -261,11 +261,9 @@ class ServiceNetwork:
         return found
 
     def _endpoints(self) -> frozenset[str]:
-        """The addresses of all service endpoints."""
         return frozenset(each.address for service in self.catalogue.services.values() for each in service.endpoints)
 
     def _is_inside(self) -> Callable[[str], bool]:
-        """Whether an address is one of the fabric."""
         known = [self.catalogue.network, *(s for node in self.catalogue.nodes.values() for s in node.subnets)]
         networks = merged(IPv4Network(each) for each in known if each)
         return functools.cache(lambda address: any(IPv4Address(address) in network for network in networks))
@@ -316,7 +314,7 @@ class ServiceNetwork:
 
 
 def _present(endpoint: ServiceEndpoint, reports: StatusReports, *, not_ready: bool) -> ServiceEndpoint | None:
-    """An endpoint on this node as the node knows it; None: it does not serve. `not_ready`: it need not be ready."""
+    """Applies local status to an endpoint; None: it does not serve. `not_ready`: it need not be ready."""
     local = reports.get(endpoint.replica_id)
     if local is None or local.gone or not is_reachable(local.status.address):
         return None

@@ -36,8 +36,6 @@ _CHUNK: Final = 64 * 1024
 
 
 class Connection(Protocol):
-    """An open connection."""
-
     async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
         """Sends `first`, then relays both directions until both have ended. Raises OSError, CloudlessError."""
         ...

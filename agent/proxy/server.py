@@ -60,7 +60,6 @@ class ServiceProxy:
         self._credentials.keep(self._listening.getsockname()[1])
 
     def environment(self, replica_id: str) -> Mapping[str, str]:
-        """The proxy variables for a replica."""
         place = f"{replica_id}:{self._credentials.password(replica_id)}@{ADDRESS}:{self._credentials.port}"
         return {HTTP_PROXY: f"http://{place}", SOCKS_PROXY: f"socks5h://{place}"}
 

@@ -45,7 +45,7 @@ _NO_IMAGE = ("BadManifest", "PlatformMissing")  # the errors from pulling a modu
 
 class RouterRuntime:
     """`runtimes` by preference. One named `process` takes processes, one named `wasm` modules, the first other one
-    takes images. Of several sources that a replica names, the most isolated one that this device can run is taken."""
+    takes images. If a replica names several sources, the most isolated one that this device can run is used."""
 
     name = "router"
 
@@ -80,7 +80,7 @@ class RouterRuntime:
         return RuntimeInfo(self.name, "", available, ", ".join(info.name for info in infos if info.available)), features
 
     async def describe_all(self) -> tuple[tuple[RuntimeInfo, ...], tuple[Feature, ...]]:
-        """Every runtime, and the features of all: one that any of them enforces is available."""
+        """Every runtime, and their combined features: a feature is available if any runtime enforces it."""
         described = [await runtime.describe() for runtime in self._runtimes]
         features: dict[str, Feature] = {}
         for _, found in described:
@@ -217,7 +217,7 @@ class RouterRuntime:
         return await runtime.step_directory(_narrowed(sandbox, self._source(runtime)))
 
     async def events(self) -> AsyncIterator[RuntimeEvent]:
-        """The events of all, until the first runtime's stream ends or fails."""
+        """The merged events of all runtimes, until one of their streams ends or fails."""
         queue: asyncio.Queue[RuntimeEvent | Exception | None] = asyncio.Queue()
 
         async def pump(runtime: Runtime) -> None:

@@ -87,7 +87,7 @@ class ServiceAccounts:
             raise FailedPrecondition(f"cannot set up the service account: {error}", reason=_UNAVAILABLE) from None
 
     def variables(self, sandbox: Sandbox, path: str) -> dict[str, str]:
-        """What `contexts.select` reads; empty unless the replica was prepared. It sees its directory at `path`."""
+        """The variables for `contexts.select`; empty unless prepared. `path`: where the replica sees its directory."""
         account = self._accounts.get(sandbox.replica_id)
         if account is None:
             return {}

@@ -86,7 +86,6 @@ class Session:
 
     @property
     def stream(self) -> Stream | None:
-        """The stream of the current link."""
         return self._live.link.stream if self._live is not None and self.connected else None
 
     def rotate(self) -> None:

@@ -1,4 +1,4 @@
-"""Sends a stream's heartbeats, and judges the coordinator by its answers.
+"""Sends a stream's heartbeats, and tracks the coordinator's health from its responses.
 
 Each heartbeat carries the node's usage and the last round-trip time. A coordinator that stays silent for long is
 considered down. Before that, or when it knows no leader, it is suspect, and the session looks for another one.

@@ -36,7 +36,7 @@ T = TypeVar("T")
 RETRY_S_MAX: Final = 10.0
 UPLOAD_TRIES: Final = 12  # about a minute and a half
 UPLOADS_MAX: Final = 2
-LOGS_S: Final = 60.0  # that the removal of a replica waits for its logs
+LOGS_S: Final = 60.0  # how long the removal of a replica waits for its logs
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 
 
@@ -128,7 +128,7 @@ class StepReporter:
         )
 
         async def once() -> None:
-            # All attempts have the same keys for their files. This raises if another has taken this one's place.
+            # All attempts use the same keys for their files. This raises if another attempt has superseded this one.
             if directory is not None:
                 await _retried(lambda: self.input_of(replica_id))
             await uploads.upload(location, objects=objects, directory=directory)
@@ -136,7 +136,7 @@ class StepReporter:
         await _retried(once, tries=UPLOAD_TRIES)
 
     async def removing(self, assignment: Assignment) -> None:
-        """Before the replica's sandbox is removed. The coordinators delete a job when they have its result, so this is
+        """Call before the sandbox is removed. The coordinators delete a job when they have its result, so this is
         not on the path to the next step. Logs that cannot be saved in time stay only on this node."""
         if (step := assignment.spec.step) is None:
             return
@@ -183,7 +183,7 @@ class StepReporter:
 async def _retried(
     work: Callable[[], Awaitable[T]], *, tries: int = 0, final: tuple[type[CloudlessError], ...] | None = None
 ) -> T:
-    """Repeats after a retryable error; with `final`, after every error but those. `tries` 0: without end."""
+    """Retries after a retryable error; with `final`, after every error but those. `tries` 0: no limit."""
     backoff = Backoff(first_s=0.5, max_s=RETRY_S_MAX)
     while True:
         try:

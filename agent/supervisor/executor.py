@@ -145,8 +145,6 @@ class EffectExecutor:
                 event = replace(event, detail="" if event.ok else redaction.redact(event.detail, secrets))
         self.post(replica_id, event)
 
-    # Reports ---------------------------------------------------------------------------------------------
-
     def _report(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
         assignment = local.state.assignment
         if assignment is not None:
@@ -168,8 +166,6 @@ class EffectExecutor:
         await self.port_router.admitted(replica_id)
         if local.reported is status and self.replicas.get(replica_id) is local:
             self._report(replica_id, local, status)
-
-    # Operations and checks -------------------------------------------------------------------------------
 
     async def _operate(self, replica_id: str, local: LocalReplica, operation: m.Operation) -> None:
         if isinstance(operation, m.StopContainer):  # withdraw it from traffic before stopping it

@@ -80,7 +80,7 @@ class LeaseTracker:
         self._changed.set()
 
     def covers(self, granted: VerifiedAssignments | None) -> bool:
-        """Whether the journal has this very set already, signed or not, so that only its lease is new."""
+        """Whether the journal already has this same set, signed or not, so that only its lease is new."""
         if granted is None:
             return self.lease is None
         return self.renewed_by(granted.lease) and self._saved is not None and self._saved.digest == granted.lease.digest
@@ -90,7 +90,7 @@ class LeaseTracker:
         return self.lease is not None and self.lease.digest == lease.digest
 
     def worth_saving(self, lease: Lease, assignments: Iterable[Assignment]) -> bool:
-        """Whether a renewal is enough newer than the saved lease to justify a write. A flapping link brings a renewal
+        """Whether a renewal is far enough ahead of the saved lease to justify a write. A flapping link brings a renewal
         with each reconnect."""
         return self._saved is None or rules.worth_saving(self._saved, lease, assignments)
 

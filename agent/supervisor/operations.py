@@ -31,7 +31,7 @@ _TIMEOUT_S: Final = 120.0
 _STOPS_AT_ONCE: Final = 64
 
 BeforeRemoval: TypeAlias = Callable[[Assignment], Awaitable[None]]
-"""Is awaited before a sandbox is removed, outside of the slots. It must end in bounded time, and must not raise."""
+"""Awaited before a sandbox is removed, outside the slots. It must finish in bounded time, and must not raise."""
 
 
 def sandbox_of(assignment: Assignment) -> Sandbox:

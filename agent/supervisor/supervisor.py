@@ -122,8 +122,6 @@ class Supervisor:
         self._hold: _Hold | None = None
         self._lease_tracker = lease_tracker or LeaseTracker(clock)
 
-    # Lifecycle -------------------------------------------------------------------------------------------
-
     def load(self) -> None:
         """Reads the journal. Call once, before any other method. Raises OSError if its directory is unusable."""
         journaled = self._journal.load()
@@ -213,8 +211,6 @@ class Supervisor:
                 log.error("journal.write_failed", file="lease", cause=str(error))
         self._lease_tracker.take(renewal.lease)
 
-    # Eviction and holds ----------------------------------------------------------------------------------
-
     def evict(self, replica_id: str, reason: str, message: str) -> bool:
         """Evicts a replica permanently, even across an agent restart. It is Failed immediately with this reason
         (CamelCase, such as `Evicted`), its containers get their grace period, and the coordinator replaces it.
@@ -282,8 +278,6 @@ class Supervisor:
             return m.Released()
         return m.Held(hold.reason, hold.message)
 
-    # Queries ---------------------------------------------------------------------------------------------
-
     def assignment(self, replica_id: str) -> Assignment | None:
         """The replica's assignment; None if it is not on this node."""
         local = self._replicas.get(replica_id)
@@ -314,8 +308,6 @@ class Supervisor:
         assigned = (*(self._assignments or {}).values(), *self.running().values())
         specs = [assignment.spec for assignment in assigned]
         return frozenset(name for spec in specs for c in all_containers(spec) for name in (c.image, c.module) if name)
-
-    # Planning --------------------------------------------------------------------------------------------
 
     def _reconcile(self, found: frozenset[str], views: Mapping[str, SandboxView] | None = None) -> None:
         """Reconciles the assigned, known and found replicas. `views`, if given, are current."""
@@ -387,8 +379,6 @@ class Supervisor:
         self._facts.pop(replica_id, None)
         self._journal.forget(replica_id)
 
-    # Stepping --------------------------------------------------------------------------------------------
-
     def _post(self, replica_id: str, event: m.Event) -> None:
         """Steps the replica; an event that comes out of a step waits until that step is done."""
         self._inbox.append((replica_id, event))
@@ -434,8 +424,6 @@ class Supervisor:
     def _remember(self, replica_id: str, facts: tuple[m.ContainerFacts, ...]) -> None:
         self._facts[replica_id] = facts
         self._journal.remember(replica_id, facts)
-
-    # Observing -------------------------------------------------------------------------------------------
 
     def _resyncing(self) -> None:
         self._port_router.refresh()

@@ -126,7 +126,7 @@ class Volumes:
 
     @contextlib.asynccontextmanager
     async def copying(self, uid: str, name: str, *, upload: bool) -> AsyncIterator[None]:
-        """`require` for the length of a `cp`. The last snapshot of a move waits for uploads, and refuses new ones."""
+        """`require`, held during a `cp`. The last snapshot of a move waits for uploads, and refuses new ones."""
         await self.require(uid, name)
         if not upload:
             yield

@@ -70,8 +70,6 @@ _FAILURE_PREFIX = re.compile(r"^.*(OCI runtime \w+ failed: )(runc create failed:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Everything that one start needs."""
-
     container_id: str
     labels: Mapping[str, str]
     image: str
@@ -140,7 +138,7 @@ class Tasks:
         return record
 
     async def process(self, container_id: str) -> process_pb2.Process | None:
-        """The container's task; None: it has none."""
+        """None if the container has no task."""
         try:
             answer: Any = await self._client.call(
                 self._client.tasks.Get, tasks_pb2.GetRequest(container_id=container_id)
@@ -204,7 +202,7 @@ class Tasks:
             await self._client.call(self._client.snapshots.Remove, request)
 
     async def _record(self, plan: Plan) -> None:
-        """Writes the container's record, over the one of an earlier attempt."""
+        """Writes the container's record, replacing that of an earlier attempt."""
         container = containers_pb2.Container(
             id=plan.container_id,
             labels=dict(plan.labels),
@@ -282,7 +280,7 @@ class Tasks:
                 raise
 
     async def _exited(self, container_id: str, *, timeout_s: float) -> bool:
-        """False: it still runs after that time."""
+        """False if it is still running after the timeout."""
         try:
             request = tasks_pb2.WaitRequest(container_id=container_id)
             await self._client.call(self._client.tasks.Wait, request, timeout=timeout_s)

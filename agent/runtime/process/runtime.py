@@ -94,8 +94,6 @@ class ProcessRuntime:
         self._watches = ExitWatcher(directory, clock, self._hub, lambda: self._ready().cgroups, self._close_sessions)
         self._sessions: dict[Key, set[exec.ProcessExec]] = {}
 
-    # --- the runtime itself ---
-
     async def start(self) -> None:
         if sys.platform != "linux":
             raise FailedPrecondition("the process runtime needs Linux", reason="FeatureMissing")
@@ -152,8 +150,6 @@ class ProcessRuntime:
         if self._confinement is None:
             raise Unavailable("the process runtime was not started", reason="RuntimeUnavailable")
         return self._confinement
-
-    # --- sandboxes ---
 
     def _lock(self, replica_id: str) -> asyncio.Lock:
         return self._locks.setdefault(replica_id, asyncio.Lock())
@@ -214,8 +210,6 @@ class ProcessRuntime:
             await asyncio.to_thread(folder.remove)
             self._secrets.forget(replica_id)
             self._users.release(replica_id)
-
-    # --- containers ---
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         replica_id = sandbox.replica_id
@@ -359,8 +353,6 @@ class ProcessRuntime:
         attempt = self._attempt(replica_id, container)
         await self._watches.stop((replica_id, container), attempt, grace_ms=grace_ms, first=first)
 
-    # --- inspection ---
-
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
         """No effect: a process binds its port itself."""
 
@@ -426,8 +418,6 @@ class ProcessRuntime:
 
     def events(self) -> AsyncIterator[RuntimeEvent]:
         return self._hub.listen()
-
-    # --- images ---
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         if sandbox.spec.service_account:

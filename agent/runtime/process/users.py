@@ -18,7 +18,7 @@ _TABLES: Final = Path("/proc/self")
 
 
 def is_root() -> bool:
-    """Whether the kernel takes this process for root. `proot -0` only pretends, and cannot keep users apart."""
+    """Whether the process is really root. `proot -0` only emulates root, and cannot isolate users."""
     if os.geteuid() != 0:
         return False
     lines = Path("/proc/self/status").read_bytes().splitlines()

@@ -64,8 +64,6 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
     def __len__(self) -> int:
         return len(self._records)
 
-    # Lifecycle
-
     async def adopt(self, records: Sequence[containers_pb2.Container]) -> None:
         """Adopts the sandboxes that containerd has records of, with their networks."""
         found = [labels.read_sandbox(r.labels) for r in records if labels.CONTAINER not in r.labels]
@@ -104,8 +102,6 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             directory=self.folders.network,
             isolation=self.isolation,
         )
-
-    # Single sandboxes
 
     async def make(self, client: Client, tasks: Tasks, sandbox: Sandbox) -> labels.SandboxRecord:
         """Creates a sandbox, and leaves nothing behind on failure. Raises InvalidArgument for a spec that containerd
@@ -206,8 +202,6 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         await tasks.remove(labels.sandbox_id(replica_id))
         del self._records[replica_id]
         log.info("sandbox.removed", replica=replica_id)
-
-    # Queries
 
     def users(self, replica_id: str) -> UserNamespace | None:
         """None: the host's."""
