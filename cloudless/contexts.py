@@ -317,7 +317,6 @@ def _lock(descriptor: int) -> None:
 
 
 def encode(contexts: Contexts) -> bytes:
-    """The YAML text of the file."""
     document = {
         "current-context": contexts.current,
         "contexts": [

@@ -78,7 +78,6 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
 
 
 def in_words(findings: Iterable[Finding]) -> Iterator[str]:
-    """Formats findings as lines of text."""
     for finding in findings:
         yield f"{finding.level + ':':<9} {finding.check}: {finding.text}"
         if finding.remedy:

@@ -369,7 +369,6 @@ class Coordinator:
             await collector.count(self.store, self.hub.live)
 
     def healthy(self) -> bool:
-        """Whether the coordinator is serving and its store has not failed."""
         return self._serving and self.store.failure is None
 
     async def wait(self, stop: asyncio.Event) -> None:

@@ -58,8 +58,6 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True)
 class Identity:
-    """The coordinator's CA, token signer and server certificate."""
-
     authority: CertificateAuthority
     signer: TokenSigner
     certificate: ServerCertificate

@@ -20,8 +20,6 @@ def exponential_delay(retries: int, *, first: Duration, limit: Duration) -> Dura
 
 @dataclass(slots=True, kw_only=True)
 class Backoff:
-    """The delays of one retry loop."""
-
     first_s: float
     max_s: float
     failures: int = 0  # since the last `reset`

@@ -119,7 +119,6 @@ class UdpSocket:
 
 
 def has_ipv6() -> bool:
-    """Whether this host supports IPv6 sockets."""
     try:
         with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
             probe.bind(("::", 0))

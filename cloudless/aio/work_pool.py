@@ -1,7 +1,7 @@
-"""Does the work that a user's input causes (parsing, compiling, evaluating) in threads, fairly between namespaces.
+"""Runs work caused by user input (parsing, compiling, evaluating) in threads, with fairness between namespaces.
 
-A share is a namespace. It has at most one thread at a time, so the others stay free for other shares, and when all are
-taken the shares get them in turn. Work that is short stays on the event loop: see `compute`.
+A share is a namespace. Each share uses at most one thread at a time, and shares take turns when all threads are busy.
+Short work stays on the event loop: see `compute`.
 """
 
 from __future__ import annotations
@@ -125,8 +125,10 @@ def share_of(actor: str, namespaces: Iterable[str]) -> str:
 
 
 async def run(share: str, function: Callable[..., T], *args: Any, size_bytes: int = 0) -> T:
-    """Calls the function in a thread, in the share's turn. `size_bytes` is what the arguments hold meanwhile.
-    Raises what it raises, and ResourceExhausted (SlowDown)."""
+    """Calls the function in a thread, in the share's turn. `size_bytes`: the memory that the queued arguments hold.
+
+    Raises the function's errors, and ResourceExhausted (SlowDown).
+    """
     loop = asyncio.get_running_loop()
     if loop not in _POOLS:
         _POOLS[loop] = _Pool()
@@ -134,7 +136,7 @@ async def run(share: str, function: Callable[..., T], *args: Any, size_bytes: in
 
 
 async def compute(share: str, function: Callable[..., T], *args: Any, size_bytes: int = 0) -> T:
-    """As `run`, for a pure function that reports its work to `allowance.spend`: if that is little, it runs at once."""
+    """As `run`, for a pure function that reports its cost to `allowance.spend`. A cheap call runs inline."""
     try:
         return Allowance().call(partial(function, *args))
     except Exceeded:

@@ -10,7 +10,7 @@ NAMED_MAX: Final = 20
 
 @dataclass(slots=True)
 class Report:
-    """`left_out` names the first ones, each with its reason; `left_out_count` counts all."""
+    """`left_out` lists the first skipped entries with their reasons; `left_out_count` counts all."""
 
     files: int = 0
     bytes: int = 0

@@ -110,8 +110,6 @@ class Unpacker:
             self._file = None
         self._release()
 
-    # Entries
-
     def _begin(self, entry: Entry) -> None:
         path = self._renamed(parts(entry.path))
         self._finish_folders(path)
@@ -260,8 +258,6 @@ class Unpacker:
         finally:
             os.close(folder)
         self.report.files += 1
-
-    # Directories
 
     def _open(self, path: tuple[str, ...], *, make: bool = True) -> int:
         """Opens a directory, creating missing ones if `make` is set. The descriptor is valid until the next call."""

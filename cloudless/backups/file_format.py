@@ -82,12 +82,7 @@ class BackupInfo:
 
 
 class Sink(Protocol):
-    """Where a section's data goes."""
-
     def write(self, data: bytes, /) -> Any: ...
-
-
-# Writing
 
 
 def pieces(
@@ -130,7 +125,6 @@ def _file_section(name: str, path: Path) -> Iterator[bytes]:
 
 
 def size_bytes(info: BackupInfo, state: bytes, identity: Mapping[str, bytes], tables: Path | None = None) -> int:
-    """The total size of the output of `pieces`."""
     sections = sum(len(_section_head(name, 0)) + len(data) + _DIGEST_BYTES for name, data in _sections(state, identity))
     if tables is not None:
         sections += len(_section_head(TABLES, 0)) + tables.stat().st_size + _DIGEST_BYTES
@@ -216,9 +210,6 @@ class BackupWriter:
         os.replace(self._temporary, self._path)
         sync_directory(self._path.parent)
         return info
-
-
-# Reading
 
 
 def read_backup(

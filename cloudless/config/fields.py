@@ -30,8 +30,6 @@ def setting(default: Any, doc: str, kind: Kind | None = None) -> Any:
 
 @dataclasses.dataclass(frozen=True)
 class Leaf:
-    """One setting of a configuration class, as `leaves` finds it."""
-
     path: tuple[str, ...]  # as the manifest, flag and variable spell it
     attributes: tuple[str, ...]
     hint: Any
@@ -49,7 +47,6 @@ class Leaf:
 
 
 def leaves(cls: type, attributes: tuple[str, ...] = (), path: tuple[str, ...] = ()) -> list[Leaf]:
-    """Every setting of a configuration class, in order."""
     hints = typing.get_type_hints(cls)
     found: list[Leaf] = []
     for field in dataclasses.fields(cls):

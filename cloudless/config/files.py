@@ -13,8 +13,6 @@ from cloudless.config.values import show
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One setting in a file."""
-
     value: Any  # unparsed: a string, or a list or dict of strings
     source: str  # file, line and setting, as the prefix of error messages
 

@@ -34,8 +34,6 @@ _CONTAINERD_NAME = re.compile(r"[A-Za-z0-9]+(?:[._-][A-Za-z0-9]+)*")
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A value type. `check` takes the parsed value and raises ValueError."""
-
     metavar: str
     check: Callable[[Any], None]
 
@@ -153,7 +151,7 @@ def between(lowest: int, highest: int) -> Kind:
 
 
 def one_of(*words: str) -> Kind:
-    """One of these words. The empty one is not shown."""
+    """Accepts one of these words. Help text omits the empty one."""
     shown = [word for word in words if word]
     return Kind("|".join(shown), lambda text: _require(text in words, text, f"one of {', '.join(shown)}"))
 

@@ -80,7 +80,7 @@ def load(
             values[leaf.attributes] = parse(leaf, from_file[leaf.path].value, from_file[leaf.path].source)
     config = build(cls, values)
     if check is not None and flags["check_config"]:
-        # Also those that a flag or variable overrides: the daemon may be started without it.
+        # Also validate overridden values: the daemon may later start without the flag or variable.
         for key, entry in from_file.items():
             parse(known[key], entry.value, entry.source)
         check(config)

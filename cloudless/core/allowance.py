@@ -16,7 +16,7 @@ UNITS: Final = 3000
 
 
 class Exceeded(BaseException):
-    """Not an Exception, so that nothing between `spend` and `Allowance.call` takes it for a failure of its own."""
+    """Not an Exception, so that handlers between `spend` and `Allowance.call` do not catch it."""
 
 
 class Allowance:
@@ -48,7 +48,7 @@ def in_background(function: Callable[[], T]) -> T:
 
 
 def is_background() -> bool:
-    """Whether to prefer slow code in Python to one long call of C, which would keep the event loop waiting."""
+    """Whether to prefer slow Python code to one long C call, which would block the event loop."""
     return _IN_BACKGROUND.get()
 
 

@@ -61,7 +61,7 @@ def field_value(reference: FieldReference, facts: ReplicaFacts) -> str:
 
 
 def resource_value(reference: ResourceFieldReference, facts: ReplicaFacts, *, container: str) -> str:
-    """`container`: the one that is meant if the reference names none."""
+    """`container`: the default if the reference names none."""
     name = reference.container_name or container
     resources = next(each.resources for each in all_containers(facts.spec) if each.name == name)
     side, _, resource = reference.resource.partition(".")

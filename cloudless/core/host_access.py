@@ -16,7 +16,6 @@ READ_ONLY_SUFFIX: Final = ":ro"
 
 
 def uses_host(spec: WorkloadSpec) -> bool:
-    """Whether the spec has a host path or a device."""
     return any(volume.host_path for volume in spec.volumes) or any(c.devices for c in all_containers(spec))
 
 

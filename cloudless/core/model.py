@@ -531,8 +531,6 @@ class VolumePresence(StrEnum):
 
 @quick_frozen
 class VolumeObservation:
-    """A node's report on one persistent volume."""
-
     uid: str = ""
     namespace: str = ""
     name: str = ""

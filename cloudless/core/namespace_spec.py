@@ -16,7 +16,6 @@ class NamespaceSpec:
 
 
 def validate_namespace(metadata: Metadata) -> tuple[Violation, ...]:
-    """All violations of a namespace manifest; empty if it is valid."""
     return (*validate_metadata(metadata), *_of_no_namespace(metadata))
 
 

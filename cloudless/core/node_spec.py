@@ -21,7 +21,6 @@ class NodeSpec:
 
 
 def validate_node(metadata: Metadata, spec: NodeSpec) -> tuple[Violation, ...]:
-    """All violations of a node manifest, in manifest order; empty if it is valid."""
     return (*validate_metadata(metadata), *_of_no_node(metadata), *_taints(spec.taints))
 
 

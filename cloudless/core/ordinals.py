@@ -15,7 +15,7 @@ def ordinal_name(workload: str, ordinal: int) -> str:
 
 
 def replica_name(replica: Replica) -> str:
-    """WORKLOAD-ORDINAL, which a replacement inherits; the id of a replica without an ordinal."""
+    """WORKLOAD-ORDINAL, which a replacement inherits; the replica's id if it has no ordinal."""
     return replica.id if replica.ordinal is None else ordinal_name(replica.workload, replica.ordinal)
 
 

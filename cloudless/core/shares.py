@@ -17,7 +17,7 @@ FACTOR: Final = 3
 
 
 def room(pool: int, *, used: int, own: int, factor: int = FACTOR) -> int:
-    """How much more a namespace may take that holds `own` of the `used` part of a pool; 0 if it has its share."""
+    """How much more a namespace may take, given that it holds `own` of the pool's `used`; 0 at its limit."""
     return max(0, -((own - factor * (pool - used)) // (factor + 1)))
 
 
@@ -36,7 +36,7 @@ class FairQueue(Generic[K]):
         return bool(self._queues)
 
     def add(self, namespace: str, item: K) -> None:
-        """An item that waits already keeps its place."""
+        """An item that is already queued keeps its position."""
         self._queues.setdefault(namespace, OrderedDict())[item] = None
 
     def discard(self, namespace: str, item: K) -> None:

@@ -128,7 +128,7 @@ class ValueSource:
 
 @quick_frozen
 class EnvVar:
-    """`value`, or where it comes from when the container starts."""
+    """A literal `value`, or a source that is resolved when the container starts."""
 
     name: str = ""
     value: str = ""
@@ -454,8 +454,6 @@ class Container:
 
 @quick_frozen
 class LabelRequirement:
-    """A condition on one label."""
-
     key: str = ""
     operator: str = ""
     values: tuple[str, ...] = ()
@@ -676,8 +674,6 @@ class Ordinals:
 
 @quick_frozen
 class HostAlias:
-    """An entry of the replica's /etc/hosts."""
-
     ip: str = ""
     hostnames: tuple[str, ...] = ()
 

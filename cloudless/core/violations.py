@@ -25,7 +25,7 @@ class Violation:
 
 
 def unsupported(path: str, what: str, remedy: str = _UNSUPPORTED_REMEDY) -> Violation:
-    """Known to the manifest, but not honoured by this version: refused, never ignored."""
+    """For a manifest field that this version does not implement. It is rejected, never ignored."""
     return Violation(path, f"{what} is not supported by this version", remedy)
 
 
@@ -49,6 +49,6 @@ def duration(value_ms: int, path: str) -> Iterator[Violation]:
 
 
 def printable(text: str, path: str) -> Iterator[Violation]:
-    """Text that reaches a process: without NUL, which no process can be given."""
+    """Rejects NUL, which cannot be passed to a process."""
     if "\0" in text:
         yield Violation(path, "the text contains a NUL character", "remove it")

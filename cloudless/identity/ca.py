@@ -110,7 +110,7 @@ class CertificateAuthority:
         self._cross_pem = rotation.root(self.root_sha256).cross_pem.encode() if rotation.step else b""
 
     def take(self, other: CertificateAuthority) -> None:
-        """Continues as `other`, which was loaded from the same directory after a step of a rotation."""
+        """Adopts the state of `other`, which was loaded from the same directory after a rotation step."""
         self._use(other._root, other._issuing, other._issuing_key, other.rotation)
 
     @property

@@ -84,7 +84,6 @@ def sha256_of(certificate: x509.Certificate) -> str:
 
 
 def key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
-    """The key usage: signing certificates, or authenticating its holder."""
     return x509.KeyUsage(
         digital_signature=not sign_certificates,
         content_commitment=False,
@@ -99,7 +98,6 @@ def key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
 
 
 def authority_key_identifier(key: PrivateKey) -> x509.AuthorityKeyIdentifier:
-    """The authority key identifier for certificates that this key signs."""
     return x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
 
 

@@ -153,7 +153,6 @@ class ServerCertificate:
         self.current = credentials
 
     def replace(self, credentials: Credentials) -> None:
-        """Presents these from the next handshake on."""
         self.current = credentials
 
 

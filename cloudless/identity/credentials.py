@@ -66,7 +66,7 @@ class Credentials:
         return b"".join((*self.former_bundles, self.bundle_pem))
 
     def trusting(self, bundle_pem: bytes) -> Credentials:
-        """With this trust bundle; the same object if it has it already."""
+        """A copy with this trust bundle; the same object if the bundle is unchanged."""
         if bundle_pem.strip() == self.bundle_pem.strip():
             return self
         former = tuple(dict.fromkeys((*self.former_bundles, self.bundle_pem)))

@@ -15,7 +15,6 @@ PrivateKey = ec.EllipticCurvePrivateKey
 
 
 def new_private_key() -> PrivateKey:
-    """A fresh P-256 key."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
@@ -39,7 +38,7 @@ def load_key_pem(pem: bytes, *, source: str = "the key") -> PrivateKey:
 
 
 def ensure_private_key(path: Path) -> PrivateKey:
-    """The key stored at `path`, made there at the first call. A device makes its key before it enrols, so that
+    """Loads the key at `path`, creating it if needed. A device makes its key before it enrols, so that
     an enrolment whose answer was lost is repeated with the same key. Raises Corrupt or OSError."""
     try:
         return load_key_pem(path.read_bytes(), source=str(path))

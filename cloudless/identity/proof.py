@@ -23,12 +23,11 @@ def prove(key: PrivateKey, cookie: bytes) -> tuple[bytes, bytes]:
 
 
 def is_key(shown: bytes, *, key_sha256: str) -> bool:
-    """Whether the key is the one of that hash (hex, `keys.public_key_sha256`)."""
+    """Whether the key has this hash (hex, `keys.public_key_sha256`)."""
     return hmac.compare_digest(hashlib.sha256(shown).hexdigest(), key_sha256)
 
 
 def is_proof(shown: bytes, signature: bytes, cookie: bytes) -> bool:
-    """Whether the key signed the cookie."""
     try:
         key = serialization.load_der_public_key(shown)
         if not isinstance(key, ec.EllipticCurvePublicKey):

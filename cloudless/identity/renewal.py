@@ -64,7 +64,7 @@ class Renewer:
         if self._forced:
             return 0
         life_ms = self.credentials.expires_at_ms - self.credentials.not_before_ms
-        # Up to a twentieth of the life early.
+        # Renew early by up to a twentieth of the lifetime.
         early_ms = int(life_ms * 0.05 * self._spread)
         now_ms = self.clock.now_ms()
         wall_ms = self.credentials.renew_at_ms - early_ms - now_ms

@@ -67,7 +67,7 @@ class SpiffeId:
 
 
 def parse(uri: str) -> SpiffeId:
-    """The id that a URI spells. Raises InvalidArgument with reason `BadSpiffeId` for anything else."""
+    """Raises InvalidArgument with reason `BadSpiffeId` for anything else."""
     scheme, separator, rest = uri.partition("://")
     parts = rest.split("/")
     if scheme != "spiffe" or not separator or len(parts) != 3:

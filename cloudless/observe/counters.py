@@ -38,11 +38,9 @@ class LoopCounter(Collector):
         registry.register(self)
 
     def inc(self, *values: str) -> None:
-        """Increments the series with these label values."""
         self._counts[values] += 1
 
     def add(self, amount: int, *values: str) -> None:
-        """Adds `amount` to the series with these label values."""
         self._counts[values] += amount
 
     def describe(self) -> Iterable[CounterMetricFamily]:

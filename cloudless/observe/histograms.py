@@ -14,8 +14,6 @@ from prometheus_client.utils import floatToGoString
 
 
 class Series:
-    """The observations for one set of label values."""
-
     __slots__ = ("_bounds", "_counts", "_exemplars", "_sum")
 
     def __init__(self, bounds: Sequence[float]) -> None:
@@ -66,7 +64,6 @@ class LoopHistogram(Collector):
         registry.register(self)
 
     def series(self, *values: str) -> Series:
-        """Returns the series for these label values, creating it on first use."""
         found = self._series.get(values)
         if found is None:
             found = self._series[values] = Series(self._bounds)

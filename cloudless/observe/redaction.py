@@ -100,7 +100,7 @@ class SecretValues:
 
 
 def known(*, replica: str | None = None, namespace: str | None = None) -> list[SecretValues]:
-    """The secrets that text about this replica and namespace may contain. None: about any."""
+    """The secrets that text about this replica and namespace may contain. None matches any."""
     with _lock:
         alive = list(_alive)
     return [

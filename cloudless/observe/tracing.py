@@ -82,7 +82,6 @@ def switch(beginnings: Sampler | None) -> None:
 
 
 def on() -> bool:
-    """Whether tracing is enabled."""
     return _on
 
 
@@ -163,8 +162,6 @@ def _before(took_s: float) -> int | None:
 
 
 class _ActiveSpan:
-    """Makes a span current, and ends it on exit."""
-
     __slots__ = ("_span", "_token")
 
     def __init__(self, span: trace.Span) -> None:

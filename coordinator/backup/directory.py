@@ -73,7 +73,6 @@ class BackupDirectory:
         self._partial = re.compile(rf"\.{whole}\.[a-z0-9_]+")  # as BackupWriter names them
 
     def newest(self, *, now_ms: int) -> StoredBackup | None:
-        """Returns this coordinator's newest backup, or None."""
         return max(self._stored(), key=self._age_order(now_ms), default=None)
 
     def write(self, pieces: Iterable[bytes], *, size_bytes: int, now_ms: int, stopped: Callable[[], bool]) -> Path:

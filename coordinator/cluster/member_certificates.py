@@ -1,6 +1,6 @@
 """Records the keys and roots of members' certificates in the log.
 
-A rotation needs them to tell who depends on the old root, and to recognise a member that returns after it was retired.
+A rotation needs them to find what depends on the old root, and to recognise a member that returns after it was retired.
 """
 
 from __future__ import annotations

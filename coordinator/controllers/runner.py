@@ -68,8 +68,6 @@ K = TypeVar("K", bound="Key")
 
 
 class Plan(Protocol):
-    """The result of a reconcile function."""
-
     @property
     def commands(self) -> tuple[Any, ...]:
         """The commands to propose, in order; empty if the key has converged. A `planned_at_index` field is set to the
@@ -171,8 +169,6 @@ class _WorkQueue(Generic[S, K]):
             timer.cancel()
         self._depth.set(0)
 
-    # Marking keys
-
     def mark(self, key: K, cause: str | None = None) -> None:
         """`cause` is the traceparent, possibly empty, of the triggering log entry; None for other triggers."""
         if cause is not None and not self._causes.get(key):
@@ -228,8 +224,6 @@ class _WorkQueue(Generic[S, K]):
                     await asyncio.sleep(0)
         finally:
             watch.close()
-
-    # Planning and proposing
 
     async def drain(self) -> None:
         """Plans one key at a time, yielding to the event loop in between. After a long plan, pending work such as

@@ -81,7 +81,6 @@ def _is_batch(plan: workload.Plan) -> bool:
 
 
 def _described(plan: workload.Plan) -> Mapping[str, str | int]:
-    """Returns the span attributes that summarise a plan."""
     decided = [command for command in plan.commands if isinstance(command, ApplyPlan)]
     nodes = [planned.placement.node_id for command in decided for planned in command.replicas]
     return {

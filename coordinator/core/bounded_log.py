@@ -48,7 +48,6 @@ class BoundedLog(Generic[T]):
     __hash__ = None  # type: ignore[assignment]
 
     def newest_first(self) -> Iterator[T]:
-        """The entries from the newest to the oldest."""
         end: int | None = self.end
         for number in reversed(range(len(self.parts))):
             yield from reversed(self.parts[number][0 if number else self.first : end])

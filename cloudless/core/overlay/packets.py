@@ -34,7 +34,7 @@ def is_quic(datagram: bytes) -> bool:
 
 
 def connection_id(datagram: bytes) -> bytes:
-    """Which QUIC connection a datagram is for; empty: it is not QUIC (a STUN message, for example)."""
+    """The datagram's QUIC connection id; empty if it is not QUIC (a STUN message, for example)."""
     if len(datagram) < 1 + CONNECTION_ID_BYTES or not datagram[0] & _FIXED_BIT:
         return b""
     if not datagram[0] & _LONG_HEADER:

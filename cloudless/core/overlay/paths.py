@@ -49,8 +49,6 @@ class Path(NamedTuple):
 
 
 class Kind(Enum):
-    """How a peer is reached."""
-
     DIRECT = "direct"
     PUNCHED = "punched"  # through a NAT mapping that the peer opened by hole punching
     RELAYED = "relayed"
@@ -140,8 +138,6 @@ class Condition:
 
 
 class SessionAction(Enum):
-    """The maintenance action that a session needs."""
-
     NOTHING = "nothing"
     PING = "ping"
     REPLACE = "replace"  # dial a second session
@@ -167,7 +163,7 @@ def care(session: Condition, *, now: float, here: str, spare: bool = False) -> S
 
 
 def preferred(sessions: Sequence[Condition], *, now: float) -> int:
-    """The index of the session to send on: one that answers, a direct one, begun by the lower id, the newest."""
+    """The index of the session to send on. Prefers, in order: responsive, direct, dialled by the lower id, newest."""
 
     def rank(at: int) -> tuple[bool, bool, str, float]:
         session = sessions[at]

@@ -74,7 +74,7 @@ def mapped_address(endpoint: Endpoint, transaction: bytes) -> bytes:
 
 
 def mapped(answer: Message) -> Endpoint | None:
-    """Where the server saw the request come from; None: it does not say."""
+    """The client's address as the server saw it; None if the response lacks it."""
     value = answer.attributes.get(XOR_MAPPED_ADDRESS, b"")
     host = value[4:]
     if len(value) < 4 or _FAMILIES.get(len(host)) != value[1]:

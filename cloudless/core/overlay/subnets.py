@@ -32,13 +32,11 @@ def blocks(subnet: str) -> range:
 
 
 def lies_in(subnet: str, networks: Iterable[str]) -> bool:
-    """Whether all of the subnet is part of one of the networks."""
     first, last = _ends(subnet)
     return any(start <= first and last <= end for start, end in map(_ends, networks))
 
 
 def holds(subnets: Iterable[str], address: str) -> bool:
-    """Whether the IPv4 address lies in one of the subnets."""
     try:
         number = int(IPv4Address(address))
     except ValueError:

@@ -19,7 +19,6 @@ def rebalances(metadata: Metadata) -> bool:
 
 
 def annotation_violations(metadata: Metadata) -> Iterator[Violation]:
-    """What is wrong with the values of annotations that the fabric reads."""
     stated = metadata.annotations.get(REBALANCE)
     if stated is not None and stated not in _WORDS:
         what = f"{stated[:80]!r} is neither true nor false"

@@ -88,7 +88,6 @@ def _taken(taken: dict[tuple[Protocol, int], str], port: ContainerPort, number: 
 
 
 def container_violations(container: Container, path: str) -> Iterator[Violation]:
-    """Rules of a single container."""
     if not is_dns_label(container.name):
         what = f"{container.name!r} is not a valid name" if container.name else "a name is required"
         yield Violation(f"{path}.name", what, "use at most 63 of a-z, 0-9 and -, with a letter or digit at both ends")
@@ -217,7 +216,6 @@ def _probe(probe: Probe, ports: Sequence[ContainerPort], path: str) -> Iterator[
 
 
 def http_violations(http: HttpProbe, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
-    """Rules of an HTTP request to a container with these ports."""
     yield from _probe_port(http.port, ports, f"{path}.port")
     if http.path and (not http.path.startswith("/") or not http.path.isprintable() or " " in http.path):
         remedy = "start it with /" if not http.path.startswith("/") else "write a space as %20"
@@ -230,7 +228,6 @@ def http_violations(http: HttpProbe, ports: Sequence[ContainerPort], path: str) 
 
 
 def command_violations(program: ExecProbe, path: str) -> Iterator[Violation]:
-    """Rules of a command that is run in a container."""
     if not program.command or not program.command[0]:
         yield Violation(f"{path}.command", "a command is required", "write it as a list of words")
     for index, text in enumerate(program.command):
@@ -249,7 +246,6 @@ def _probe_port(text: str, ports: Sequence[ContainerPort], path: str) -> Iterato
 
 
 def security_violations(context: SecurityContext, path: str) -> Iterator[Violation]:
-    """Rules of a security context, the workload's or a container's."""
     if context.run_as_non_root and context.run_as_user == 0:
         yield Violation(f"{path}.runAsUser", "user 0 contradicts runAsNonRoot", "use another user id")
     for key, value in (("runAsUser", context.run_as_user), ("runAsGroup", context.run_as_group)):

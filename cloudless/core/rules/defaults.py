@@ -82,12 +82,10 @@ def apply(metadata: Metadata, spec: WorkloadSpec) -> tuple[Metadata, WorkloadSpe
 
 
 def metadata_of(metadata: Metadata) -> Metadata:
-    """The part of `apply` that is about the metadata."""
     return metadata if metadata.namespace else replace(metadata, namespace=NAMESPACE)
 
 
 def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
-    """The part of `apply` that is about the spec."""
     is_service = spec.type in (None, WorkloadType.SERVICE)
     filled = replace(
         spec,
@@ -245,8 +243,9 @@ def _termination(termination: Termination) -> Termination:
 
 
 def _rollout(rollout: Rollout) -> Rollout:
-    """A surge of one unless the author bounds the rollout by `maxUnavailable`, or recreates. The deadline allows for
-    the time that a replica must be ready."""
+    """Defaults to a surge of one, unless `maxUnavailable` is set or the strategy recreates. The deadline includes the
+    time that a replica must stay ready.
+    """
     no_surge = rollout.max_unavailable or rollout.strategy is RolloutStrategy.RECREATE
     ready_ms = min(max(0, rollout.min_ready_ms), DURATION_MS_MAX - ROLLOUT.progress_deadline_ms)
     unstated = _ROLLOUT_WITHOUT_SURGE if no_surge else ROLLOUT

@@ -53,7 +53,7 @@ def _rule(rule: EgressRule, path: str) -> Iterator[Violation]:
 
 
 def is_host(text: str) -> bool:
-    """Whether it is a name outside of the fabric, or `*.` and one."""
+    """Whether this is a host name outside the fabric, optionally prefixed with `*.`."""
     labels = text.removeprefix("*.").split(".")
     inside = text == DOMAIN or text.endswith(f".{DOMAIN}")
     return len(text) <= HOST_LENGTH_MAX and all(map(is_dns_label, labels)) and not labels[-1].isdigit() and not inside

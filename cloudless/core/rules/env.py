@@ -39,14 +39,12 @@ def is_variable_name(name: str) -> bool:
 
 
 def text_violations(text: str, path: str) -> Iterator[Violation]:
-    """Rules of an argument or a variable's value."""
     yield from printable(text, path)
     if len(text) > TEXT_BYTES_MAX:
         yield Violation(path, "the text is too long", f"use at most {format_bytes(TEXT_BYTES_MAX)}")
 
 
 def env_violations(container: Container, path: str) -> Iterator[Violation]:
-    """Rules of one container's `env` and `envFrom`."""
     yield from at_most(ENV_MAX, "variables", container.env, f"{path}.env")
     seen: dict[str, int] = {}
     for index, variable in enumerate(container.env):

@@ -22,7 +22,6 @@ _FILE_NAME: Final = re.compile(r"(?!\.\.?\Z)[-._a-zA-Z0-9]{1,253}", re.ASCII)  #
 
 
 def is_key(name: str) -> bool:
-    """Whether a config map or secret may have this key."""
     return _FILE_NAME.fullmatch(name) is not None
 
 

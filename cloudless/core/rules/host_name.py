@@ -16,7 +16,7 @@ HOST_GATEWAY: Final = "host-gateway"
 DOCKER_RESOLVER: Final = "127.0.0.11"  # among the name servers: the node's resolver also answers there
 
 UTS_LENGTH_MAX: Final = 64  # the kernel's limit
-HOST_ALIASES_MAX: Final = 1024  # names, in all entries together
+HOST_ALIASES_MAX: Final = 1024  # total names across all entries
 NAMESERVERS_MAX: Final = 8
 SEARCHES_MAX: Final = 32
 OPTIONS_MAX: Final = 32

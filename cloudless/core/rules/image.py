@@ -30,7 +30,6 @@ def is_image_reference(text: str) -> bool:
 
 
 def source_violations(container: Container, path: str) -> Iterator[Violation]:
-    """Rules of one container at `path`."""
     if container.image and not is_image_reference(container.image):
         yield Violation(
             f"{path}.image",
@@ -46,7 +45,6 @@ def source_violations(container: Container, path: str) -> Iterator[Violation]:
 
 
 def pull_secret_violations(references: tuple[SecretReference, ...], path: str) -> Iterator[Violation]:
-    """Rules of a workload's `imagePullSecrets`."""
     yield from at_most(PULL_SECRETS_MAX, "secrets", references, path)
     seen: set[str] = set()
     for index, reference in enumerate(references):

@@ -34,7 +34,6 @@ _IMAGE_REMEDY: Final = "leave it out, or use only an image"
 
 
 def lifecycle_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    """The violations of all containers, init containers included."""
     without_image = ""
     for position, (path, container) in enumerate(containers_by_path(spec)):
         is_init = position < len(spec.init_containers)
@@ -69,7 +68,7 @@ def _runs_to_completion(container: Container, path: str) -> Iterator[Violation]:
 
 
 def _container(container: Container, path: str, *, have: str) -> Iterator[Violation]:
-    """`have` names what the container may run as other than an image; empty: nothing."""
+    """`have` names the container's sources other than an image; empty if it has none."""
     if container.health_check is not None:
         if container.readiness_probe is not None:
             what = "a container has a healthCheck or a readinessProbe, not both"

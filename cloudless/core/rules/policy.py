@@ -63,7 +63,6 @@ def parse_range(text: str) -> tuple[int, int]:
 
 
 def validate_policy(metadata: Metadata, spec: PolicySpec) -> tuple[Violation, ...]:
-    """All violations of a policy, in manifest order; empty if it is valid."""
     return (*_metadata(metadata), *_spec(spec, metadata.namespace))
 
 
@@ -181,7 +180,7 @@ def _condition(condition: Any, path: str) -> Iterator[Violation]:
 
 
 def _requires_nothing(condition: object) -> bool:
-    """Whether a condition that has no effect without requirements has none."""
+    """Whether the condition lacks the requirements that it needs to have any effect."""
     if isinstance(condition, ResourceCondition | SecurityContextCondition):
         return condition == type(condition)(containers=condition.containers)
     return condition == NodeSelectorCondition()

@@ -14,7 +14,6 @@ _BESIDE: Final = (RolloutStrategy.CANARY, RolloutStrategy.BLUE_GREEN)  # new rep
 
 
 def rollout_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    """What is wrong with `spec.rollout`, given the type and the number of replicas."""
     path, rollout = "spec.rollout", spec.rollout
     if rollout.strategy in _BESIDE and spec.type is WorkloadType.SYSTEM:
         what = f"{rollout.strategy} runs two versions side by side, but the type system has one replica per node"

@@ -200,12 +200,11 @@ def _with_own_users(context: SecurityContext, path: str) -> Iterator[Violation]:
 
 
 def runtime_class_feature(name: str) -> str:
-    """The feature by which a node says that it has a class of `CONTAINER_CLASSES`, or why not."""
+    """The feature by which a node reports support for a class of `CONTAINER_CLASSES`."""
     return f"containerd.runtime-class-{name}"
 
 
 def confinement_violations(context: SecurityContext, path: str) -> Iterator[Violation]:
-    """Profiles, labels and kernel settings of a security context at `path`."""
     for key, profile, types in (
         ("seccompProfile", context.seccomp_profile, SECCOMP_TYPES),
         ("appArmorProfile", context.app_armor_profile, APP_ARMOR_TYPES),

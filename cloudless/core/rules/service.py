@@ -47,7 +47,6 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
 
 
 def validate_service(metadata: Metadata, spec: ServiceSpec) -> tuple[Violation, ...]:
-    """All violations of a service, in manifest order; empty if it is valid."""
     return (*validate_metadata(metadata), *_spec(spec))
 
 

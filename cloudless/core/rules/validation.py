@@ -79,7 +79,6 @@ def validate_metadata(metadata: Metadata, *, dotted: bool = False) -> tuple[Viol
 
 
 def validate_spec(spec: WorkloadSpec) -> tuple[Violation, ...]:
-    """The part of `validate` that is about the spec."""
     return tuple(_spec(spec))
 
 

@@ -67,7 +67,7 @@ def volume_mount_problem(path: str, *, is_host_path: bool = True) -> str:
 
 
 def mount_path_problem(path: str) -> str:
-    """Why nothing can be mounted there; empty: it can."""
+    """Why nothing can be mounted there; empty if the path is allowed."""
     if not path.startswith("/"):
         return "is not absolute"
     if len(path) > MOUNT_PATH_LENGTH_MAX or "\0" in path:
@@ -176,7 +176,7 @@ def _persistent(
 
 
 def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
-    """Rules of one container's mounts by themselves."""
+    """Checks one container's mounts, without regard to the volumes."""
     here = f"{path}.volumeMounts"
     yield from at_most(VOLUMES_MAX, "mounts", container.volume_mounts, here)
     paths: dict[str, int] = {}

@@ -68,12 +68,8 @@ class Problem:
     remedy: str
 
 
-# -- zones ------------------------------------------------------------------------------------------------
-
-
 @lru_cache(1)
 def zone_names() -> frozenset[str]:
-    """Every time zone that a schedule may name."""
     return frozenset(resources.files("tzdata").joinpath("zones").read_text("utf-8").split())
 
 
@@ -120,9 +116,6 @@ def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
     return None
 
 
-# -- expressions ------------------------------------------------------------------------------------------
-
-
 def problem(expression: str) -> Problem | None:
     """What is wrong with a cron expression and where; None if it is valid and recurs."""
     text = _MACROS.get(expression.strip().upper(), expression)
@@ -166,9 +159,6 @@ def _accepted(term: str, number: int) -> bool:
     return True
 
 
-# -- due times --------------------------------------------------------------------------------------------
-
-
 def next_due(schedule: Schedule, after_ms: int) -> int | None:
     """The first due time after `after_ms`; None when there is none within fifty years.
 
@@ -189,7 +179,7 @@ def utc_offset_ms(time_zone: str, at_ms: int) -> int:
 
 
 def in_words(schedule: Schedule, at_ms: int) -> str:
-    """A time as a clock of the schedule's zone shows it: `2026-03-29 03:00 Europe/Berlin`."""
+    """Formats a time in the schedule's zone: `2026-03-29 03:00 Europe/Berlin`."""
     name = schedule.time_zone or "UTC"
     at_s = at_ms // 1000
     return f"{_wall(at_s + _offset_s(zone_of(name), at_s)):%Y-%m-%d %H:%M} {name}"

@@ -72,7 +72,7 @@ EVERYTHING: Final = Selector()
 
 
 def parse(text: str) -> Selector:
-    """The selector that `text` writes; empty text selects everything.
+    """Parses a selector; empty text selects everything.
 
     Raises InvalidArgument (reason BadSelector) that names the term which is not understood.
     """

@@ -161,7 +161,7 @@ def _is_same_variable(variable: EnvVar, stored: EnvVar, known: Mapping[str, str]
 
 
 def _expands_to(text: str, wanted: str, known: Mapping[str, str]) -> bool:
-    """Whether Kubernetes would make `wanted` of `text`. The expansion is not built, because it can be huge."""
+    """Whether Kubernetes would expand `text` to `wanted`. The expansion is not built, because it can be huge."""
     read = matched = 0
     for found in _REFERENCE.finditer(text):
         for part in (text[read : found.start()], "$" if found[1] is None else known.get(found[1], found[0])):

@@ -20,8 +20,6 @@ SAME_TIME_MS: Final = 1_000  # the precision of session times that coordinators 
 
 
 class Resolution(Enum):
-    """What becomes of the newcomer."""
-
     ADMITTED = "admitted"
     REFUSED = "refused"
     WAITS = "waits"

@@ -22,8 +22,6 @@ CALM_WINDOWS: Final = 12  # in a row, before the budget doubles again
 
 
 class Cause(StrEnum):
-    """The factor that determines the fabric's interval."""
-
     CONFIGURED = "configured"
     NODES = "nodes"
     LOAD = "load"
@@ -31,7 +29,7 @@ class Cause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """How often the budget was halved, and for how many windows the event loop has been calm since."""
+    """How many times the budget was halved, and the number of windows without overload since."""
 
     halvings: int = 0
     calm_windows: int = 0
@@ -65,7 +63,7 @@ def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load
 def node_interval_ms(
     *, configured_ms: int, fabric_ms: int, battery_ms: int, usage: NodeUsage | None, renewal_ms: int | None
 ) -> int:
-    """`renewal_ms`: how often the node's lease has to be renewed, which only the answer to a heartbeat does."""
+    """`renewal_ms`: the renewal interval of the node's lease. Only a heartbeat response renews it."""
     interval_ms = fabric_ms
     if usage is not None and (usage.power_source == "battery" or usage.metered):
         interval_ms = max(interval_ms, battery_ms)
