@@ -79,8 +79,9 @@ class _Forked(subprocess.Popen[Any]):
         super().__init__(argv, **options)
 
     def _get_handles(self, *streams: Any) -> tuple[int, ...]:
-        self._handles: tuple[int, ...] = super()._get_handles(*streams)  # type: ignore[misc]
-        return self._handles
+        handles: tuple[int, ...] = super()._get_handles(*streams)  # type: ignore[misc]
+        self._handles = handles
+        return handles
 
     def _execute_child(self, *_: Any) -> None:
         stdin, _, _, stdout, _, stderr = self._handles  # type: ignore[assignment]

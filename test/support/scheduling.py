@@ -20,7 +20,7 @@ _LONGEST: Final = (
 _LAST: Final = "test/unit"
 
 
-class FileScheduling(LoadGroupScheduling):
+class FileScheduling(LoadGroupScheduling):  # type: ignore[misc]
     """Keeps an `xdist_group` in one worker, and so each file that has none, whose module fixtures then run once."""
 
     def _split_scope(self, nodeid: str) -> str:
