@@ -15,7 +15,8 @@ _CHECKED_HASH: Final = (0b11).to_bytes(4, "little")  # PEP 552
 
 def distributions(requirements: Iterable[str], extras: Iterable[str] = ()) -> dict[str, metadata.Distribution]:
     """The installed distributions that these requirements need, directly or not, by name."""
-    found, extras = {}, {"", *extras}
+    found: dict[str, metadata.Distribution] = {}
+    extras = {"", *extras}
     for each in map(Requirement, requirements):
         if each.marker is None or any(each.marker.evaluate({"extra": extra}) for extra in extras):
             needed = metadata.distribution(each.name)
