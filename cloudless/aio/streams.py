@@ -11,8 +11,7 @@ In = TypeVar("In", covariant=True)
 class MessageStream(Protocol[Out, In]):
     """An ordered, reliable, bidirectional stream of messages that can break at any time.
 
-    One task sends at a time and one receives at a time. Raises `Unavailable` when the stream broke; then it is
-    of no further use.
+    One task sends at a time and one receives at a time. A broken stream raises `Unavailable` and is unusable.
     """
 
     async def send(self, message: Out) -> None:

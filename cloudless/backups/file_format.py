@@ -298,9 +298,10 @@ def extract(path: Path, directory: Path) -> BackupInfo:
 
 
 def place(path: Path, data_dir: Path) -> BackupInfo:
-    """Asks the coordinator of `data_dir`, which must be empty or not exist, to begin with this backup at its first
-    start. The file gets the directory's owner, which is the service's user. Raises Corrupt, NotFound,
-    FailedPrecondition (DataDirNotEmpty), DiskFull, OSError."""
+    """Stages the backup in `data_dir`, which must be empty or absent, for its coordinator's first start. The file gets
+    the directory's owner, which is the service's user. Raises Corrupt, NotFound, FailedPrecondition (DataDirNotEmpty),
+    DiskFull, OSError.
+    """
     info = verify(path)
     make_private_directory(data_dir.resolve())  # systemd makes it a symlink, whose target may have been removed
     for left_over in data_dir.glob(f".{REQUEST_FILE}.*"):  # from an interrupted copy

@@ -109,8 +109,9 @@ class Keyring:
         return ExternalKey(key_sources.kind_of(source), salt, root.check)
 
     async def load(self, key: ExternalKey, *, previous: bool = False) -> str:
-        """Reads the source again, and keeps its key if it is this one. Returns why not, or nothing. `previous`: from
-        `master_key.previous_source`."""
+        """Rereads the source, and keeps its key if it matches `key`. Returns the cause of a failure, or empty.
+        `previous`: use `master_key.previous_source`.
+        """
         settings = self._config.master_key
         name, source = ("previous_source", settings.previous_source) if previous else ("source", settings.source)
         if not source:

@@ -1,5 +1,7 @@
-"""The record of sweeps and scrubs, which also says whether an admin has accepted the latest restore. Each class has the
-fields of its message in repair.proto."""
+"""Records sweeps and scrubs, and whether an admin has accepted the latest restore.
+
+Each class has the fields of its message in repair.proto.
+"""
 
 from __future__ import annotations
 

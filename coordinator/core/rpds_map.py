@@ -75,7 +75,7 @@ class Map(_Lookup[K, V]):
             return NotImplemented
         if self._trie is other._trie:
             return True
-        # Not the trie's own comparison, which takes an absent key for one whose value is None.
+        # The trie's own comparison treats an absent key as equal to one whose value is None.
         return len(self) == len(other) and all(
             (found := other.get(key, _ABSENT)) is value or found == value for key, value in self.items()
         )

@@ -122,7 +122,7 @@ class State:
     events: BoundedLog[Event]
     results: DedupCache
     tables: Map[type, TableContents[Any]]  # by record type; no entry: no records, and epoch 0
-    # -- indexes ------------------------------------------------------------------------------------------
+    # Indexes
     replicas_by_node: Map[str, Ids]  # no entry: none
     replicas_by_workload: Map[WorkloadKey, Ids]
     making_room: Map[str, Ids]  # per node, the replicas that were preempted and have not stopped yet; no entry: none
@@ -132,12 +132,12 @@ class State:
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens, which for a token never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
-    # -- not an index: the last entry that changed the on-disk tables (`disk_table`); 0: none ---------------
+    # Not an index: the last entry that changed the on-disk tables (`disk_table`); 0: none.
     rows_index: int = 0
-    # -- not indexes: the audit log's last record and newest checkpoint; its records are on disk ------------
+    # Not indexes: the audit log's last record and newest checkpoint. Its records are on disk.
     audit_sequence: int = 0
     audit_checkpoint: AuditCheckpoint = AuditCheckpoint()
-    # -- for invalidating caches; not part of the state's content ------------------------------------------
+    # For invalidating caches; not part of the state's content.
     touched_nodes: Touched | None = field(default=None, compare=False)  # node, reservation or host ports changed
     touched_workloads: Touched | None = field(default=None, compare=False)
     touched_replicas: Touched | None = field(default=None, compare=False)
@@ -166,8 +166,6 @@ class State:
             subnets=Map(),
         )
 
-    # -- reading ------------------------------------------------------------------------------------------
-
     def table(self, record_type: type[R]) -> Map[Key, R]:
         """The records of a registered kind, by namespace and name: see `Table`."""
         contents = self.tables.get(record_type)
@@ -179,7 +177,6 @@ class State:
         return 0 if contents is None else contents.epoch
 
     def is_ready(self, node_id: str) -> bool:
-        """Whether the node exists and is ready."""
         node = self.nodes.get(node_id)
         return node is not None and node.state is NodeState.READY
 
@@ -197,8 +194,9 @@ class State:
         return None if record is None else spec_of_generation(record, replica.generation)
 
     def host_ports_on(self, node_id: str, *, sharing: WorkloadKey | None = None) -> set[tuple[int, str]]:
-        """The host ports of a node that replicas hold, as (port, protocol); stopping replicas still hold theirs.
-        Without those that the replicas of the workload `sharing` hold and may share."""
+        """The (port, protocol) pairs that a node's replicas hold, including stopping ones. Excludes the shareable ports
+        of the workload `sharing`.
+        """
         taken: set[tuple[int, str]] = set()
         for replica_id in self.replicas_by_node.get(node_id, ()):
             replica = self.replicas[replica_id]
@@ -214,8 +212,6 @@ class State:
         """The log index from which all results are still in the deduplication cache; 0 if none was evicted yet."""
         log = self.results.log
         return log.oldest.index if len(log) >= log.limit else 0
-
-    # -- the next state -----------------------------------------------------------------------------------
 
     def with_node(self, node: Node) -> State:
         before = self.nodes.get(node.id)
@@ -305,8 +301,6 @@ class State:
         results = self.results if remembered is None else self.results.appended(remembered)
         return replace(self, events=log, results=results, rows_index=rows_index or self.rows_index)
 
-    # -- indexes ------------------------------------------------------------------------------------------
-
     def _with_index(self, replica: Replica) -> State:
         key = (replica.namespace, replica.workload)
         by_workload = _add(self.replicas_by_workload, key, replica.id)
@@ -351,8 +345,6 @@ class State:
             reserved=reserved,
             touched_nodes=Touched(replica.node_id, self.touched_nodes),
         )
-
-    # -- invariants ---------------------------------------------------------------------------------------
 
     def validate(self) -> None:
         """Raises a descriptive AssertionError if the state is inconsistent. For tests and diagnosis."""

@@ -54,8 +54,6 @@ class Table(Generic[R]):
 
 @dataclass(frozen=True, slots=True)
 class TableContents(Generic[R]):
-    """A table's records and epoch in one state."""
-
     table: Table[R]
     records: Map[Key, R]
     epoch: int

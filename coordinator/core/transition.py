@@ -66,8 +66,6 @@ class Transition:
             raise FailedPrecondition(f"workload {namespace}/{name} is being deleted", reason="WorkloadDeleting")
         return record
 
-    # -- writes -------------------------------------------------------------------------------------------
-
     def put_node(self, node: Node) -> None:
         self.state = self.state.with_node(replace(node, revision=self.index))
         self._touch(Change("node", node.id))
@@ -131,10 +129,7 @@ class Transition:
         self.state = self.state.with_coordinator(replace(coordinator, revision=self.index))
         self._touch(Change("coordinator", coordinator.id))
 
-    # -- tables of registered kinds -----------------------------------------------------------------------
-
     def put(self, table: Table[R], record: R) -> None:
-        """Creates or replaces a record."""
         namespace, name = key = table.key(record)
         self.rewrite(table, self.state.table(table.record).set(key, table.with_revision(record, self.index)))
         self._touch(Change(table.kind, name, namespace))
@@ -151,8 +146,6 @@ class Transition:
 
     def set_epoch(self, table: Table[R], epoch: int) -> None:
         self.state = self.state.with_table(table, self.state.table(table.record), epoch=epoch)
-
-    # -- events -------------------------------------------------------------------------------------------
 
     def emit(
         self,

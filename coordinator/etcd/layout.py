@@ -95,7 +95,6 @@ class Keys:
         return self.log + b"%020d" % first_index
 
     def first_index(self, key: bytes) -> int:
-        """Returns the index in a key under `log`."""
         try:
             return int(key.removeprefix(self.log))
         except ValueError:

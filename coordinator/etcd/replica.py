@@ -69,8 +69,6 @@ class LogFollower:
         """Seconds for which etcd has been unreachable; 0 while it is reachable."""
         return 0.0 if self._silent_since_s is None else self._loop.time() - self._silent_since_s
 
-    # Reading
-
     async def load(self) -> None:
         """Loads the snapshot and the log at startup. Raises Corrupt, FailedPrecondition (the store is ahead of etcd),
         Unavailable."""
@@ -233,8 +231,6 @@ class LogFollower:
             entries = decode_entries(pair.value, first_index=first)
             self._seen_index = max(self._seen_index, first + len(entries) - 1)
             self.accept(entries)
-
-    # Applying
 
     def advance(self, head: Head) -> None:
         """Records a head that was seen in etcd, unless a newer one is known."""

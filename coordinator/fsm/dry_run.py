@@ -148,8 +148,6 @@ class DryRun:
                     continue  # as in the log, the plan is dropped and the next one decides again
         return self._compare()
 
-    # -- running ------------------------------------------------------------------------------------------
-
     def _enqueue(self, keys: Iterable[WorkloadKey]) -> None:
         for key in keys:
             if key not in self._queued and not self._runs_by_clock(key):
@@ -191,8 +189,6 @@ class DryRun:
         if replica.status.phase is ReplicaPhase.ASSIGNED:
             return ReportedReplica(replica.id, ReplicaStatus(phase=ReplicaPhase.READY, since_ms=self._now_ms))
         return None
-
-    # -- comparing ----------------------------------------------------------------------------------------
 
     def _compare(self) -> DryRunResult:
         before, after = self._before, self.state
@@ -240,7 +236,6 @@ def serves(replica: Replica) -> bool:
 
 
 def outlook(before: State, after: State, key: WorkloadKey) -> WorkloadOutlook:
-    """Compares a workload's placement before and after."""
     record = after.workloads.get(key)
     placed_before = sum(map(serves, before.replicas_of(*key)))
     replicas = after.replicas_of(*key)

@@ -35,7 +35,7 @@ _BEHIND_LOG: Final = 6
 SCHEMA: Final = max(schemas.SCHEMA - _BEHIND_LOG, *(table.since for table in TABLES))
 
 _WRITE_OBJECTS: Final = 16  # records encoded per chunk
-_WRITE_BYTES: Final = 2**20  # the record that crosses it is the last: encoding a chunk cannot be interrupted
+_WRITE_BYTES: Final = 2**20  # a chunk ends with the record that exceeds this; encoding is uninterruptible
 _READ_BYTES: Final = 16 * 2**10
 
 Between = Callable[[], None]

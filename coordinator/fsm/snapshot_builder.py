@@ -99,7 +99,6 @@ class StateBuilder:
         self._epochs[table] = epoch or self._epochs.get(table, 0)
 
     def add_events(self, events: Sequence[Event]) -> None:
-        """Appends events, in order."""
         self._events = self._events.extended(events)
 
     def add_results(self, results: Sequence[RememberedResult]) -> None:

@@ -66,7 +66,7 @@ class TablePart:
         self.copy = IncomingCopy(tables.file, tables.temporary(), size_bytes=size_bytes, crc32=crc32)
 
     def append(self, data: bytes) -> bytes:
-        """Stores its share of the next chunk, and returns the rest. Raises DiskFull, Unavailable."""
+        """Stores the table file's part of the next chunk, and returns the rest. Raises DiskFull, Unavailable."""
         share = self.end - self.offset
         if share:
             self.copy.append(data[max(0, _HEAD.size - self.offset) : share])

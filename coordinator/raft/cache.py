@@ -44,7 +44,6 @@ class RecentEntries:
         return self._bytes > self._bytes_max
 
     def extend(self, entries: Iterable[LogEntry]) -> None:
-        """Appends the next entries of the log."""
         for entry in entries:
             assert entry.index == self._origin + len(self._entries), (entry.index, self.last_index)
             self._entries.append(entry)

@@ -22,13 +22,13 @@ log = structlog.get_logger(__name__)
 PERIOD_S: Final = 0.2
 MEASURE_S: Final = 1.0
 HAND_OVER_AGAIN_S: Final = 1.0  # pause between the transfer attempts of a leader with a full disk
-# The leader refuses writes after so many transfers in a row that found no member with free space. They are counted and
-# not timed, because a stall of this machine says nothing about the others' disks.
+# The leader refuses writes after this many consecutive transfers found no member with free space. This is a count, not
+# a timeout, because a local stall is no evidence about the others' disks.
 HAND_OVERS_MAX: Final = 5
 
 
 class MaintenanceTasks:
-    """`address` is that of this member, as it is now."""
+    """`address` is this member's current address."""
 
     def __init__(self, driver: Driver, *, address: str) -> None:
         self._driver = driver
@@ -39,7 +39,7 @@ class MaintenanceTasks:
         self._handed_over_s = self._measured_s - HAND_OVER_AGAIN_S
         self.handing_over = False  # because the disk is full
         self._hand_overs = 0  # attempts since the last write to the log
-        self._writes = 0  # last index minus term: each term adds at most one entry that is no write
+        self._writes = 0  # last index minus term: each term adds at most one non-write entry
         self._announcing = False
         self._stopped = False
 
@@ -148,7 +148,7 @@ class MaintenanceTasks:
             self._driver.spawn(self._announce())
 
     async def _announce(self) -> None:
-        """Tells the others where this member is now."""
+        """Announces this member's current address to the others."""
         member = self._driver.state.id
         try:
             await self._driver.changes.change("add", member, self._address)

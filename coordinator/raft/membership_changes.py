@@ -82,8 +82,6 @@ class MembershipChanges:
         """Whether a request to the local core is pending."""
         return bool(self._asked)
 
-    # For callers on this member
-
     async def change(self, kind: str, member: str, address: str = "") -> str:
         """Returns the leader after the change. Raises the errors of `Membership`."""
         give_up_s = self._loop.time() + PATIENCE_S
@@ -169,13 +167,10 @@ class MembershipChanges:
         self._role_changed.clear()
         await wait_for_event(self._role_changed, PAUSE_S)
 
-    # From the engine
-
     def role_changed(self) -> None:
         self._role_changed.set()
 
     def answered(self, number: int, reason: str) -> None:
-        """The core's answer."""
         future = self._asked.get(number)
         if future is not None and not future.done():
             future.set_result(reason)

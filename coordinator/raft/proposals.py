@@ -26,7 +26,7 @@ QUEUE_BYTES_MAX: Final = 128 * 2**20
 ENTRY_BYTES_MAX: Final = 16 * 2**20
 assert ENTRY_BYTES_MAX <= PAYLOAD_BYTES_MAX
 
-OUTCOMES_KEPT: Final = 16_384  # for answers that come after this member has applied the entry
+OUTCOMES_KEPT: Final = 16_384  # for responses that arrive after the entry was applied here
 PATIENCE_S: Final = 10.0  # how long to wait for a leader, or for the outcome of a former leader's entry
 
 
@@ -109,7 +109,7 @@ def copy_of(error: CloudlessError) -> CloudlessError:
 
 
 class Proposals:
-    """See the module. `seconds` is a monotonic timer."""
+    """`seconds` is a monotonic timer."""
 
     def __init__(self, *, seconds: Callable[[], float]) -> None:
         self._seconds = seconds
@@ -124,8 +124,6 @@ class Proposals:
         self._held_bytes = 0
         self.term = 0  # the term of `_appended`
 
-    # Queueing
-
     @property
     def held(self) -> int:
         """Proposals that are not settled."""
@@ -137,7 +135,7 @@ class Proposals:
 
     @property
     def appended_count(self) -> int:
-        """Those that this member appended in its term, and that are not committed yet."""
+        """The uncommitted proposals that this member appended in its current term."""
         return len(self._appended)
 
     def has_room(self, *, entries: int, size_bytes: int) -> bool:
@@ -159,8 +157,6 @@ class Proposals:
     def again(self, proposals: list[Proposal]) -> None:
         """Returns proposals that were not accepted to the front of the queue."""
         self._waiting.extendleft(reversed(proposals))
-
-    # In flight
 
     def take(self, *, entries_max: int, bytes_max: int, term: int | None) -> list[Proposal]:
         """Dequeues the next proposals, at least one if any is queued. `term`: the term in which this member appends
@@ -210,8 +206,6 @@ class Proposals:
         for proposal in self._drop_waiting(lambda proposal: proposal.fence is not None):
             assert proposal.fence is not None
             self.refuse(proposal, leadership_lost(proposal.fence))
-
-    # Settling
 
     def applied(self, entry: LogEntry, outcome: Any) -> None:
         """Called for every applied entry, in order."""
@@ -295,8 +289,6 @@ class Proposals:
             self.refuse(self._orphans.pop(key), outcome_unknown("leadership was lost"))
         for index in [index for index, proposal in self._awaited.items() if proposal.until_s <= now_s]:
             self.refuse(self._awaited.pop(index), outcome_unknown("this coordinator is behind"))
-
-    # Internals
 
     def _commit(self, proposal: Proposal, index: int, term: int, outcome: Any) -> None:
         self._held_entries -= 1

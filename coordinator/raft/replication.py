@@ -168,7 +168,6 @@ class Replication:
 
 
 def _by_size(entries: list[LogEntry]) -> list[tuple[LogEntry, ...]]:
-    """Splits `entries` into groups that each fit in a message."""
     groups: list[list[LogEntry]] = [[]]
     size = 0
     for entry in entries:

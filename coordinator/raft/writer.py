@@ -182,8 +182,6 @@ class Writer:
             with closing(syncer):
                 await syncer.join()
 
-    # Internals
-
     def _take_group(self) -> bool:
         """Moves the next group from the queue to `_group`. Returns whether it is small enough to write on the event
         loop."""

@@ -135,7 +135,7 @@ class NodeChannel(Channel):
                 await self._frames.put(frame)
         except Unavailable:
             last = ""
-        # A killed client looks like one that ended its stream; only a last frame of kind `end` tells them apart.
+        # A killed client also ends its stream, so only a final `end` frame shows a graceful close.
         self._end(None if last == "end" else _broke(self.node_id))
 
     def _end(self, failure: CloudlessError | None) -> None:
@@ -275,10 +275,10 @@ class ChannelTable:
     async def open(
         self, node_id: str, request: session_pb2.OpenChannel, ask: Callable[[session_pb2.OpenChannel], None]
     ) -> NodeChannel:
-        """Asks the node and waits until it dials. `ask` hands the message to its session.
+        """Requests a channel and waits until the node dials. `ask` sends the request over the node's session.
 
-        Raises ResourceExhausted with reason `TooManyChannels`, Unavailable with reason `ChannelNotOpened`,
-        FailedPrecondition with reason `NodeNotConnected` when its session ends meanwhile, and what `ask` raises.
+        Raises ResourceExhausted (TooManyChannels), Unavailable (ChannelNotOpened), FailedPrecondition
+        (NodeNotConnected) if the session ends meanwhile, and the errors of `ask`.
         """
         pending = sum(wanted.node_id == node_id for wanted in self._wanted.values())
         if len(self._open.get(node_id, ())) + pending >= CHANNELS_PER_NODE_MAX:
@@ -357,7 +357,6 @@ class ChannelTable:
 
 
 def not_connected(node_id: str) -> FailedPrecondition:
-    """The error for an operation that needs a session with a disconnected node."""
     return FailedPrecondition(
         f"node {node_id} is not connected",
         reason="NodeNotConnected",

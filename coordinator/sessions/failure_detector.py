@@ -246,8 +246,6 @@ class FailureDetector(LeaderLoop):
         for table in tables:
             table.pop(node_id, None)
 
-    # Decisions
-
     def begin_term(self) -> None:
         """Resets the leases, which are local to a leader: a new one must first hear of every node."""
         heard = self._connected_nodes()
@@ -263,7 +261,7 @@ class FailureDetector(LeaderLoop):
         for start in range(0, len(verdicts), _PROPOSALS_AT_ONCE):
             await self._record_all(verdicts[start : start + _PROPOSALS_AT_ONCE], term)
         if verdicts:
-            # Once more soon: a proposal may have failed.
+            # Check again soon: a proposal may have failed.
             soon_ms = self._clock.monotonic_ms() + self._config.heartbeat_interval_ms
             self._look_again_at_ms = min(self._look_again_at_ms, soon_ms)
         return self._wait_s(rest_ms)
@@ -476,7 +474,7 @@ class FailureDetector(LeaderLoop):
             await self._store.propose(command, actor=self._actor, term=term)
         except CloudlessError as error:
             if error.reason == LEADERSHIP_LOST:
-                return  # the next leader judges
+                return  # left to the next leader
             log.warning("node.transition_not_recorded", node=node.id, to=verdict.state, cause=error.message)
             return
         TRANSITIONS.labels(verdict.state).inc()

@@ -17,7 +17,7 @@ class IngressPeer:
 
     node_id: str
     address: str
-    running: bool  # it has a table from an earlier session
+    running: bool  # the agent has a table from an earlier session
     is_other: Callable[[Node], bool]  # whether the node of this name is another device by now
     wake: Callable[[], None]  # makes the session call `due`
 

@@ -69,7 +69,7 @@ class Listener(Protocol):
     """Receives other coordinators' reports. Times are monotonic ms of this coordinator."""
 
     def observed(self, remote: RemoteSession, *, new: bool) -> None:
-        """A node has a session there; `new`: it had none a moment ago."""
+        """Called for each report of a remote session. `new`: the session has just begun."""
         ...
 
     def departed(self, remote: RemoteSession, left: str) -> None:
@@ -159,7 +159,6 @@ class RemoteSessions:
         return self._usages
 
     def is_lost(self, coordinator_id: str) -> bool:
-        """Whether it has fallen silent."""
         return coordinator_id in self._lost
 
     def take(self, coordinator_id: str, answer: member_pb2.ObserveResponse) -> None:
@@ -240,7 +239,7 @@ class Observer:
         self._look = asyncio.Event()
 
     def members_changed(self) -> None:
-        """Looks at `Peers.ids` again."""
+        """Schedules a reread of `Peers.ids`."""
         self._look.set()
 
     async def run(self) -> None:

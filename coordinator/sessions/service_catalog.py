@@ -93,8 +93,9 @@ class Catalogue:
         *,
         ready: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """Brings the entries up to `state` (and its log index) soon after something changed, once `ready` has returned.
-        Runs until cancelled."""
+        """Updates the entries to `state` and its log index soon after each change, once `ready` has returned. Runs
+        until cancelled.
+        """
         while True:
             await self._due.wait()
             await asyncio.sleep(GATHER_S)

@@ -160,15 +160,13 @@ class AgentSession:
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first heartbeat may be read late
 
-    # From the hub
-
     def assignments_changed(self) -> None:
-        """Looks at the node's assignments again and sends them if they changed."""
+        """Sends the node's assignments if they changed."""
         self._assignments_due = True
         self._write_due.set()
 
     def coordinators_changed(self) -> None:
-        """Looks at the coordinators' addresses again and sends them if they changed."""
+        """Sends the coordinators' addresses if they changed."""
         self._addresses_due = True
         self._write_due.set()
         self._recorder.look_again()
@@ -207,7 +205,7 @@ class AgentSession:
         self.assignments_changed()
 
     def end(self, error: CloudlessError | None = None) -> None:
-        """Ends the session; `run` raises the error, where one is given."""
+        """Ends the session. `run` raises `error`, if one is given."""
         if self._ended.done():
             return
         if error is None:
@@ -244,8 +242,6 @@ class AgentSession:
         except PermissionDenied as error:  # the log does not know the node any more
             self.dismiss(error)
             await asyncio.wait((self._ended,))
-
-    # Reader
 
     async def _read(self, on_heard: Callable[[], None]) -> None:
         while (message := await self._stream.receive()) is not None:
@@ -319,8 +315,6 @@ class AgentSession:
     def _acknowledge_report(self, sequence: int) -> None:
         self._report_ack = sequence
         self._write_due.set()
-
-    # Writer
 
     async def _catch_up(self) -> None:
         """Waits until the local state is known to be current. A lagging coordinator must not send assignments, or the
@@ -475,7 +469,7 @@ class AgentSession:
             return
         node = self._store.snapshot.state.nodes.get(self.node_id)
         if node is None or node.network is None or self.node_id not in self._maps:
-            return  # the map without this node would say that it has no subnet
+            return  # a map without this node would imply that it has no subnet
         version, message = self._maps.version, self._maps.since(self._map_version)
         await self._send(network=message)
         self._map_version = version

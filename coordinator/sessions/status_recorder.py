@@ -95,7 +95,7 @@ class StatusRecorder:
         self._volumes = VolumeRecorder(node_id, clock)
         self._ports: port_reports.ReportNodePorts | None = None
         self._is_current = False  # until then, volumes that this member does not know yet would look unknown
-        self._was_silent = False  # reports were held back because nothing was heard of the node
+        self._was_silent = False  # reports were held back while the node was silent
         self._report_sequence = 0
         self._due = asyncio.Event()
         self._due.set()
@@ -105,10 +105,8 @@ class StatusRecorder:
         until the garbage collector runs."""
         self._skew_ms, self._is_silent, self._recorded = int, bool, lambda sequence: None
 
-    # Reports from the node
-
     def take_device(self, message: types_pb2.DeviceInfo) -> None:
-        """Raises InvalidArgument for one that is too long."""
+        """Raises InvalidArgument if the message is too large."""
         self._device, self._device_refused = _device(message), False
         self._due.set()
 
@@ -162,8 +160,6 @@ class StatusRecorder:
             self._compare()
         if self._volumes.due(self._store.snapshot.state) is not None or self._ports_are_due():
             self._due.set()
-
-    # Changes of the log
 
     def state_is_current(self) -> None:
         self._is_current = True
@@ -384,7 +380,7 @@ class StatusRecorder:
 
 
 def _storable(report: ReportedReplica, state: State) -> ReportedReplica:
-    """Without what an older coordinator would drop: one refused report would hold back all others of the node."""
+    """Omits fields that an older coordinator would drop: one refused report would block the node's others."""
     containers = report.status.containers
     if not any(each.requested_volumes for each in containers) or schema_of_all(state) >= image_volumes.SCHEMA:
         return report
@@ -412,7 +408,6 @@ def _log_transition(node_id: str, report: ReportedReplica) -> None:
 
 
 def removed(node_id: str) -> PermissionDenied:
-    """The error for a node that is unknown or was removed."""
     return PermissionDenied(
         f"node {node_id} is not a member of this fabric",
         reason="NodeRemoved",

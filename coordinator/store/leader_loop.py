@@ -99,8 +99,6 @@ class LeaderLoop(ABC):
         task.add_done_callback(self.__task_done)
         return task
 
-    # Lifecycle
-
     async def run(self) -> None:
         """Runs until cancelled. Raises what `on_bug` raised."""
         self.start()

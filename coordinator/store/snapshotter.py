@@ -32,7 +32,7 @@ SNAPSHOT_BYTES = Gauge("cloudless_raft_snapshot_size_bytes", "Size of the newest
 
 @quick_frozen
 class Snapshot(Generic[S]):
-    """The state as of one entry of the log. Immutable: keep it as long as you like."""
+    """The state as of one log entry. Immutable, so it may be kept indefinitely."""
 
     state: S
     index: int

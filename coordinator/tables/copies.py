@@ -61,13 +61,13 @@ class IncomingCopy:
         self._crc32 = zlib.crc32(data, self._crc32)
 
     def finish(self) -> Path:
-        """The file, for `Tables.install`. Raises Corrupt unless it is what was announced."""
+        """The file, for `Tables.install`. Raises Corrupt unless it matches the announced size and checksum."""
         self._target.close()
         if (self._size_bytes, self._crc32) != self._expected:
             raise errors.damaged(self._path, "the received copy fails its checksum")
         return self._path
 
     def discard(self) -> None:
-        """May be repeated, and follow `finish`."""
+        """Idempotent, and safe after `finish`."""
         self._target.close()
         self._file.remove(self._path)

@@ -11,7 +11,7 @@ from typing import Final, Protocol, cast
 
 _CACHE_KIB: Final = 4096  # of each connection; the system's page cache does the rest
 _JOURNAL_BYTES: Final = 16 * 2**20  # to which the write-ahead journal shrinks after a large transaction
-_STATEMENTS: Final = 16  # prepared ones that are kept; one for many rows takes some 100 KiB
+_STATEMENTS: Final = 16  # cached prepared statements; a multi-row one takes about 100 KiB
 _READER_STATEMENTS: Final = 64
 _IDLE_READERS_MAX: Final = 3
 JOURNAL_SUFFIXES: Final = ("-wal", "-shm", "-journal")
@@ -46,8 +46,9 @@ OpenDatabase = Callable[[Path], Database]
 
 
 class _Reader(sqlite3.Connection):
-    """Closing it only ends its transaction, and keeps it for the next query: to open a connection and parse the schema
-    costs several times as much as a lookup."""
+    """`close` only ends the transaction, and keeps the connection for the next query: opening one and parsing the
+    schema costs several times as much as a lookup.
+    """
 
     idle: list[_Reader]  # of its database; threads share it, through single list operations
 

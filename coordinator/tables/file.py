@@ -25,7 +25,7 @@ FORMAT: Final = 1  # SQLite's `user_version`
 DIRECTORY: Final = "tables"
 NAME: Final = "tables.db"
 TEMPORARY: Final = ".tmp"
-RESERVE_BYTES: Final = 64 * 2**20  # that a copy leaves free, for the log
+RESERVE_BYTES: Final = 64 * 2**20  # free space that a copy must leave for the log
 
 EntryRows: TypeAlias = tuple[int, Sequence[RowChange]]  # the index of an entry, and its changes
 
@@ -154,7 +154,7 @@ class TableFile:
             return index_of(database.connection, copy)
 
     def replace(self, copy: Path) -> None:
-        """Makes a synced copy in the same directory the file, durably. No reader may be open."""
+        """Durably replaces the file with a synced copy from the same directory. No reader may be open."""
         self.close()
         try:
             with errors.translated(self.path):
@@ -185,7 +185,7 @@ class TableFile:
                 self.remove(self.path.with_name(name))
 
     def close(self) -> None:
-        """May be repeated."""
+        """Idempotent."""
         database, self._database = self._database, None
         if database is not None:
             database.close()
@@ -241,7 +241,7 @@ def _transaction(database: Database, *, durable: bool = False) -> Iterator[sqlit
 
 
 def _write_each(connection: sqlite3.Connection, changes: Sequence[RowChange]) -> None:
-    """Skips bad changes. To stop instead would stop every member, and again at each restart."""
+    """Skips bad changes. Failing instead would stop every member, again at each restart."""
     for change in changes:
         try:
             statements.write(connection, [change])  # one statement, which has no effect if it fails

@@ -30,7 +30,7 @@ _BATCH_ENTRIES: Final = 256
 
 
 def table_file(directory: Path) -> TableFile:
-    """Of a coordinator's store. It is not opened."""
+    """The unopened table file of a coordinator's store."""
     return TableFile(directory, registry.DISK_TABLES, filesystem=OsFilesystem(), open_database=OsDatabase)
 
 

@@ -26,7 +26,7 @@ _VALUES_PER_STATEMENT: Final = 32_766 if sqlite3.sqlite_version_info >= (3, 32) 
 
 
 class BadRow(Exception):
-    """A change does not fit its table, or `derive` raised: a bug, which every member meets alike."""
+    """A change does not fit its table, or `derive` raised: a bug that affects every member equally."""
 
 
 def quoted(names: Iterable[str]) -> str:

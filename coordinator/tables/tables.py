@@ -35,7 +35,7 @@ BATCH_DELAY_S: Final = 0.1  # to collect changes, unless a query waits for them 
 FULL_RETRY_S: Final = 1.0
 ADMIT_TIMEOUT_S: Final = 5.0
 QUERY_TIMEOUT_S: Final = 30.0
-_QUERY_STEPS: Final = 100_000  # of SQLite's machine, between two checks of whether a query must stop
+_QUERY_STEPS: Final = 100_000  # SQLite VM instructions between two cancellation checks
 
 
 @dataclass(eq=False, repr=False)
@@ -74,8 +74,6 @@ class Tables:
         self._started = True
         INDEX.value = self.file.index
         self._schedule(BATCH_DELAY_S)
-
-    # Writing
 
     def add(self, index: int, rows: Sequence[RowChange], entry_bytes: int) -> None:
         """Queues the changes of the next entry. This is all that a row costs the event loop."""
@@ -117,7 +115,7 @@ class Tables:
             self._spawn(self._exclusively(self._write))
 
     def _spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Work in a thread cannot be cancelled, so it belongs to a task that nobody cancels."""
+        """Threads cannot be cancelled, so their work runs in a task that is never cancelled."""
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
@@ -184,8 +182,6 @@ class Tables:
         if self._queue or self.file.index:
             await asyncio.shield(self._spawn(self._exclusively(lambda: self._write(durable=True))))
 
-    # Back-pressure
-
     def when_drained(self, callback: Callable[[], None]) -> None:
         """Calls back once, when the queue is no longer `congested`."""
         self._drain_callbacks.append(callback)
@@ -214,8 +210,6 @@ class Tables:
                 raise self._full.copy()
             self._schedule(0)
             await self._progress.wait()
-
-    # Reading
 
     async def read(self, query: Callable[[View], T], *, timeout_s: float = QUERY_TIMEOUT_S) -> T:
         """Runs `query` in a thread, on a view with the changes of every entry that is applied here. It is linearizable
@@ -264,8 +258,6 @@ class Tables:
 
         self._readers += 1
         return self._spawn(run())
-
-    # Copies
 
     def temporary(self) -> Path:
         """An unused name beside the file. What a crash leaves under it is removed at the next start."""

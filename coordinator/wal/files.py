@@ -97,8 +97,6 @@ def in_use(path: Path, holder: str) -> FailedPrecondition:
 
 
 class OsAppendFile:
-    """The `AppendFile` of `OsFilesystem`."""
-
     def __init__(self, path: Path, at: int | None) -> None:
         # No O_APPEND, which would write after the reserved tail. The file offset tracks the next write.
         self.descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)

@@ -136,8 +136,6 @@ class ReadOnlyFilesystem:
 
 
 class _RebuiltState(Generic[S]):
-    """The state rebuilt from a snapshot and the entries after it."""
-
     def __init__(self, machine: Machine[S]) -> None:
         self._machine = machine
         self.state = machine.empty()

@@ -55,7 +55,7 @@ _DISK_FAILED_REMEDY = (
 
 
 class Log:
-    """See the module. Made by `Log.open`."""
+    """Created by `Log.open`."""
 
     def __init__(
         self,
@@ -88,8 +88,6 @@ class Log:
         self._synced = 0
         self._failure: Unavailable | None = None
         self._last_sync_s = 0.0
-
-    # Opening
 
     @classmethod
     def open(
@@ -168,8 +166,6 @@ class Log:
             return None
         return file
 
-    # Reading
-
     @property
     def first_index(self) -> int:
         """Index of the oldest entry that can be read; `last_index + 1` when there is none."""
@@ -238,8 +234,6 @@ class Log:
                 found.append(LogEntry(item.index, item.term, item.payload))
             at = stop
         return found
-
-    # Writing
 
     def append(self, entries: Sequence[LogEntry], *, hard_state: HardState | None = None, sync: bool = True) -> None:
         """Writes a group of entries, and a hard state before them, with one write and one fdatasync.
@@ -408,8 +402,6 @@ class Log:
             self._file.close()
             self._file = None
             self._failure = self._failure or Unavailable("the log is closed", reason="StoreClosed")
-
-    # Internals
 
     def _remove(self, path: Path, *, durably: bool = False) -> bool:
         """Whether the file is gone. A full copy-on-write file system may refuse even this; nothing depends on it."""

@@ -23,8 +23,6 @@ S_co = TypeVar("S_co", covariant=True)
 
 
 class Applied(Protocol[S_co]):
-    """The effects of one entry."""
-
     @property
     def state(self) -> S_co: ...
     @property

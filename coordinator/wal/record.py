@@ -79,7 +79,7 @@ class LogEntry:
 
 @dataclass(frozen=True, slots=True)
 class HardState:
-    """What a Raft member must remember over a restart: its term, and whom it voted for in it (empty: nobody)."""
+    """The Raft state that survives a restart: the term, and the vote cast in it (empty: none)."""
 
     term: int = 0
     vote: str = ""
@@ -119,7 +119,6 @@ class BadRecord(ValueError):
 
 
 def encode(kind: Kind, *, term: int, index: int, payload: bytes, synced: int, salt: int) -> bytes:
-    """One framed record."""
     header = _HEADER.pack(MAGIC, kind, len(payload), zlib.crc32(payload, salt), synced, term, index)
     return b"".join((header, _CRC.pack(zlib.crc32(header, salt)), payload))
 

@@ -27,7 +27,6 @@ _NOT_STARTED: Final = frozenset({ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, 
 
 
 def is_supported(state: State) -> bool:
-    """Whether every coordinator supports health records."""
     return versions.schema_of_all(state) >= SCHEMA
 
 
@@ -73,7 +72,7 @@ def failed_to_start(was: ReplicaStatus, status: ReplicaStatus) -> bool:
 
 
 def started(was: ReplicaStatus, status: ReplicaStatus) -> bool:
-    """Whether the replica runs now, for the first time."""
+    """Whether the replica has just started for the first time."""
     runs = status.phase in (ReplicaPhase.RUNNING, ReplicaPhase.READY)
     return runs and was.phase in _NOT_STARTED and not status.restart_count
 

@@ -62,7 +62,7 @@ def observed(
 
 
 def with_absences(record: NodeReliability, node: Node, *, now_ms: int, state: NodeState) -> NodeReliability:
-    """`record`, as `observed` gave it, with the node's short absences: the earlier ones, and one that ends now."""
+    """Adds the node's short absences, including one that ends now, to a `record` from `observed`."""
     before = node.reliability or record
     kept = 0.5 ** (max(now_ms - before.updated_at_ms, 0) / ABSENCE_HALF_LIFE_MS)
     count = rounded(before.short_absences_milli * kept, now_ms)

@@ -112,7 +112,7 @@ def _enter(t: Transition, phase: str, **changes: Any) -> None:
 
 
 def _swap_roots(t: Transition, phase: str) -> None:
-    """Only certificates that are valid now become reissuable, so a rotation readmits nobody who was already expired."""
+    """Only currently valid certificates become reissuable, so a rotation readmits no expired member."""
     authority = authority_of(t.state)
     leaving = authority.signing
     _enter(t, phase, signing=authority.other, other=leaving)

@@ -97,9 +97,6 @@ def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Non
                 _place(t, record, planned, spec, headroom)
 
 
-# -- placements -------------------------------------------------------------------------------------------
-
-
 def _place(
     t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec: WorkloadSpec, headroom: Headroom
 ) -> None:
@@ -263,9 +260,6 @@ def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision)
     )
 
 
-# -- stops ------------------------------------------------------------------------------------------------
-
-
 def _serving_since(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> frozenset[str]:
     """The replicas that the plan stops, but that became ready, or changed while ready, after it was made.
 
@@ -360,9 +354,6 @@ def lost_availability_since(
         if ready and node is not None and node.state is not NodeState.READY and node.revision > index:
             return True
     return False
-
-
-# -- lost replicas ----------------------------------------------------------------------------------------
 
 
 def _mark_lost(t: Transition, record: WorkloadRecord, replica_id: str) -> None:

@@ -28,8 +28,6 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import RolloutStrategy
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 
-# -- what the reconciler decided --------------------------------------------------------------------------
-
 
 def record_progress(t: Transition, record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRecord:
     """Stores the plan's rollout progress for the current generation, and emits its events. Returns the updated
@@ -108,9 +106,6 @@ def _reverted(
     )
     t.put_workload(replace(after, rollout=begun))
     return t.state.workloads[record.metadata.namespace, record.metadata.name]
-
-
-# -- user commands ----------------------------------------------------------------------------------------
 
 
 def control_rollout(t: Transition, command: ControlRollout) -> ApplyResult:
@@ -218,9 +213,6 @@ def _undo(t: Transition, record: WorkloadRecord, progress: RolloutProgress, to_g
         ),
         progress,
     )
-
-
-# -- events -----------------------------------------------------------------------------------------------
 
 
 def _name(record: WorkloadRecord) -> str:

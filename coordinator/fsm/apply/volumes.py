@@ -93,7 +93,7 @@ def _lose(t: Transition, volume: PersistentVolume, why: str) -> None:
 
 
 def _unbind(t: Transition, volume: PersistentVolume) -> None:
-    """For a volume through which no replica has written. A record that only a node's report created is dropped."""
+    """For a volume that no replica has written to. Drops a record that only a node's report created."""
     if volume.deleting or not volume.updated_at_ms:
         table.remove(t, volume)
     else:

@@ -12,12 +12,12 @@ from cloudless.core.quick import quick_frozen
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Time passed. The shell ticks when `model.State.due_ms` has come; earlier does no harm."""
+    """Fed when `model.State.due_ms` is reached. An early Tick is harmless."""
 
 
 @quick_frozen
 class Received:
-    """A message of an authenticated member (or of one that this member does not know yet)."""
+    """A message from an authenticated member, which this one may not know yet."""
 
     sender: str
     message: Message

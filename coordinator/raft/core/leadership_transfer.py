@@ -27,7 +27,6 @@ def transfer(step: Step, event: Transfer) -> None:
 
 
 def caught_up(step: Step) -> None:
-    """Sends TimeoutNow to the target if it has the whole log."""
     hand_over = step.hand_over
     if hand_over is None or step.role is not Role.LEADER:
         return
@@ -59,7 +58,7 @@ def _refusal(step: Step, event: Transfer) -> str | None:
 
 
 def _best(step: Step) -> str:
-    """The voter with the longest log among those that answered lately."""
+    """The voter with the longest log among those that responded recently."""
     best, best_match = "", -1
     for voter in step.voters:
         progress = step.progress.get(voter)

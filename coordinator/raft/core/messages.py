@@ -106,7 +106,7 @@ class ReadRequest:
 
 @dataclass(frozen=True, slots=True)
 class ReadResponse:
-    """`index` 0: refused, the sender does not lead (any more)."""
+    """`index` 0: refused, because the sender is not the leader."""
 
     term: int
     id: int

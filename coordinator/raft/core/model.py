@@ -75,8 +75,9 @@ def decode_configuration(data: bytes, *, index: int) -> Configuration:
 
 @quick_frozen
 class LogShape:
-    """Which indexes the log has and which term each carries: runs of equal terms, so that its size is the number of
-    elections since the last compaction. `base_*`: the entry before the first."""
+    """The log's indexes and their terms, stored as runs of equal terms: one per election since the last compaction.
+    `base_*`: the entry before the first.
+    """
 
     base_index: int = 0
     base_term: int = 0

@@ -80,7 +80,6 @@ def confirm(step: Step) -> None:
 
 
 def expire(step: Step) -> None:
-    """Refuses the reads whose deadline has passed."""
     now_ms = step.now_ms
     while step.forwarded and step.forwarded[0].deadline_ms <= now_ms:
         step.effects.append(ReadAnswered(step.forwarded[0].id, 0))

@@ -138,6 +138,5 @@ def tell_commit(step: Step) -> None:
 
 
 def send_snapshot(step: Step, peer: str, progress: Progress, *, index: int, offset: int) -> None:
-    """Asks the shell for the chunk at `offset`."""
     step.effects.append(SendSnapshot(peer, index, offset, step.round))
     step.put(peer, progress.transferring(index, offset, step.now_ms))

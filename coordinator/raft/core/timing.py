@@ -34,7 +34,7 @@ def read_timeout_ms(step: Step) -> float:
 
 
 def restart_election_timer(step: Step) -> None:
-    """Drawn evenly from one to two election timeouts (§3.4)."""
+    """Draws uniformly between one and two election timeouts (§3.4)."""
     step.election_due_ms = step.now_ms + step.election_ms * (1.0 + step.jitter)
 
 

@@ -46,8 +46,6 @@ class FrameConnection(asyncio.Protocol):
         self._paused = False
         self._finishing = False
 
-    # the owner's side
-
     @property
     def secured(self) -> bool:
         """Whether the TLS handshake is over."""
@@ -133,8 +131,6 @@ class FrameConnection(asyncio.Protocol):
         if self._transport is not None:
             await self._ended
 
-    # the loop's side
-
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # Not every loop's transports derive from asyncio's.
         self._transport = typed = cast(asyncio.Transport, transport)
@@ -175,8 +171,6 @@ class FrameConnection(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._paused = False
         self._flush()
-
-    # internals
 
     def _parse(self) -> None:
         received = self._received

@@ -137,7 +137,7 @@ class Handshaker:
             raise Refused("WrongMember", f"{member} was dialled, but the certificate belongs to {info.spiffe_id}")
 
     def check_welcome(self, member: str, frame: bytes) -> None:
-        """Raises Refused; ConnectionRefusedError where the other side refused this one."""
+        """Raises Refused, or ConnectionRefusedError if the peer rejected this member."""
         welcome = _parsed(pb.MemberWelcome, frame)
         if welcome.refused:
             raise ConnectionRefusedError(f"{welcome.refused[:_TEXT_MAX]}: {welcome.message[:_TEXT_MAX]}")

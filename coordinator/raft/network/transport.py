@@ -70,7 +70,7 @@ class TlsTransport:
     FailedPrecondition (PortInUse), InvalidArgument (BadSetting); nobody is answered before `start`.
 
     `cluster_id` returns "" as long as this member does not know its cluster. `on_refused` is called on the event loop
-    for everybody who was refused, as often as that happens. `random_float`: jitter, from [0, 1)."""
+    for every rejected connection. `random_float`: jitter, from [0, 1)."""
 
     def __init__(
         self,
@@ -100,8 +100,6 @@ class TlsTransport:
         self._socket = bind(listen)
         host, port = self._socket.getsockname()[:2]
         self.address = _joined(host, port)
-
-    # link.Transport
 
     def start(self, on_message: Callable[[str, AnyMessage], None], on_lost: Callable[[str], None]) -> None:
         self._on_message, self._on_lost = on_message, on_lost
@@ -175,8 +173,6 @@ class TlsTransport:
             await caller.connection.wait_closed()
         self._socket.close()
 
-    # shared by both sides
-
     def report(self, refusal: Refusal) -> None:
         if not self.closing:
             self._on_refused(refusal)
@@ -199,15 +195,13 @@ class TlsTransport:
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
         return self._tasks.spawn(work, name=name)
 
-    # inbound connections
-
     async def _accept(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
             try:
                 accepted, address = await loop.sock_accept(self._socket)
             except OSError as error:
-                # The caller left already, or no descriptor is free.
+                # The peer has already disconnected, or no descriptor is free.
                 log.warning("raft.accept_failed", cause=str(error))
                 await asyncio.sleep(self.timing.retry_s_min)
                 continue

@@ -131,8 +131,9 @@ def nodes_to_notify(before: State, after: State, changes: Sequence[Change]) -> t
 
 
 def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
-    """Whether a change of a workload leaves the assignments of its replicas as they are. Scaling it does, and so do
-    the progress of a rollout and a new generation, which no replica runs yet."""
+    """Whether a workload change leaves its replicas' assignments unchanged. True for scaling, rollout progress, and a
+    new generation that no replica runs yet.
+    """
     old, new = before.workloads.get(key), after.workloads.get(key)
     if old is None or new is None or old.metadata != new.metadata:
         return False

@@ -29,7 +29,7 @@ _GO_ON = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
 
 def runs_view(state: State, record: WorkloadRecord) -> tuple[JobRun, ...]:
-    """The runs that are kept, oldest first, with what their replicas have done so far."""
+    """The retained runs, oldest first, including their replicas' results so far."""
     if not any(map(runs.is_unfinished, record.runs)):
         return record.runs
     replicas = _replicas(state, record)
@@ -94,7 +94,7 @@ def _phase(record: WorkloadRecord, shown: Sequence[JobRun], kept: Sequence[Repli
 
 
 def _message(record: WorkloadRecord, shown: Sequence[JobRun], kept: Sequence[Replica]) -> str:
-    """How far the newest run is, what holds it up, and when the next one is due."""
+    """The newest run's progress and obstacles, and the next due time."""
     parts = []
     if newest := _newest(shown):
         parts.append(_run_in_words(newest, runs.completion_of(record.spec).completions))

@@ -28,7 +28,6 @@ _index = SteadyIndex()
 
 
 def workload_view(state: State, record: WorkloadRecord) -> Workload:
-    """The workload as the API shows it, with its status as of `state`."""
     return Workload(
         metadata=record.metadata,
         spec=record.spec,
@@ -50,8 +49,7 @@ def node_reserved(state: State, node_id: str) -> ResourceAmounts:
 
 
 def wanted(state: State, record: WorkloadRecord) -> int:
-    """How many replicas the workload should have: as many as it says, or one on each matching node that
-    takes work or has one already."""
+    """The desired replica count: the spec's, or one per matching node that accepts work or already has one."""
     if record.deleting:
         return 0
     if record.spec.type is WorkloadType.SYSTEM:

@@ -29,7 +29,7 @@ class History:
 def stabilized(
     spec: AutoscalerSpec, history: History, *, current: int, recommended: int, now_ms: int
 ) -> tuple[int, History]:
-    """The count nearest to `current` that the windows' recommendations ask for, and the history with this one."""
+    """The count nearest to `current` that the stabilization windows allow, and the updated history."""
     up_ms, down_ms = _window_ms(spec.scale_up, _UP), _window_ms(spec.scale_down, _DOWN)
     past = history.recommendations or ((now_ms, current),)
     at_least = min([recommended, *(count for at_ms, count in past if at_ms > now_ms - up_ms)])

@@ -17,7 +17,7 @@ class Reading:
 
     used: int | None  # None: it runs, and was not measured
     request: int
-    unready: bool = False  # it has not started to serve, so its use says nothing about the load
+    unready: bool = False  # not serving yet, so its usage does not reflect the load
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ def autoscalers_of(state: State, key: WorkloadKey) -> Sequence[str]:
 
 
 def why_inactive(state: State, autoscaler: Autoscaler) -> str:
-    """Why the autoscaler has nothing to measure or decide; empty if it has."""
+    """Why the autoscaler has nothing to measure or decide; empty if it is active."""
     name = autoscaler.spec.workload
     key = autoscaler.metadata.namespace, name
     record = state.workloads.get(key)

@@ -82,7 +82,7 @@ class _Ordinals:
                 progress = replace(progress, phase=RolloutPhase.PAUSED, message=told)
                 builder.note_rollout(progress)
                 return RolloutPosition(progress, stable)
-        available = max(0, len(done) - self._groups.completed(record.generation))  # which `advance_rollout` adds
+        available = max(0, len(done) - self._groups.completed(record.generation))  # `advance_rollout` adds these
         return advance_rollout(builder, deadlines, desired=len(self._wanted), available=available, outdated=outdated)
 
     def _scale_down(self) -> None:
@@ -193,5 +193,5 @@ class _Ordinals:
                 self._stop(replica, "Failed")
                 attempt = next_attempt(replica, record) if replica.generation == generation else 0
             builder.place_new(decision, attempt, generation=generation, ordinal=ordinal)
-        # A planner knows nothing of the volumes and capacity that another planner has handed out.
+        # A planner does not see the volumes and capacity that another planner has allocated.
         return not (decision.node_id and has_volumes(spec))

@@ -176,9 +176,6 @@ def _duration(ms: int) -> str:
     return f"{ms} ms"
 
 
-# -- canary and blue-green --------------------------------------------------------------------------------
-
-
 def stepwise(record: WorkloadRecord, progress: RolloutProgress) -> bool:
     """Whether the rollout pauses midway: a canary between its steps, or blue-green before promotion."""
     if progress.promoted or rollouts.stable_revision(record, progress) is None:

@@ -59,7 +59,7 @@ class AvailableReplicas:
         return len(self._ids)
 
     def may_lose(self, replica: Replica, *, floor: int) -> bool:
-        """Whether at least `floor` serve without it."""
+        """Whether at least `floor` replicas serve without this one."""
         if replica.id in self._only_ready:
             return len(self._ids) + len(self._only_ready) - 1 >= floor
         return replica.id not in self._ids or len(self._ids) - 1 >= floor

@@ -40,7 +40,7 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
         return  # the next plan handles the generation that this one creates
     kept_finished = [r for r in _of_older(groups.succeeded, record.generation) if r.finished and position.holds]
     for replica in (*_of_older(groups.succeeded, record.generation), *_of_older(groups.away, record.generation)):
-        if replica not in kept_finished:  # or a held rollout would run the old version again in its place
+        if replica not in kept_finished:  # otherwise a held rollout would replace it with the old version
             builder.stop(replica, "Replaced")
     for replica in groups.failed:
         builder.stop(replica, "Failed")
@@ -101,7 +101,6 @@ def _outdated(groups: ReplicaGroups) -> int:
 
 
 def _available(groups: ReplicaGroups) -> int:
-    """The number of available replicas of the current generation."""
     return len(groups.available) - sum(r.id in groups.available for r in (*groups.outdated, *groups.outdated_leaving))
 
 

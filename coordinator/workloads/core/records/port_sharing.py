@@ -18,7 +18,6 @@ SCHEMA: Final = 3  # the log schema that introduced shared host ports
 
 
 def can_share(node: Node) -> bool:
-    """Whether the node's agent supports shared host ports."""
     return node.device.has_feature(FEATURE)
 
 

@@ -66,9 +66,9 @@ def has_negative(amounts: ResourceAmounts) -> bool:
 
 
 def exceeded(wanted: ResourceAmounts, capacity: ResourceAmounts) -> tuple[str, ...]:
-    """The names of the resources of which `wanted` is more than `capacity`, in order.
+    """The resources for which `wanted` exceeds `capacity`, in order.
 
-    A capacity of zero means none of CPU and memory, and "not stated, hence not limited" of everything else.
+    A capacity of zero means none for CPU and memory, and unlimited for all other resources.
     """
     return tuple(
         name

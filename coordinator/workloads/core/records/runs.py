@@ -19,8 +19,8 @@ RUN_TYPES: Final = (WorkloadType.JOB, WorkloadType.CRON)
 ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 UNFINISHED_MAX: Final = 100  # runs of one workload that run or wait
 HISTORY_KEPT: Final = 3  # finished runs of a job, and skipped ones of a cron
-# How far a leader's clock may be ahead. Due times that are decided further ahead than this were a clock's mistake, and
-# a changed schedule does not wait for them to pass.
+# How far a leader's clock may be ahead. Due times decided further ahead came from a wrong clock, and a changed schedule
+# does not wait for them.
 CLOCK_TOLERANCE_MS: Final = 3_600_000
 # Reasons for which a device stops a replica for itself or its owner, or because its lease expired. They do not count as
 # failures of the replica.

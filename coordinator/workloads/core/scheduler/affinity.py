@@ -23,7 +23,7 @@ _EXPRESSIONS_MAX: Final = 200  # characters in a reason
 
 
 class WorkloadLookup(Protocol):
-    """Where to look workloads up; `Relations` is one."""
+    """Looks up workloads; `Relations` implements it."""
 
     def matching(self, namespace: str, labels: dict[str, str], /) -> list[WorkloadKey]: ...
 

@@ -28,8 +28,8 @@ from cloudless.core.spec import Placement, ResourceAmounts
 
 _FADING: Final = np.array(score.FADING)
 
-# Tables share the columns that did not change, so the same arrays mean the same values. Each list has the newest
-# result, which plans in quick succession use again.
+# Tables share unchanged columns, so identical arrays mean equal values. Each list caches the newest result for the next
+# plan.
 _localities: Final[list[tuple[Floats, Facet, tuple[object, ...], Floats]]] = []
 _records: Final[list[_Record]] = []
 

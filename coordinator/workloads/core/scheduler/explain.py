@@ -54,7 +54,7 @@ def compact(decision: PlacementDecision) -> PlacementDecision:
 
 
 class DecisionCompactor:
-    """Shortens the decisions of one plan, most of which have the rejections of the one before."""
+    """Shortens the decisions of one plan, most of which repeat the previous one's rejections."""
 
     def __init__(self) -> None:
         self._full: tuple[FilterRejection, ...] = ()

@@ -114,9 +114,6 @@ def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[
         yield Filter("features", (FacetCheck("features", _features(needed)),))
 
 
-# -- condition --------------------------------------------------------------------------------------------
-
-
 def _ready(state: NodeState | None) -> str | None:
     if state is NodeState.READY:
         return None
@@ -146,9 +143,6 @@ def _owner(namespace: str | None) -> Check:
 
 def _pressure(pressure: tuple[str, ...]) -> str | None:
     return f"under pressure: {', '.join(pressure)}" if pressure else None
-
-
-# -- kind -------------------------------------------------------------------------------------------------
 
 
 def tolerates(tolerations: Sequence[Toleration], taint: Taint) -> bool:
@@ -200,7 +194,7 @@ def _locality(regions: tuple[str, ...], zones: tuple[str, ...]) -> Check:
 
 
 def _agent(needed: int) -> Callable[[int], str | None]:
-    """An older agent would drop the fields that it does not know, and run something else."""
+    """An older agent would drop unknown fields, and so run a different spec."""
     too_old = "its agent is too old for fields of this workload; upgrade the agent"
     return lambda spec_schema: None if spec_schema >= needed else too_old
 
@@ -328,8 +322,6 @@ def _features(reasons: dict[str, str]) -> Check:
     return check
 
 
-# -- capacity ---------------------------------------------------------------------------------------------
-
 FORMAT: Final[dict[str, Callable[[int], str]]] = {
     "cpu_millis": quantity.format_cpu,
     "memory_bytes": quantity.format_bytes,
@@ -367,7 +359,6 @@ class CapacityFilter:
 
 
 def capacity_filters(fragment: ResourceAmounts) -> tuple[CapacityFilter, ...]:
-    """One filter for each resource that a replica asks for."""
     asked = ((name, row, getattr(fragment, name)) for row, name in enumerate(resources.ACCOUNTED))
     return tuple(CapacityFilter(name, row, ask) for name, row, ask in asked if ask)
 

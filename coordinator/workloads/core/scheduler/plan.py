@@ -123,7 +123,7 @@ class Planner:
             self.deny(why)
 
     def deny(self, why: str, rejections: tuple[FilterRejection, ...] = ()) -> None:
-        """From now on no replica is placed, and `why` is the summary of each decision."""
+        """Blocks all further placements, with `why` as each decision's summary."""
         self.denied = why
         self._nowhere = PlacementDecision("", (), rejections, 0, self._now_ms, why)
 
@@ -131,7 +131,7 @@ class Planner:
         """Puts one replica on the best node of the working copy, or says why there is none. The decision has the scores
         of the best `shown` nodes."""
         if self._nowhere is not None:
-            return self._nowhere  # nothing was placed since, so nothing is different
+            return self._nowhere  # nothing was placed since, so the result is the same
         self._catch_up()
         rejections, obstacles = self.verdicts.rejections(), self.verdicts.obstacles()
         considered = len(self.table)
@@ -163,7 +163,7 @@ class Planner:
         return row is not None and not self._blocked[row]
 
     def place_on(self, node_id: str) -> PlacementDecision:
-        """Puts one replica on this node of the working copy, or says why it cannot be there."""
+        """Places one replica on this node of the working copy, or explains why it does not fit."""
         if self.denied and self._nowhere is not None:
             return self._nowhere
         self._catch_up()
@@ -186,8 +186,6 @@ class Planner:
             decided_at_ms=self._now_ms,
             summary=f"placed on {node_id}, as on each matching node",
         )
-
-    # -- set-up -------------------------------------------------------------------------------------------
 
     def _domain_counts(self, terms: list[Term], static: list[Verdict]) -> list[DomainCounts]:
         if not terms:
@@ -273,8 +271,6 @@ class Planner:
             points = points + each.points_at(rows)
         self._preference[rows] = (points + self._failed[rows] + self._disliked[rows]) / self._preference_weight
         self._totals[rows] = self._base[rows] - self._preference_weight * self._preference[rows]
-
-    # -- while placing ------------------------------------------------------------------------------------
 
     def _refill(self) -> None:
         totals = np.where(self._blocked, -np.inf, self._totals)

@@ -42,7 +42,7 @@ class Preemption:
 
 
 class PreemptionSearch:
-    """Finds what to stop for a workload that fits nowhere."""
+    """Finds the replicas to preempt for an unschedulable workload."""
 
     def __init__(
         self,
@@ -100,7 +100,7 @@ class PreemptionSearch:
                 yield self._decided(found)
 
     def for_nodes(self, node_ids: Collection[str]) -> Iterator[Preemption]:
-        """What to stop for one replica on each of these nodes."""
+        """Yields the preemptions for one replica on each of these nodes."""
         lower = self._lower()
         for row in self._nearest().tolist() if lower else ():
             node_id = self._table.ids[row]
@@ -172,8 +172,6 @@ class PreemptionSearch:
         )
         return Preemption(node_id, tuple(replica.id for replica in chosen), summary, tuple(self._broken(chosen)))
 
-    # -- what fits ----------------------------------------------------------------------------------------
-
     def _leaves(self, replica: Replica) -> bool:
         return replica.stopping or replica.id in self._stopping
 
@@ -218,7 +216,7 @@ class PreemptionSearch:
         return min(1 if self._one_at_most(row) else count, *(max(0, have) // ask for have, ask in pairs), count)
 
     def _one_at_most(self, row: int) -> bool:
-        """Whether the host ports are for one replica alone."""
+        """Whether the host ports allow only one replica on the node."""
         return bool(self._ports) and not self._shares(self._table.ids[row])
 
     def _ports_free(self, row: int, without: Iterable[Replica]) -> bool:
@@ -235,8 +233,6 @@ class PreemptionSearch:
             if not self._ports.isdisjoint(resources.host_ports_of(spec)):
                 return False
         return True
-
-    # -- the least harm -----------------------------------------------------------------------------------
 
     def _choose(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
         """The least disruptive victims on one node; empty if even all candidates are not enough."""

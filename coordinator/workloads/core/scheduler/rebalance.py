@@ -64,5 +64,4 @@ def better_place(
 
 
 def _penalty(shown: CandidateScore) -> float:
-    """The node's penalty for violated preferences."""
     return next((term.value * term.weight for term in shown.terms if term.name == "preference"), 0.0)

@@ -144,8 +144,6 @@ class Verdicts:
         verdict.rows = None
         self._obstacles = None
 
-    # -- explanations -------------------------------------------------------------------------------------
-
     def obstacles(self) -> str:
         """Counts each rejected node once, under its first obstacle."""
         if self._obstacles is None:

@@ -37,8 +37,9 @@ def label_sets(record: WorkloadRecord) -> list[Mapping[str, str]]:
 
 
 def selects(term: Affinity | AntiAffinity, *, owner: str, name: str, labels: Mapping[str, str]) -> bool:
-    """Whether a term of the workload `owner` is about the workload `name` of the same namespace, whose
-    replicas have these labels."""
+    """Whether a term of the workload `owner` matches the workload `name` in the same namespace, whose replicas have
+    these labels.
+    """
     if by_labels(term):
         equal = all(labels.get(key) == value for key, value in term.match_labels.items())
         return equal and meets_all(term.match_expressions, labels)
@@ -46,7 +47,7 @@ def selects(term: Affinity | AntiAffinity, *, owner: str, name: str, labels: Map
 
 
 def required_about_others(record: WorkloadRecord) -> Iterator[Repulsion]:
-    """The required anti-affinity of each generation that is kept, as far as it may be about other workloads."""
+    """The required anti-affinity terms of each retained generation that may match other workloads."""
     name = record.metadata.name
     for revision in record.history:
         for term in revision.spec.placement.anti_affinity:

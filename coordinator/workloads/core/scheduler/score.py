@@ -84,7 +84,7 @@ def nearness(usage: NodeUsage | None) -> float | None:
 
 
 def locality(node: Node, usage: NodeUsage | None, placement: Placement) -> float:
-    """How near: the preferred regions and zones in their order, and the measured round trip."""
+    """The locality term, from the ordered region and zone preferences and the measured round trip."""
     total, count = places_known(placement, node.region, node.zone)
     near = nearness(usage)
     if near is not None:
@@ -146,8 +146,7 @@ def hours_ahead(now_ms: int) -> list[int]:
 
 
 def cost(node: Node, usage: NodeUsage | None) -> float:
-    """How cheap: by device class and the operator's weight, less on battery (the emptier the less) and on a metered
-    link."""
+    """The cost term (1 is cheapest), from device class and operator weight. Low battery and metering lower it."""
     device = node.device
     value = UNKNOWN if device.device_class is None else _CHEAPNESS[device.device_class]
     source = usage.power_source if usage is not None and usage.power_source else device.power_source
@@ -163,7 +162,7 @@ def cost(node: Node, usage: NodeUsage | None) -> float:
 
 
 def network_penalty(node: Node, usage: NodeUsage | None) -> float:
-    """What the link costs: half for a metered one, up to half for a long round trip."""
+    """The network penalty: 0.5 for a metered link, plus up to 0.5 for a long round trip."""
     far = 0.0
     if usage is not None and usage.rtt_us > 0:
         rtt_ms = usage.rtt_us / 1000
@@ -208,9 +207,6 @@ def formula(
         + weights.utilization * utilization
         - weights.network * network
     )
-
-
-# -- preference -------------------------------------------------------------------------------------------
 
 
 def points(excess: int) -> float:

@@ -116,9 +116,6 @@ def _most_frequent(items: Iterator[T]) -> list[T]:
     return [item for item, _ in Counter(items).most_common(ALTERNATIVES_MAX)]
 
 
-# -- nodes ------------------------------------------------------------------------------------------------
-
-
 def _uncordoned(planner: Planner) -> Iterator[_Trial]:
     for node in islice(_nodes(planner, "cordoned"), ALTERNATIVES_MAX):
         change = f"uncordon {node.id}" + (", which ends its drain" if node.draining else "")
@@ -162,9 +159,6 @@ def _by_waiting(planner: Planner) -> Iterator[_Trial]:
             yield _Trial(f"wait until the owner of {node.id} admits work", node=replace(node, device=open_again))
     for node in islice(_nodes(planner, "pressure"), ALTERNATIVES_MAX):
         yield _Trial(f"wait until {node.id} is not under pressure", without_pressure=node.id)
-
-
-# -- kind -------------------------------------------------------------------------------------------------
 
 
 def _placed(spec: WorkloadSpec, **changes: object) -> WorkloadSpec:
@@ -226,9 +220,6 @@ def _elsewhere(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
         yield _Trial(change, "spec.placement.required", _placed(spec, required=False))
 
 
-# -- affinity and ports -----------------------------------------------------------------------------------
-
-
 def _relaxed_terms(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     for field, key, words in (
         ("spread", "spread", "spread over"),
@@ -270,9 +261,6 @@ def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator
             changed = replace(spec, containers=_at(spec.containers, at, replace(container, ports=ports)))
             path = f"spec.containers[{at}].ports[{number}].hostPort"
             yield _Trial(f"use host port {free} instead of {port.host_port}", path, changed)
-
-
-# -- capacity ---------------------------------------------------------------------------------------------
 
 
 def _smaller(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
@@ -326,9 +314,6 @@ def _lowered(spec: WorkloadSpec, room: CapacityFilter, free: int) -> Iterator[_T
     change = f"lower the {room.name} request{whose} from {write(asks[most])} to {write(left)}"
     listed = "containers" if field == "containers" else "initContainers"
     yield _Trial(change, f"spec.{listed}[{index}].resources.requests.{key}", changed)
-
-
-# -- preemption -------------------------------------------------------------------------------------------
 
 
 def _by_priority(

@@ -89,7 +89,6 @@ class NodeTable:
     """`used` and the capacities are in the order of `resources.ACCOUNTED`, `facts` and `judged` as the names above."""
 
     def __init__(self, state: State) -> None:
-        """Creates an empty table."""
         self._nodes_map: Map[str, Node] = Map()
         self._reserved_map: Map[str, ResourceAmounts] = Map()
         self._touched = state.touched_nodes
@@ -161,8 +160,6 @@ class NodeTable:
         found += [i for i in self.ids if i not in state.nodes]
         found += [i for i, used in state.reserved.items() if reserved.get(i) is not used]
         return found + [i for i in reserved if i not in state.reserved]
-
-    # -- the next version ---------------------------------------------------------------------------------
 
     def derived(self, state: State, touched: Iterable[str], *, ports_known: bool) -> NodeTable:
         """The table of a state that differs from this one's in these nodes at most."""
@@ -298,7 +295,7 @@ class NodeTable:
         return table
 
     def _report(self, changed: Sequence[tuple[int, NodeUsage | None]]) -> None:
-        """Every node may have reported since the last plan, but as a rule only its round trip matters here."""
+        """Every node may have reported since the last plan, but usually only its round trip matters here."""
         before, self.usages = self.usages, list(self.usages)
         timed, rtts_us, others = [], [], []
         for row, report in changed:

@@ -34,7 +34,7 @@ SPACE: Final = "volume_space"
 RULES: Final = "volume_rules"
 # the filters that restrict where data may be, as opposed to what a node can run
 _RULES: Final = ("taints", "selector", "node_affinity", "locality")
-# An unstable node loses more than the whole range of the score, and less than by one broken preference of the spec.
+# Instability costs a node more than the score's whole range, and less than one violated preference of the spec.
 STABILITY_WEIGHT: Final = 0.7
 _AVAILABLE_PERMILLE_MIN: Final = 900
 _LOSSES_MILLI_MAX: Final = 4_000
@@ -155,7 +155,7 @@ def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
 
 
 def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRecord]) -> Callable[[str], float]:
-    """Counts the sharers that a node's kind excludes, and whether it lacks the capacity or the ports for all."""
+    """Counts the sharers that a node's attributes exclude, and whether it lacks capacity or ports for all."""
     kinds = [[part for each in filters.kind_filters(other.spec) for part in each.parts] for other in others]
     everyone = (record, *others)
     asked = resources.total(
