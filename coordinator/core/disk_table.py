@@ -12,6 +12,7 @@ Only entries of log schema 15 or later may emit changes: an older member has no 
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -106,3 +107,8 @@ class DeleteRange:
 
 
 RowChange: TypeAlias = PutRow | AppendRow | DeleteRow | DeleteRowUnlessNewer | DeleteRange
+
+
+def columns_of(record: Any, **renamed: str) -> dict[str, type]:
+    """One column for each field of a record class. Its fields and their order thus become a stored format."""
+    return {renamed.get(field.name, field.name): type(field.default) for field in dataclasses.fields(record)}

@@ -49,12 +49,10 @@ def check(value: Value, budget: Budget | None = None) -> References:
                     f" of {TEMPLATE_CHARS_MAX:,} characters in all"
                 )
             return References.union(_check_cel(each, budget) for each in expressions)
-        case Language.FEEL:
+        case Language.FEEL | Language.SIMPLE:
             budget.spend(_PARSE_COST + _FEEL_CHAR_COST * min(len(value.text), tokens.CHARS_MAX))
-            return feel_parser.parse(value.text).references
-        case Language.SIMPLE:
-            budget.spend(_PARSE_COST + _FEEL_CHAR_COST * min(len(value.text), tokens.CHARS_MAX))
-            return simple.parse(value.text).references
+            parse = feel_parser.parse if value.language is Language.FEEL else simple.parse
+            return parse(value.text).references
 
 
 def _check_cel(text: str, budget: Budget) -> References:

@@ -27,13 +27,12 @@ def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) 
     _check(namespace, "rules", RULES_MAX, used=rules, own=own_rules, more=more)
     # otherwise there is no need to count certificates
     if room(CERTIFICATES_MAX, used=rules, own=own_rules) < (len(spec.rules) or 1):
-        old = _certificates(specs)
-        more = _certificates({**specs, key: spec})[namespace] - old[namespace]
+        old = _certificates_by_namespace(specs)
+        more = _certificates_by_namespace({**specs, key: spec})[namespace] - old[namespace]
         _check(namespace, "certificates", CERTIFICATES_MAX, used=old.total(), own=old[namespace], more=more)
 
 
-def _certificates(specs: Mapping[Key, IngressSpec]) -> Counter[str]:
-    """Counts the certificates of each namespace."""
+def _certificates_by_namespace(specs: Mapping[Key, IngressSpec]) -> Counter[str]:
     owners = {
         host: namespace
         for (namespace, _), spec in specs.items()

@@ -20,16 +20,16 @@ STALE: Final = "Stale"  # nothing was recorded: read again and decide again
 @quick_frozen
 class StoredVersion:
     key: bytes = b""
-    rank: int = 0
+    rank: int = 0  # lower is newer
     version_id: str = ""
-    data: bytes = b""
+    data: bytes = b""  # empty: a delete marker
     size: int = 0
     etag: str = ""
     modified_ms: int = 0
-    replaced_ms: int = 0
+    replaced_ms: int = 0  # when it became noncurrent; 0: it is the latest
     part_count: int = 0
-    checksum: bytes = b""
-    attributes: bytes = b""
+    checksum: bytes = b""  # an encoded Checksum
+    attributes: bytes = b""  # an encoded ObjectAttributes, without the checksum
 
     @property
     def visible(self) -> bool:

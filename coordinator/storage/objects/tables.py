@@ -8,41 +8,22 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core.disk_table import DiskTable
+from cloudless.coordinator.core.disk_table import DiskTable, columns_of
+from cloudless.coordinator.storage.objects.commands import StoredPart, StoredTrash, StoredUpload, StoredVersion
 
 WHOLE: Final = -1  # the `position` of a copy that is no shard
 
-_VERSION: Final = {
-    "bucket": int,
-    "key": bytes,
-    "rank": int,  # lower is newer
-    "version_id": str,
-    "data": bytes,  # empty: a delete marker
-    "size": int,
-    "etag": str,
-    "modified_ms": int,
-    "replaced_ms": int,  # when it became noncurrent; 0: it is the latest
-    "part_count": int,
-    "checksum": bytes,  # an encoded Checksum
-    "attributes": bytes,  # an encoded ObjectAttributes, without the checksum
-}
+
+_VERSION: Final = {"bucket": int, **columns_of(StoredVersion)}
 # The current version of each key, unless that is a delete marker. A listing reads nothing else.
 OBJECTS: Final = DiskTable("objects", _VERSION, key=("bucket", "key"))
 # Noncurrent versions, and all delete markers.
 VERSIONS: Final = DiskTable(
     "object_versions", _VERSION, key=("bucket", "key", "rank"), indexes=(("bucket", "key", "version_id"),)
 )
-UPLOADS: Final = DiskTable(
-    "object_uploads",
-    {"bucket": int, "key": bytes, "data": bytes, "created_ms": int, "attributes": bytes},
-    key=("bucket", "key", "data"),
-)
+UPLOADS: Final = DiskTable("object_uploads", {"bucket": int, **columns_of(StoredUpload)}, key=("bucket", "key", "data"))
 # Of uploads, and of the objects that they became.
-PARTS: Final = DiskTable(
-    "object_parts",
-    {"bucket": int, "data": bytes, "part": int, "size": int, "etag": str, "modified_ms": int, "checksum": bytes},
-    key=("bucket", "data", "part"),
-)
+PARTS: Final = DiskTable("object_parts", {"bucket": int, **columns_of(StoredPart)}, key=("bucket", "data", "part"))
 # Where each part that is not empty starts in a completed object.
 LAYOUT: Final = DiskTable(
     "object_layout", {"bucket": int, "data": bytes, "start": int, "part": int}, key=("bucket", "data", "start")
@@ -79,11 +60,7 @@ COPIES: Final = DiskTable(
     indexes=(("node_id", "name", "written"),),
 )
 # Parts `first_part` to `last_part` of data that was deleted by the log entry `entry`. They are still readable.
-TRASH: Final = DiskTable(
-    "object_trash",
-    {"entry": int, "number": int, "bucket": int, "data": bytes, "first_part": int, "last_part": int},
-    key=("entry", "number"),
-)
+TRASH: Final = DiskTable("object_trash", columns_of(StoredTrash), key=("entry", "number"))
 # The outcomes of recent writes, for their retries. `error` is empty, or the reason why `response` does not count.
 RECEIPTS: Final = DiskTable(
     "object_receipts",

@@ -15,12 +15,12 @@ from cloudless.coordinator.storage.repair.records import BucketHealth, ChunkCoun
 from cloudless.resources.bucket.model import Bucket
 
 QUEUE_MAX: Final = 20_000
-_CASES_MAX: Final = 5000
+_GROUPS_MAX: Final = 5000
 
 
 @dataclass(slots=True)
 class _ChunkGroup:
-    """Chunks of the same buckets on the same nodes. There are few such cases, so each is planned once."""
+    """Chunks of the same buckets on the same nodes. There are few such groups, so each is planned once."""
 
     buckets: tuple[int, ...]
     policy: Redundancy
@@ -35,7 +35,7 @@ class Survey:
     def __init__(self, fleet: Fleet, now_ms: int) -> None:
         self._fleet, self._now_ms = fleet, now_ms
         self._disks = {node_id: member.disk_index for node_id, member in fleet.members.items()}
-        self._cases: dict[Hashable, _ChunkGroup] = {}
+        self._groups: dict[Hashable, _ChunkGroup] = {}
         self._pending: list[tuple[tuple[int, int], bytes]] = []
         self._buckets: dict[int, Counter[str]] = defaultdict(Counter)
         self._survives: dict[int, tuple[int, int]] = {}
@@ -51,13 +51,13 @@ class Survey:
             self.chunks += 1
             if not chunk.buckets:
                 unreferenced += chunk.copies
-            elif (case := self._case(chunk)) is not None:
-                case.chunks += 1
-                if case.plan.work:
-                    self._pending.append((case.priority, chunk.name))
+            elif (group := self._group_of(chunk)) is not None:
+                group.chunks += 1
+                if group.plan.work:
+                    self._pending.append((group.priority, chunk.name))
         if len(self._pending) > 2 * QUEUE_MAX:
             self._pending = sorted(self._pending)[:QUEUE_MAX]
-        if len(self._cases) > _CASES_MAX:
+        if len(self._groups) > _GROUPS_MAX:
             self._count()
         return unreferenced
 
@@ -90,37 +90,37 @@ class Survey:
             **counts,
         )
 
-    def _case(self, chunk: Chunk) -> _ChunkGroup | None:
+    def _group_of(self, chunk: Chunk) -> _ChunkGroup | None:
         disks, fleet = self._disks, self._fleet
         places = [(c.position, c.node_id, c.written > disks.get(c.node_id, c.written)) for c in chunk.copies]
         key = (chunk.size >= planning.RECODE_BYTES_MIN, *chunk.buckets, *places)
-        case = self._cases.get(key)
-        if case is None and (policy := fleet.policy(chunk.buckets)) is not None:
+        group = self._groups.get(key)
+        if group is None and (policy := fleet.policy(chunk.buckets)) is not None:
             plan = planning.plan(chunk.name, chunk.size, chunk.copies, policy, fleet, now_ms=self._now_ms)
             copies = [copy for copy in chunk.copies if planning.valid(copy, fleet)]
             survives = planning.survives([copy for copy in copies if fleet.members[copy.node_id].online])
             priority = (planning.WORK.index(plan.work) if plan.work else 0, survives)
-            case = self._cases[key] = _ChunkGroup(tuple(chunk.buckets), policy, copies, plan, survives, priority)
-        return case
+            group = self._groups[key] = _ChunkGroup(tuple(chunk.buckets), policy, copies, plan, survives, priority)
+        return group
 
     def _count(self) -> None:
-        for case in self._cases.values():
-            count, plan, with_absent = case.chunks, case.plan, planning.survives(case.copies)
+        for group in self._groups.values():
+            count, plan, with_absent = group.chunks, group.plan, planning.survives(group.copies)
             facts = {
                 "chunks": True,
-                "degraded": case.survives < planning.promised(case.policy),
-                "unavailable": case.survives < 0 <= with_absent,
+                "degraded": group.survives < planning.promised(group.policy),
+                "unavailable": group.survives < 0 <= with_absent,
                 "lost": with_absent < 0,
-                "recoded": planning.recoded(case.copies),
+                "recoded": planning.recoded(group.copies),
                 "pending": bool(plan.work),
             }
-            for uid in case.buckets:
+            for uid in group.buckets:
                 self._buckets[uid].update({name: count for name, holds in facts.items() if holds})
-                least = self._survives.get(uid, (case.survives, with_absent))
-                self._survives[uid] = min(least[0], case.survives), min(least[1], with_absent)
-            for node_id in sorted({copy.node_id for copy in case.copies}):
+                least = self._survives.get(uid, (group.survives, with_absent))
+                self._survives[uid] = min(least[0], group.survives), min(least[1], with_absent)
+            for node_id in sorted({copy.node_id for copy in group.copies}):
                 # An absent node may be dead, so only online ones count.
-                others = [c for c in case.copies if c.node_id != node_id and self._fleet.members[c.node_id].online]
+                others = [c for c in group.copies if c.node_id != node_id and self._fleet.members[c.node_id].online]
                 without = planning.survives(others)
                 moving = self._fleet.members[node_id].leaving and bool(plan.work)
                 self._holders[node_id].update(
@@ -130,4 +130,4 @@ class Survey:
                 self._work[plan.work] += count
             elif plan.waiting:
                 self._waiting[plan.waiting] += count
-        self._cases.clear()
+        self._groups.clear()

@@ -28,11 +28,11 @@ class BoundTask(NamedTuple):
     key: Key
 
 
-def jobs_of(state: State, node_id: str) -> list[BoundTask]:
+def tasks_of(state: State, node_id: str) -> list[BoundTask]:
     node = state.nodes.get(node_id)
     if not state.table(VolumeRepository) or node is None or not takes_snapshots(node):
         return []
-    found = [job for volume in volumes_on(state, node_id) for job in jobs_on(state, volume)]
+    found = [assigned for volume in volumes_on(state, node_id) for assigned in tasks_on(state, volume)]
     for repository in _by_pruner(state.table(VolumeRepository)).get(node_id, ()):
         name = repository.metadata.name
         prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
@@ -42,26 +42,26 @@ def jobs_of(state: State, node_id: str) -> list[BoundTask]:
 
 
 def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
-    return tuple(job.task for job in jobs_of(state, node_id) if not is_withheld(state, job))
+    return tuple(assigned.task for assigned in tasks_of(state, node_id) if not is_withheld(state, assigned))
 
 
-def is_withheld(state: State, job: BoundTask) -> bool:
+def is_withheld(state: State, assigned: BoundTask) -> bool:
     """Whether it is a prune that the node had before a restore, and that now reaches snapshots without a record."""
-    prune = job.task.prune
-    return prune is not None and is_sealed(state.table(VolumeRepository)[job.key], prune.horizon)
+    prune = assigned.task.prune
+    return prune is not None and is_sealed(state.table(VolumeRepository)[assigned.key], prune.horizon)
 
 
 def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
     """The buckets that the node's tasks use, by name, and whether it may write them. They may not exist yet."""
     grants: dict[str, bool] = {}
-    for task, key in jobs_of(state, node_id):
+    for task, key in tasks_of(state, node_id):
         if state.table(VolumeRepository)[key[0], task.repository].destination is None:
             name = BUCKET_PREFIX + task.repository
             grants[name] = grants.get(name, False) or task.restore is None
     return grants
 
 
-def jobs_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
+def tasks_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
     """The captures of a volume, or the restore that fills it."""
     namespace, name, status = volume.metadata.namespace, volume.metadata.name, volume.status
     if volume.deleting:
@@ -120,6 +120,6 @@ def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change])
                 repository = state.table(VolumeRepository).get((change.namespace, snapshot.status.repository))
                 nodes.update((snapshot.status.node_id, repository.pruner if repository else ""))
                 nodes.add(volume.status.transfer.to_node if volume and volume.status.transfer else "")
-            elif change.kind == "node" and bool(jobs_of(before, change.key)) != bool(jobs_of(after, change.key)):
+            elif change.kind == "node" and bool(tasks_of(before, change.key)) != bool(tasks_of(after, change.key)):
                 nodes.add(change.key)
     return nodes

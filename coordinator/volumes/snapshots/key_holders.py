@@ -41,21 +41,21 @@ def pruners(state: State, repository: VolumeRepository) -> list[str]:
     return found or (list(filter(permitted, sorted(state.nodes))) if mounts.users(state, namespace, name) else [])
 
 
-def require_trusted(state: State, node_id: str, job: BoundTask) -> None:
+def require_trusted(state: State, node_id: str, assigned: BoundTask) -> None:
     """Rules may have changed since the task was assigned, and a user may name any node for a clone. Raises
     FailedPrecondition (NodeNotPermitted)."""
-    namespace, why = job.key[0], ""
-    if job.task.prune is not None:
-        if is_withheld(state, job) or node_id not in pruners(state, state.table(VolumeRepository)[job.key]):
+    namespace, why = assigned.key[0], ""
+    if assigned.task.prune is not None:
+        if is_withheld(state, assigned) or node_id not in pruners(state, state.table(VolumeRepository)[assigned.key]):
             why = "it may no longer prune them"
-    elif job.task.restore is not None:
-        status = state.table(PersistentVolume)[job.key].status
+    elif assigned.task.restore is not None:
+        status = state.table(PersistentVolume)[assigned.key].status
         assert status.fill is not None, "a restore task has a fill"
         node, origin = state.nodes[node_id], origin_of(state, namespace, status.fill.snapshot)
         if status.copy_of:
             why = obstacle(state, node, namespace, status.copy_of)
         else:
-            why = broken_rule(node, namespace, mounts.users(state, namespace, job.key[1]))
+            why = broken_rule(node, namespace, mounts.users(state, namespace, assigned.key[1]))
         why = why or obstacle(state, node, namespace, origin)
     if why:
         raise FailedPrecondition(

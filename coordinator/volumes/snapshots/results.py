@@ -13,7 +13,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets.state import remove_internal
 from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, stored_in
-from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, jobs_of
+from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
 from cloudless.coordinator.volumes.snapshots import captures
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.core.model import Severity
@@ -32,18 +32,18 @@ _AMOUNT_MAX: Final = 2**53
 _ROOT: Final = re.compile(r"[!-~]{1,128}")
 
 
-def assigned_job(state: State, node_id: str, task_id: str) -> BoundTask:
+def assigned_task(state: State, node_id: str, task_id: str) -> BoundTask:
     """Raises NotFound (TaskNotAssigned)."""
-    job = next((job for job in jobs_of(state, node_id) if job.task.id == task_id), None)
-    if job is None:
+    assigned = next((assigned for assigned in tasks_of(state, node_id) if assigned.task.id == task_id), None)
+    if assigned is None:
         raise NotFound(f"node {node_id} has no volume task {task_id[:128]!r}", reason="TaskNotAssigned")
-    return job
+    return assigned
 
 
-def check_status(job: BoundTask, status: VolumeTaskStatus) -> None:
+def check_status(assigned: BoundTask, status: VolumeTaskStatus) -> None:
     """Raises InvalidArgument (BadTaskStatus)."""
     amounts = (status.done_bytes, status.total_bytes, status.transferred_bytes, status.size_bytes, status.files)
-    rootless = job.task.capture and status.state is VolumeTaskState.DONE and not _ROOT.fullmatch(status.root)
+    rootless = assigned.task.capture and status.state is VolumeTaskState.DONE and not _ROOT.fullmatch(status.root)
     if status.state is None or rootless or not all(0 <= each <= _AMOUNT_MAX for each in (*amounts, status.pause_ms)):
         what = "a state, amounts that are not negative, and the root of a finished capture are required"
         raise InvalidArgument(what, reason="BadTaskStatus")
@@ -54,35 +54,35 @@ def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
     return capture is not None and status.state is VolumeTaskState.DONE and status.epoch != capture.epoch
 
 
-def progress_of(state: State, job: BoundTask) -> TaskProgress | None:
-    if job.task.capture is not None:
-        return state.table(VolumeSnapshot)[job.key].status.progress
-    fill = state.table(PersistentVolume)[job.key].status.fill if job.task.restore is not None else None
+def progress_of(state: State, assigned: BoundTask) -> TaskProgress | None:
+    if assigned.task.capture is not None:
+        return state.table(VolumeSnapshot)[assigned.key].status.progress
+    fill = state.table(PersistentVolume)[assigned.key].status.fill if assigned.task.restore is not None else None
     return fill.progress if fill else None
 
 
 def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
-    job, status = assigned_job(t.state, command.node_id, command.status.task_id), command.status
-    check_status(job, status)
+    assigned, status = assigned_task(t.state, command.node_id, command.status.task_id), command.status
+    check_status(assigned, status)
     before = t.state
-    if job.task.restore is not None:
-        _restored(t, job, status, snapshot_id=job.task.restore.snapshot.id)
-    elif job.task.prune is not None:
-        _pruned(t, t.state.table(VolumeRepository)[job.key], status)
-    elif not is_fenced(job.task.capture, status):
-        _captured(t, job, status)
+    if assigned.task.restore is not None:
+        _restored(t, assigned, status, snapshot_id=assigned.task.restore.snapshot.id)
+    elif assigned.task.prune is not None:
+        _pruned(t, t.state.table(VolumeRepository)[assigned.key], status)
+    elif not is_fenced(assigned.task.capture, status):
+        _captured(t, assigned, status)
     return t.accepted("unchanged" if t.state is before else "updated")
 
 
-def _captured(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> None:
-    snapshot = t.state.table(VolumeSnapshot)[job.key]
+def _captured(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> None:
+    snapshot = t.state.table(VolumeSnapshot)[assigned.key]
     if status.state is VolumeTaskState.FAILED:
         captures.fail(t, snapshot, _cause(status))
     elif status.state is VolumeTaskState.RUNNING:
-        snapshot = replace(snapshot, status=replace(snapshot.status, progress=_progress(t, job, status)))
-        t.rewrite(SNAPSHOTS, t.state.table(VolumeSnapshot).set(job.key, snapshot))
+        snapshot = replace(snapshot, status=replace(snapshot.status, progress=_progress(t, assigned, status)))
+        t.rewrite(SNAPSHOTS, t.state.table(VolumeSnapshot).set(assigned.key, snapshot))
     else:
-        volume = t.state.table(PersistentVolume)[job.key[0], snapshot.spec.volume]
+        volume = t.state.table(PersistentVolume)[assigned.key[0], snapshot.spec.volume]
         done = replace(
             snapshot.status,
             phase=SnapshotPhase.READY,
@@ -97,22 +97,22 @@ def _captured(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> None:
             progress=None,
         )
         more_bytes = snapshot_bytes(t.state, replace(snapshot, status=done))
-        if why := snapshot_excess(t.state, job.key[0], more_bytes=more_bytes):
+        if why := snapshot_excess(t.state, assigned.key[0], more_bytes=more_bytes):
             captures.fail(t, snapshot, f"it {why}; delete older snapshots, or ask an administrator to raise the quota")
             return
         t.put(SNAPSHOTS, replace(snapshot, status=done))
-        if (repository := t.state.table(VolumeRepository)[job.key[0], job.task.repository]).failures:
+        if (repository := t.state.table(VolumeRepository)[assigned.key[0], assigned.task.repository]).failures:
             t.put(REPOSITORIES, replace(repository, failures=0))  # it is reachable again, so a prune need not wait
         text = f"snapshot {snapshot.metadata.name} is ready; replicas paused for {format_duration(status.pause_ms)}"
         captures.emit(t, snapshot, "snapshot_ready", text)
 
 
-def _restored(t: Transition, job: BoundTask, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
-    volume = t.state.table(PersistentVolume)[job.key]
+def _restored(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
+    volume = t.state.table(PersistentVolume)[assigned.key]
     fill, phase, is_clone = volume.status.fill, volume.status.phase, not volume.status.copy_of
     assert fill is not None, "a restore task has a fill"
     if status.state is VolumeTaskState.RUNNING:
-        fill = replace(fill, progress=_progress(t, job, status))
+        fill = replace(fill, progress=_progress(t, assigned, status))
         captures.note_volume(t, replace(volume, status=replace(volume.status, fill=fill)))
         return
     if status.state is VolumeTaskState.FAILED:
@@ -174,8 +174,8 @@ def _remove(t: Transition, repository: VolumeRepository) -> None:
         remove_internal(t, repository.metadata.namespace, BUCKET_PREFIX + repository.metadata.name)
 
 
-def _progress(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> TaskProgress:
-    before, step = progress_of(t.state, job), status.step[:LABEL_MAX]
+def _progress(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> TaskProgress:
+    before, step = progress_of(t.state, assigned), status.step[:LABEL_MAX]
     stalled = before is not None and (before.step, before.done_bytes) == (step, status.done_bytes)
     advanced_at_ms = before.advanced_at_ms if before is not None and stalled else t.now_ms
     message = status.message[:MESSAGE_MAX]

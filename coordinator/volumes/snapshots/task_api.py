@@ -41,8 +41,8 @@ RESULTS = Counter("cloudless_volume_task_results_total", "Results of volume task
 
 def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms: int) -> RecordVolumeTask | None:
     """The entry for a node's report; None if it is not worth one. Raises NotFound, InvalidArgument."""
-    job = results.assigned_job(state, node_id, status.task_id)
-    results.check_status(job, status)
+    assigned = results.assigned_task(state, node_id, status.task_id)
+    results.check_status(assigned, status)
     status = replace(
         status,
         step=status.step[: results.LABEL_MAX],
@@ -51,12 +51,12 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         message=status.message[: results.MESSAGE_MAX],
     )
     if status.state is VolumeTaskState.RUNNING:
-        last = results.progress_of(state, job)
-        if job.task.prune is not None or (last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS):
+        last = results.progress_of(state, assigned)
+        if assigned.task.prune is not None or (last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS):
             return None
         if last and (last.step, last.done_bytes, last.message) == (status.step, status.done_bytes, status.message):
             return None
-    return None if results.is_fenced(job.task.capture, status) else RecordVolumeTask(node_id, status)
+    return None if results.is_fenced(assigned.task.capture, status) else RecordVolumeTask(node_id, status)
 
 
 def external_key(password: bytes, repository: str) -> bytes:
@@ -87,10 +87,10 @@ class VolumeTasks:
 
     async def OpenVolumeTask(self, request: pb.OpenVolumeTaskRequest, context: Any) -> pb.OpenVolumeTaskResponse:
         state = self._backend.state
-        job = results.assigned_job(state, current().caller.name, request.task_id)
-        namespace, name = job.key[0], job.task.repository
-        note_for_audit(detail=f"{_verb(job)} of {namespace}/{job.key[1]}")
-        key_holders.require_trusted(state, current().caller.name, job)
+        assigned = results.assigned_task(state, current().caller.name, request.task_id)
+        namespace, name = assigned.key[0], assigned.task.repository
+        note_for_audit(detail=f"{_verb(assigned)} of {namespace}/{assigned.key[1]}")
+        key_holders.require_trusted(state, current().caller.name, assigned)
         destination = state.table(VolumeRepository)[namespace, name].destination
         if destination is not None:
             return await self._external(state, namespace, name, destination)
@@ -105,7 +105,7 @@ class VolumeTasks:
 
     async def ReportVolumeTask(self, request: pb.ReportVolumeTaskRequest, context: Any) -> pb.ReportVolumeTaskResponse:
         backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)
-        verb = _verb(results.assigned_job(backend.state, node_id, status.task_id))
+        verb = _verb(results.assigned_task(backend.state, node_id, status.task_id))
         command = report_entry(backend.state, node_id, status, now_ms=backend.store.now_ms())
         recorded = command is not None and (await backend.write(command)).changed != "unchanged"
         if recorded and status.state is not VolumeTaskState.RUNNING:
@@ -136,8 +136,8 @@ class VolumeTasks:
         )
 
 
-def _verb(job: BoundTask) -> str:
-    return "capture" if job.task.capture else "restore" if job.task.restore else "prune"
+def _verb(assigned: BoundTask) -> str:
+    return "capture" if assigned.task.capture else "restore" if assigned.task.restore else "prune"
 
 
 SERVICER: Final = Servicer(

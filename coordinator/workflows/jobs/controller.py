@@ -73,15 +73,12 @@ class StepJobController(LeaderLoop):
         if self._watch is not None:
             self._watching = self.spawn(self._wake_on_change(self._watch))
 
-    def end_term(self) -> None:
-        self._forget()
-
     async def _wake_on_change(self, watch: Watch[State]) -> None:
         with contextlib.suppress(CloudlessError):  # `_catch_up` gets it again
             await watch.wait()
         self.wake()
 
-    def _forget(self) -> None:
+    def end_term(self) -> None:
         self._close_watch()
         self._listed = False
         for each in (self._jobs, self._runs, self._dirty, self._over_quota):
@@ -102,7 +99,7 @@ class StepJobController(LeaderLoop):
                     for change in (each for each in batch.changes if each.kind == "workload"):
                         self._note_workload(state, (change.namespace, change.key))
                 return
-        self._forget()
+        self.end_term()
         self._listed, self._watch = True, self._store.watch()
         for key in sorted(key for key, record in state.workloads.items() if record.spec.step is not None):
             self._note_workload(state, key)

@@ -4,21 +4,16 @@ from __future__ import annotations
 
 import dataclasses
 from operator import attrgetter
-from typing import Any, Final
+from typing import Final
 
-from cloudless.coordinator.core.disk_table import DiskTable
+from cloudless.coordinator.core.disk_table import DiskTable, columns_of
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.workflow.engine.history import HistoryRecord
-
-
-def _columns(cls: Any, **renamed: str) -> dict[str, type]:
-    return {renamed.get(field.name, field.name): type(field.default) for field in dataclasses.fields(cls)}
-
 
 # Every run, live or finished. `StoredRun(*row)` reads a row.
 RUNS: Final = DiskTable(
     "workflow_runs",
-    _columns(StoredRun),
+    columns_of(StoredRun),
     key=("id",),
     indexes=(
         ("namespace", "created_ms"),
@@ -32,7 +27,7 @@ RUNS: Final = DiskTable(
 STATES: Final = DiskTable("workflow_run_states", {"id": int, "parts": bytes}, key=("id",))
 # `HistoryRecord(*row[1:])` reads a row.
 HISTORY: Final = DiskTable(
-    "workflow_history", {"run": int, **_columns(HistoryRecord, index="item")}, key=("run", "sequence")
+    "workflow_history", {"run": int, **columns_of(HistoryRecord, index="item")}, key=("run", "sequence")
 )
 # Every version that a kept run may name. `WorkflowVersion(*row)` reads a row.
 VERSIONS: Final = DiskTable(

@@ -70,22 +70,20 @@ class PendingRun:
     history: list[HistoryRecord] = dataclasses.field(default_factory=list)
 
 
+@dataclass(eq=False)
 class Batch:
     """The transactions of one log entry. `member` is the id of this coordinator. `tally` is that of `state`."""
 
-    def __init__(
-        self,
-        state: State,
-        now_ms: int,
-        *,
-        member: str,
-        cache: RunCache,
-        tally: admission.RunCounts,
-        rng: random.Random,
-        observers: Sequence[Observer] = (),
-    ) -> None:
-        self.state, self.now_ms, self.member = state, now_ms, member
-        self.cache, self.tally, self.rng, self.observers = cache, tally, rng, observers
+    state: State
+    now_ms: int
+    _: dataclasses.KW_ONLY
+    member: str
+    cache: RunCache
+    tally: admission.RunCounts
+    rng: random.Random
+    observers: Sequence[Observer] = ()
+
+    def __post_init__(self) -> None:
         self.transactions: list[RunTransaction] = []
         self.runs: dict[int, tuple[PendingRun, int]] = {}  # each with the position of its last transaction
         self.records: dict[Key, tuple[str, int]] = {}

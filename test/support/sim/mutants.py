@@ -279,7 +279,7 @@ MUTANTS: Final = (
     Mutant(
         "a prune keeps only the newest snapshot",
         "was pruned",
-        "coordinator.volumes.core.tasks:jobs_of",
+        "coordinator.volumes.core.tasks:tasks_of",
         (("stored_in(state, name))", "stored_in(state, name)[-1:])"),),
         profile=MOVES,
     ),

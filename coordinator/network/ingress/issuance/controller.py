@@ -215,8 +215,8 @@ class _Issuance:
         """Limits each namespace to one round of work queued for the shared threads and writes, so that its backlog does
         not delay other namespaces."""
         asks_ca = step.action in (Action.ORDER, Action.ADVANCE)
-        turn = asyncio.Semaphore(_ACME_THREADS if asks_ca else _WRITES_MAX)
-        return self._semaphores.setdefault((step.record.namespace, asks_ca), turn)
+        semaphore = asyncio.Semaphore(_ACME_THREADS if asks_ca else _WRITES_MAX)
+        return self._semaphores.setdefault((step.record.namespace, asks_ca), semaphore)
 
     def _hold(self, step: Step, delay_ms: int) -> None:
         self._held[step.record.host] = step, self._store.now_ms() + delay_ms

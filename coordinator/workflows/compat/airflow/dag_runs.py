@@ -24,26 +24,15 @@ from cloudless.coordinator.workflows.triggers.dates import start_key
 from cloudless.workflow.engine.values import json_values
 
 _TYPES: Final = ("backfill", "scheduled", "manual", "operator_triggered", "asset_triggered", "asset_materialization")
+_DATES: Final = ("run_after", "logical_date", "start_date", "end_date", "updated_at")
 RUNS: Final = Listing(
     equal("state", RUN_STATES)
     | equal("run_type", one_of(*_TYPES))
     | equal("dag_version", parameters.integer)
-    | ranges("run_after", "logical_date", "start_date", "end_date", "updated_at")
+    | ranges(*_DATES)
     | ranges("duration", parse=parameters.seconds)
     | patterns("run_id", "dag_id", "triggering_user_name"),
-    (
-        "id",
-        "state",
-        "dag_id",
-        "run_id",
-        "dag_run_id",
-        "logical_date",
-        "run_after",
-        "start_date",
-        "end_date",
-        "updated_at",
-        "duration",
-    ),
+    ("id", "state", "dag_id", "run_id", "dag_run_id", *_DATES, "duration"),
     {"dag_run_id": "run_id"},
 )
 _RUN_ID: Final = re.compile(r"[A-Za-z0-9_.~:+-]{1,250}")

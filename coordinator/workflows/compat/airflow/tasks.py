@@ -38,6 +38,7 @@ _STATES: Final = (
     *("up_for_reschedule", "upstream_failed", "skipped", "deferred", "awaiting_input"),
 )
 _OF_RUN: Final = ("run_after", "logical_date", "dag_id", "run_id", "dag_version")
+_DATES: Final = ("run_after", "logical_date", "start_date", "end_date")
 INSTANCES: Final = Listing(
     equal("state", one_of(*_STATES, none=True))
     | equal("task_id")
@@ -45,21 +46,10 @@ INSTANCES: Final = Listing(
     | equal("try_number", integer)
     | equal("map_index", integer)
     | equal("dag_version", integer, name="version_number")
-    | ranges("run_after", "logical_date", "start_date", "end_date")
+    | ranges(*_DATES)
     | ranges("duration", parse=parameters.seconds)
     | patterns("task_display_name", "dag_id", "run_id"),
-    (
-        "map_index",
-        "id",
-        "state",
-        "duration",
-        "start_date",
-        "end_date",
-        "try_number",
-        "logical_date",
-        "run_after",
-        "operator",
-    ),
+    ("map_index", "id", "state", "duration", "try_number", "operator", *_DATES),
 )
 XCOMS: Final = Listing(
     equal("key", name="xcom_key"), ("key", "dag_id", "run_id", "task_id", "map_index", "timestamp", "run_after")

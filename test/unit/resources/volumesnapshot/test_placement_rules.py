@@ -7,7 +7,7 @@ import pytest
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import encode
 from cloudless.coordinator.core.commands import DeleteWorkload, RemoveNode, UpdateNode
-from cloudless.coordinator.volumes.core.tasks import assigned_tasks, jobs_of
+from cloudless.coordinator.volumes.core.tasks import assigned_tasks, tasks_of
 from cloudless.coordinator.volumes.snapshots import task_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
 from cloudless.coordinator.volumes.snapshots.key_holders import require_trusted
@@ -113,9 +113,9 @@ def test_a_node_that_a_user_names_for_a_clone_gets_the_key_only_if_it_is_permitt
     fabric.holds = lambda task: True
     for node_id in "bc":
         fabric.declare(f"on-{node_id}", VolumeSpec(node=node_id, source=VolumeSource("first")))
-    require_trusted(fabric.state, "c", *jobs_of(fabric.state, "c"))
+    require_trusted(fabric.state, "c", *tasks_of(fabric.state, "c"))
     with pytest.raises(FailedPrecondition, match="trusted=yes"):
-        require_trusted(fabric.state, "b", *jobs_of(fabric.state, "b"))
+        require_trusted(fabric.state, "b", *tasks_of(fabric.state, "b"))
 
 
 @pytest.mark.parametrize("user", [scaled_to_zero, workflow_step])
@@ -128,7 +128,7 @@ def test_after_its_node_is_removed_only_a_permitted_node_prunes(fabric, user):
     fabric.set_state("c", NodeState.READY)
     fabric.advance(60_000)
     assert [each for each in "bc" if assigned_tasks(fabric.state, each)] == ["c"]
-    (job,) = jobs_of(fabric.state, "c")
+    (job,) = tasks_of(fabric.state, "c")
     require_trusted(fabric.state, "c", job)
     fabric.do(UpdateNode("c", set_labels={"trusted": "no"}))
     with pytest.raises(FailedPrecondition, match="may no longer prune"):
