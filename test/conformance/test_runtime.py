@@ -234,7 +234,7 @@ async def test_an_attempt_that_has_exited_does_not_run_twice(device, runtime):
     assert log(runtime, sandbox) == "x"
 
 
-async def test_a_later_attempt_replaces_an_exited_one_and_the_log_goes_on(device, runtime):
+async def test_later_attempt_replaces_an_exited_one_and_appends_to_the_log(device, runtime):
     sandbox, _ = await launch(device, runtime, Print("out\n", "err\n", 1))
     for attempt in (1, 2, 5):
         await exited(runtime, sandbox)
@@ -580,7 +580,7 @@ async def test_the_cpu_quota_holds_within_a_tenth(device, runtime):
 
 
 @pytest.mark.needs("real-processes")
-async def test_stats_tell_cpu_memory_and_processes(device, runtime):
+async def test_stats_report_cpu_memory_and_processes(device, runtime):
     sandbox, _ = await running(device, runtime, Spin())
 
     async def used():
