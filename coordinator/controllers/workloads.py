@@ -48,7 +48,7 @@ def workload_loop(
             weights=weights,
             usage=usages(),
             id_seed=seed,
-            steadiness=store.steadiness,
+            clock_stability=store.clock_stability,
         )
         for command in plan.commands:
             if isinstance(command, ApplyPlan):

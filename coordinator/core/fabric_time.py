@@ -62,7 +62,7 @@ class FabricTime:
         self._at_ms: int | None = None  # monotonic time of `_time_ms`; None before the first call
         self._passed_ms = 0  # elapsed time not yet used for slewing
         self._behind: tuple[int, int] | None = None  # the skew of a leader that may be behind, and since when
-        self.steadiness = ClockStability()
+        self.clock_stability = ClockStability()
 
     def now_ms(self, *, wall_ms: int, monotonic_ms: int) -> int:
         """The fabric's time. Goes back only where it was more than FAR_MS ahead of the wall clock."""
@@ -70,14 +70,14 @@ class FabricTime:
             return self._time_ms  # a repeated call within one millisecond
         if self._at_ms is None:
             self._time_ms, self._at_ms = wall_ms, monotonic_ms
-            self.steadiness = ClockStability(wall_ms)
+            self.clock_stability = ClockStability(wall_ms)
             return wall_ms
         passed_ms = max(0, monotonic_ms - self._at_ms)
         self._at_ms = monotonic_ms
         self._time_ms += passed_ms
         gap_ms = wall_ms - self._time_ms
         if abs(gap_ms) > FAR_MS:
-            self.steadiness = ClockStability(wall_ms, (self.steadiness.since_ms, self._time_ms))
+            self.clock_stability = ClockStability(wall_ms, (self.clock_stability.since_ms, self._time_ms))
             self._time_ms, self._passed_ms = wall_ms, 0
             return wall_ms
         steps_ms, self._passed_ms = divmod(self._passed_ms + passed_ms, SLEW)

@@ -50,7 +50,7 @@ def forget_plans(state: State) -> bool:
     return level(state) >= REPEATS_SCHEMA
 
 
-def mend_times(state: State) -> bool:
+def correct_times(state: State) -> bool:
     """Like `keep_runs`: whether times that a wrong clock wrote may be set back."""
     return level(state) >= CORRECTED_TIMES_SCHEMA
 

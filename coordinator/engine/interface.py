@@ -92,7 +92,7 @@ class StateHost(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class EngineParts:
+class EngineDependencies:
     """An engine's dependencies. `directory` is the store's, and is locked. `seconds` is a monotonic timer. The engine
     must call `on_failure` once when it fails permanently. `real_io`: neither `filesystem` nor `run_blocking` is
     simulated, so the engine may bypass them (`wal.syncer`).
@@ -241,6 +241,6 @@ class NotReplicated:
         )
 
 
-OpenEngine = Callable[[EngineParts, StateHost], Awaitable[ConsensusEngine]]
+OpenEngine = Callable[[EngineDependencies, StateHost], Awaitable[ConsensusEngine]]
 """Recovers the host from storage, and returns an engine that accepts proposals. Raises Corrupt, DiskFull,
 FailedPrecondition or Unavailable, after undoing everything."""

@@ -12,7 +12,7 @@ from prometheus_client import Counter, Gauge
 
 from cloudless.coordinator.engine.interface import (
     Committed,
-    EngineParts,
+    EngineDependencies,
     EngineStatus,
     MemberStatus,
     StateHost,
@@ -73,7 +73,7 @@ class _Pending:
     entry: LogEntry | None = None
 
 
-async def open_single(parts: EngineParts, host: StateHost) -> SingleEngine:
+async def open_single(parts: EngineDependencies, host: StateHost) -> SingleEngine:
     """An `OpenEngine`: recovers the host to the end of the log, all of which is committed. Also raises InvalidArgument
     (WrongEngine), without changing anything, for a data directory from a larger cluster, where the end of the log may
     be uncommitted."""
@@ -98,7 +98,7 @@ class SingleEngine:
     order.
     """
 
-    def __init__(self, parts: EngineParts, host: StateHost, storage: Storage) -> None:
+    def __init__(self, parts: EngineDependencies, host: StateHost, storage: Storage) -> None:
         self._host = host
         self._apply = host.apply
         self._storage = storage

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import structlog
 
-from cloudless.coordinator.engine.interface import EngineParts, StateHost
-from cloudless.coordinator.wal.incoming import Incoming
+from cloudless.coordinator.engine.interface import EngineDependencies, StateHost
+from cloudless.coordinator.wal.incoming import IncomingSnapshotFile
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.reading import LogContent, read_log
 from cloudless.coordinator.wal.record import LogEntry
@@ -29,7 +29,7 @@ class Storage:
     @classmethod
     def open(
         cls,
-        parts: EngineParts,
+        parts: EngineDependencies,
         host: StateHost,
         *,
         notice: Callable[[LogEntry], None] | None = None,
@@ -89,9 +89,9 @@ class Storage:
         """Whether no file holds an entry at or below `index`, or an earlier state. Blocks."""
         return self.wal.is_purged(index) and min(self.snapshots.indexes(), default=0) >= index
 
-    def incoming(self, index: int, total_bytes: int) -> Incoming:
+    def incoming(self, index: int, total_bytes: int) -> IncomingSnapshotFile:
         """Starts receiving a snapshot from another member. Raises DiskFull, OSError."""
-        return Incoming(self.snapshots, index, total_bytes)
+        return IncomingSnapshotFile(self.snapshots, index, total_bytes)
 
     def follow(self, index: int, term: int) -> bool:
         """Makes the log continue after a received, durable snapshot; see `Log.follow`. Only the log's writer may call

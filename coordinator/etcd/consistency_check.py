@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.interface import EngineDependencies
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, put
 from cloudless.coordinator.etcd.layout import Head, Keys
 from cloudless.coordinator.etcd.replica import LogFollower
@@ -83,7 +83,7 @@ class IndexFile:
 
 
 async def check_consistency(
-    client: EtcdClient, keys: Keys, parts: EngineParts, fabric: FabricIdentity, note: IndexFile
+    client: EtcdClient, keys: Keys, parts: EngineDependencies, fabric: FabricIdentity, note: IndexFile
 ) -> None:
     """Returns once etcd holds a log that this coordinator can follow.
 
@@ -131,7 +131,7 @@ async def check_consistency(
     )
 
 
-def _missing(keys: Keys, parts: EngineParts) -> Corrupt | InvalidArgument:
+def _missing(keys: Keys, parts: EngineDependencies) -> Corrupt | InvalidArgument:
     if _has_log(parts):
         return InvalidArgument(
             f"store.engine is etcd, but the log of this coordinator is on its disk ({parts.directory})",
@@ -146,16 +146,18 @@ def _missing(keys: Keys, parts: EngineParts) -> Corrupt | InvalidArgument:
     )
 
 
-def _has_log(parts: EngineParts) -> bool:
+def _has_log(parts: EngineDependencies) -> bool:
     return any(name.endswith(".wal") for name in parts.filesystem.list_names(parts.directory / "wal"))
 
 
-def _restored(parts: EngineParts) -> StoredSnapshot | None:
+def _restored(parts: EngineDependencies) -> StoredSnapshot | None:
     """Returns the snapshot that `backup.restore` wrote for the first start, if any."""
     return next(Snapshots(parts.filesystem, parts.directory / "snapshots").good(), None)
 
 
-async def _begin(client: EtcdClient, keys: Keys, parts: EngineParts, snapshot: StoredSnapshot, head: Head) -> bool:
+async def _begin(
+    client: EtcdClient, keys: Keys, parts: EngineDependencies, snapshot: StoredSnapshot, head: Head
+) -> bool:
     """Starts the log from `snapshot`. Returns False if another coordinator wrote first."""
     checksum = await parts.run_blocking(lambda: zlib.crc32(snapshot.body))
     nonce = f"{parts.random_bits(32):08x}"
@@ -167,7 +169,7 @@ async def _begin(client: EtcdClient, keys: Keys, parts: EngineParts, snapshot: S
 
 
 async def _renumber(
-    client: EtcdClient, keys: Keys, parts: EngineParts, fabric: FabricIdentity, head: Head, index: int
+    client: EtcdClient, keys: Keys, parts: EngineDependencies, fabric: FabricIdentity, head: Head, index: int
 ) -> None:
     """Restarts the log from the state in etcd, at an index higher than any seen so far.
 

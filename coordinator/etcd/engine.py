@@ -20,7 +20,7 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import outcome, wait_for_event
 from cloudless.coordinator.engine.interface import (
     Committed,
-    EngineParts,
+    EngineDependencies,
     EngineStatus,
     MemberStatus,
     StateHost,
@@ -48,7 +48,11 @@ TRAILING_ENTRIES: Final = 2_000
 
 
 async def open_etcd(
-    parts: EngineParts, host: StateHost, *, client: EtcdClient | None = None, fabric: FabricIdentity | None = None
+    parts: EngineDependencies,
+    host: StateHost,
+    *,
+    client: EtcdClient | None = None,
+    fabric: FabricIdentity | None = None,
 ) -> EtcdEngine:
     """An `OpenEngine`. The engine takes ownership of `client`, which is created from the settings if not given. The log
     must belong to `fabric`; None skips that check.
@@ -73,7 +77,7 @@ async def open_etcd(
 class EtcdEngine:
     """The etcd engine. Created by `open_etcd`."""
 
-    def __init__(self, parts: EngineParts, host: StateHost, client: EtcdClient, note: IndexFile) -> None:
+    def __init__(self, parts: EngineDependencies, host: StateHost, client: EtcdClient, note: IndexFile) -> None:
         self._parts = parts
         self._host = host
         self._client = client

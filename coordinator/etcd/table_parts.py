@@ -12,7 +12,7 @@ from typing import Final
 import structlog
 from prometheus_client import Gauge
 
-from cloudless.coordinator.engine.interface import EngineParts, RunBlocking
+from cloudless.coordinator.engine.interface import EngineDependencies, RunBlocking
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.coordinator.etcd.layout import PART_BYTES, Keys, SnapshotPointer
 from cloudless.coordinator.tables.copies import IncomingCopy, TableCopy
@@ -36,7 +36,7 @@ class TableTransfer:
     bytes_max: int
 
     @classmethod
-    def of(cls, parts: EngineParts) -> TableTransfer | None:
+    def of(cls, parts: EngineDependencies) -> TableTransfer | None:
         return (
             None
             if parts.tables is None

@@ -168,10 +168,10 @@ def _named(nodes: Mapping[str, Node]) -> Container[str]:
     if len(nodes) <= NAMED_MAX:
         return nodes
     away = [node for node in nodes.values() if node.state is not NodeState.READY]
-    return {node.id for node in heapq.nlargest(NAMED_MAX, away, key=_steadiness)}
+    return {node.id for node in heapq.nlargest(NAMED_MAX, away, key=_clock_stability)}
 
 
-def _steadiness(node: Node) -> int:
+def _clock_stability(node: Node) -> int:
     return node.reliability.available_permille if node.reliability is not None else 0
 
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine.interface import EngineParts, StateHost
+from cloudless.coordinator.engine.interface import EngineDependencies, StateHost
 from cloudless.coordinator.engine.single import LEADER_CHANGES, STATE, TERM
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft import metrics
@@ -64,7 +64,14 @@ class Driver:
     """Drives one member, as the module describes. Inactive until `start`."""
 
     def __init__(
-        self, parts: EngineParts, host: StateHost, storage: Storage, transport: Transport, state: State, *, address: str
+        self,
+        parts: EngineDependencies,
+        host: StateHost,
+        storage: Storage,
+        transport: Transport,
+        state: State,
+        *,
+        address: str,
     ) -> None:
         self._parts = parts
         self._storage = storage

@@ -21,7 +21,7 @@ import structlog
 
 from cloudless.coordinator.engine.interface import (
     Committed,
-    EngineParts,
+    EngineDependencies,
     EngineStatus,
     MemberStatus,
     StateHost,
@@ -56,7 +56,7 @@ READY_S: Final = 2.0  # how long `open_raft` waits for a sole voter to become le
 
 
 async def open_raft(
-    parts: EngineParts,
+    parts: EngineDependencies,
     host: StateHost,
     *,
     transport: Transport,
@@ -101,7 +101,7 @@ async def open_raft(
 class RaftEngine:
     """Implements `engine.interface.ConsensusEngine` and `engine.interface.Membership`."""
 
-    def __init__(self, parts: EngineParts, storage: Storage, transport: Transport, driver: Driver) -> None:
+    def __init__(self, parts: EngineDependencies, storage: Storage, transport: Transport, driver: Driver) -> None:
         self._parts = parts
         self._storage = storage
         self._transport = transport

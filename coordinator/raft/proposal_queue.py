@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
-from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.interface import EngineDependencies
 from cloudless.coordinator.raft.core.effects import Persist
 from cloudless.coordinator.raft.core.events import Event, Propose
 from cloudless.coordinator.raft.core.model import Role, State
@@ -32,7 +32,7 @@ class ProposalQueue:
     """`step` passes an event to the core and executes its effects. `hand_over` returns whether leadership may still
     pass to a member with free disk space."""
 
-    parts: EngineParts
+    parts: EngineDependencies
     proposals: Proposals
     forwarder: Forwarder
     writer: Writer

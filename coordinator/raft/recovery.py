@@ -8,7 +8,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.interface import EngineDependencies
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft.core.model import (
     CONFIGURATION,
@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 DEFER_MS: Final = 10.0  # see `core.sending`; longer delays gave no further gain
 
 
-def recover(parts: EngineParts, storage: Storage, internal: Sequence[LogEntry], options: RaftOptions) -> State:
+def recover(parts: EngineDependencies, storage: Storage, internal: Sequence[LogEntry], options: RaftOptions) -> State:
     """`internal`: the engine's own entries in the log. Durably bootstraps a cluster if there is none yet and the
     options ask for it. Raises Corrupt, DiskFull, FailedPrecondition (MemberRemoved, NotEmpty)."""
     start = storage.start
@@ -86,7 +86,7 @@ def _configurations(storage: Storage, internal: Sequence[LogEntry]) -> list[Conf
     return known
 
 
-def _first(parts: EngineParts, storage: Storage, options: RaftOptions) -> list[Configuration]:
+def _first(parts: EngineDependencies, storage: Storage, options: RaftOptions) -> list[Configuration]:
     wal = storage.wal
     if not options.bootstrap:
         # A log replicated from a leader may not have reached the first configuration yet. The current term is then that

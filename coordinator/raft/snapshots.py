@@ -25,7 +25,7 @@ from cloudless.coordinator.raft.link import Transport
 from cloudless.coordinator.raft.metrics import SNAPSHOT_SENT_BYTES, SNAPSHOTS_INSTALLED
 from cloudless.coordinator.tables.copies import TableCopy
 from cloudless.coordinator.tables.tables import Tables
-from cloudless.coordinator.wal.incoming import Incoming
+from cloudless.coordinator.wal.incoming import IncomingSnapshotFile
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 
@@ -186,7 +186,7 @@ class SnapshotReceiver:
     def __post_init__(self) -> None:
         self._table_part: bundle.TablePart | None = None  # None: the snapshot file comes alone
         self._sizers: deque[StoreSnapshot] = deque()
-        self._incoming: Incoming | None = None
+        self._incoming: IncomingSnapshotFile | None = None
         self._of: tuple[str, int, int, int] = ("", 0, 0, 0)  # leader, term, index, size
         self._working = False
         self._stopped = False

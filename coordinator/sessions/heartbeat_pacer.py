@@ -12,7 +12,7 @@ from prometheus_client import Gauge
 
 from cloudless.aio.clock import Clock
 from cloudless.config import SessionConfig
-from cloudless.coordinator.core.health.heartbeat_interval import HALVINGS_MAX, Cause, Load, fabric_interval
+from cloudless.coordinator.core.health.heartbeat_interval import HALVINGS_MAX, IntervalCause, Load, fabric_interval
 from cloudless.core.model import Node, NodeState
 
 log = structlog.get_logger(__name__)
@@ -27,7 +27,7 @@ class HeartbeatPacer:
     """`interval_ms` is the fabric's interval, for the reason `cause`. Event loop only."""
 
     def __init__(self, clock: Clock, config: SessionConfig, nodes: Callable[[], Mapping[str, Node]]) -> None:
-        self.interval_ms, self.cause = config.heartbeat_interval_ms, Cause.CONFIGURED
+        self.interval_ms, self.cause = config.heartbeat_interval_ms, IntervalCause.CONFIGURED
         self._clock = clock
         self._config = config
         self._nodes = nodes
@@ -47,14 +47,14 @@ class HeartbeatPacer:
     async def run(self) -> None:
         """Runs until cancelled."""
         while True:
-            if self._interval(len(self._nodes()), Load(HALVINGS_MAX))[1] is Cause.CONFIGURED:
+            if self._interval(len(self._nodes()), Load(HALVINGS_MAX))[1] is IntervalCause.CONFIGURED:
                 self._load = Load()  # no load would change anything, so an idle coordinator is not woken to measure it
                 await asyncio.sleep(_WINDOW_MS / 1000)
             else:
                 self._load = self._load.after(await self._lateness_ms())
             self.update()
 
-    def _interval(self, nodes: int, load: Load) -> tuple[int, Cause]:
+    def _interval(self, nodes: int, load: Load) -> tuple[int, IntervalCause]:
         config = self._config
         return fabric_interval(
             configured_ms=config.heartbeat_interval_ms, rate_max=config.heartbeat_rate_max, nodes=nodes, load=load

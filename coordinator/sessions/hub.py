@@ -126,7 +126,7 @@ class SessionHub:
             coordinator_id=coordinator_id,
             heartbeat_interval_ms=interval_ms,
         )
-        self._leases = FailureDetector(
+        self._detector = FailureDetector(
             store,
             clock,
             config,
@@ -149,7 +149,7 @@ class SessionHub:
             self._sessions,
             clock,
             interval_ms=interval_ms,
-            patience_ms=self._leases.patience_ms,
+            patience_ms=self._detector.patience_ms,
             fabric_interval_ms=lambda: self.pacer.interval_ms,
         )
         self._observer = Observer(self._remote_sessions, self._peers, interval_ms=interval_ms, jitter=jitter)
@@ -160,7 +160,7 @@ class SessionHub:
             catalogue=self._catalogue,
             maps=self._maps,
             health=self._health,
-            node_ready=self._leases.recorded_ready,
+            node_ready=self._detector.recorded_ready,
             node_removed=self._removed,
             on_coordinators_changed=self._observer.members_changed,
             ingress=ingress,
@@ -173,7 +173,7 @@ class SessionHub:
 
     async def start(self) -> None:
         """Starts watching the store and detecting failures. The return grace of ready nodes starts now."""
-        self._leases.start()
+        self._detector.start()
         self._health.start()
         self._tasks = [
             asyncio.create_task(self._keep(self._dispatcher.run), name="sessions-follow"),
@@ -187,7 +187,7 @@ class SessionHub:
         """Ends every session and channel with Unavailable, so that the agents reconnect. Writes nothing to the log."""
         self._closing = True
         self._announcer.close()
-        await self._leases.stop()
+        await self._detector.stop()
         await self._health.stop()
         for task in self._tasks:
             task.cancel()
@@ -378,7 +378,7 @@ class SessionHub:
     def _replace(self, node_id: str, session: AgentSession) -> None:
         older = self._sessions.get(node_id)
         self._sessions[node_id] = session
-        self._leases.connected(node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
+        self._detector.connected(node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
         self._announcer.connected(node_id)
         SESSIONS.set(len(self._sessions))
         log.info(
@@ -410,7 +410,7 @@ class SessionHub:
             session.pressure_changed = False
             self._live_nodes.usages_changed()
         if self._sessions.get(session.node_id) is session:
-            self._leases.heard(
+            self._detector.heard(
                 session.node_id, at_ms=session.heard_at_ms, late_ms=session.late_ms, interval_ms=session.interval_ms
             )
 
@@ -424,7 +424,7 @@ class SessionHub:
         self._live_nodes.usages_changed()
         SESSIONS.set(len(self._sessions))
         self._channels.session_ended(node_id)
-        if self._leases.disconnected(node_id, left=session.left):
+        if self._detector.disconnected(node_id, left=session.left):
             self._restore_contact(session)
         self._announcer.departed(node_id, session.left)
         self._conflicts.ended(node_id)
@@ -432,7 +432,7 @@ class SessionHub:
     # Reports from other coordinators (`peer_sessions.Listener`)
 
     def observed(self, remote: RemoteSession, *, new: bool) -> None:
-        tell = self._leases.connected if new else self._leases.heard
+        tell = self._detector.connected if new else self._detector.heard
         tell(
             remote.node_id,
             at_ms=remote.heard_at_ms,
@@ -452,7 +452,7 @@ class SessionHub:
             self._end_replaced(session, remote.instance_id, error)
 
     def departed(self, remote: RemoteSession, left: str) -> None:
-        if self._leases.disconnected(remote.node_id, left=left, holder=remote.coordinator_id):
+        if self._detector.disconnected(remote.node_id, left=left, holder=remote.coordinator_id):
             self._restore_contact(remote)
         self._conflicts.ended(remote.node_id)
 
@@ -461,11 +461,11 @@ class SessionHub:
         and mistaken for current by a coordinator that had stalled."""
         session, remote = self._sessions.get(ended.node_id), self._remote_sessions.get(ended.node_id)
         if session is not None and _is_newer(session, ended):
-            self._leases.connected(ended.node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
+            self._detector.connected(ended.node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
         elif (
             remote is not None and _is_newer(remote, ended) and not self._remote_sessions.is_lost(remote.coordinator_id)
         ):
-            self._leases.connected(
+            self._detector.connected(
                 ended.node_id,
                 at_ms=remote.heard_at_ms,
                 holder=remote.coordinator_id,
@@ -474,7 +474,7 @@ class SessionHub:
             )
 
     def coordinator_lost(self, coordinator_id: str) -> None:
-        self._leases.holder_lost(coordinator_id)
+        self._detector.holder_lost(coordinator_id)
 
     def _connected_nodes(self) -> Mapping[str, tuple[str, int]]:
         self.pacer.update()  # a term begins, and the time that nodes have to return depends on the interval
@@ -490,7 +490,7 @@ class SessionHub:
                 await asyncio.sleep(_LOOP_RESTART_DELAY_S)
 
     def _removed(self, node_id: str) -> None:
-        self._leases.forget(node_id)
+        self._detector.forget(node_id)
         self._channels.end_all(node_id)
         session = self._sessions.get(node_id)
         if session is not None:

@@ -37,7 +37,7 @@ from cloudless.coordinator.core.fabric_time import ClockStability, FabricTime, h
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.engine.interface import (
     ConsensusEngine,
-    EngineParts,
+    EngineDependencies,
     EngineStatus,
     Membership,
     NotReplicated,
@@ -190,7 +190,7 @@ class Store(Generic[S]):
                 run_table_writer=run_table_writer,
                 run_table_reader=run_table_reader,
             )
-            parts = EngineParts(
+            parts = EngineDependencies(
                 directory=directory,
                 member=member,
                 config=config,
@@ -217,7 +217,7 @@ class Store(Generic[S]):
         self._recovered(seconds() - began)
         return self
 
-    async def _open_engine(self, engine: OpenEngine, parts: EngineParts) -> ConsensusEngine:
+    async def _open_engine(self, engine: OpenEngine, parts: EngineDependencies) -> ConsensusEngine:
         try:
             return await engine(parts, self)
         except Corrupt as error:
@@ -273,9 +273,9 @@ class Store(Generic[S]):
         return self._time.now_ms(wall_ms=self._clock.now_ms(), monotonic_ms=self._clock.monotonic_ms())
 
     @property
-    def steadiness(self) -> ClockStability:
+    def clock_stability(self) -> ClockStability:
         """How long the fabric's time has run here without a jump, and how far it jumped."""
-        return self._time.steadiness
+        return self._time.clock_stability
 
     def _learn_time(self, event: Event, *, following: bool) -> None:
         """Learns the leader's time from one of its events."""

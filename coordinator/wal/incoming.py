@@ -7,7 +7,7 @@ from cloudless.coordinator.wal.snapshots import INCOMING, Snapshots, StoredSnaps
 from cloudless.errors import Corrupt
 
 
-class Incoming:
+class IncomingSnapshotFile:
     """Collects the file of one snapshot under a temporary name. One thread at a time; every method may block.
 
     After an error it is unusable; `discard` it. A file left by a crash is removed at the next start.

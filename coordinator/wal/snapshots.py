@@ -16,7 +16,7 @@ older snapshot (`Snapshots.compactable_index`).
         44        format 2: the engine's member configuration, then the body
 
 Format 1 is written if there is no configuration. A member that is far behind receives the whole file in chunks
-(`Snapshots.read_part`, `incoming.Incoming`).
+(`Snapshots.read_part`, `incoming.IncomingSnapshotFile`).
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.interface import EngineDependencies
 from cloudless.coordinator.engine.single import open_single
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.store.store import Store
@@ -114,7 +114,7 @@ class Nothing:
 
 
 async def engine(directory: Path, in_flight: int, seconds: float) -> dict[str, float]:
-    parts = EngineParts(
+    parts = EngineDependencies(
         directory=directory / f"engine-{in_flight}",
         member="bench",
         config=StoreConfig(),

@@ -49,7 +49,7 @@ class CheckedFabric(Fabric):
         return applied
 
     def census(self, record):
-        deadlines = replica_groups.Deadlines(self.now_ms, self.steadiness)
+        deadlines = replica_groups.Deadlines(self.now_ms, self.clock_stability)
         return replica_groups.group_replicas(self.state, record, deadlines), deadlines.earliest_ms
 
     def check(self):

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
-from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.interface import EngineDependencies
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.wal import log as wal_log
 from cloudless.coordinator.wal.log import Log
@@ -244,7 +244,7 @@ class Counting:
 
 
 def recovered(disk: SimDisk) -> tuple[Storage, Counting]:
-    parts = EngineParts(
+    parts = EngineDependencies(
         directory=Path("/data"),
         member="c1",
         config=StoreConfig(segment_bytes=300),

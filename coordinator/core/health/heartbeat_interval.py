@@ -21,7 +21,7 @@ CALM_MS: Final = 10
 CALM_WINDOWS: Final = 12  # in a row, before the budget doubles again
 
 
-class Cause(StrEnum):
+class IntervalCause(StrEnum):
     CONFIGURED = "configured"
     NODES = "nodes"
     LOAD = "load"
@@ -45,10 +45,10 @@ class Load:
         return Load(self.halvings, self.calm_windows + 1)
 
 
-def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load) -> tuple[int, Cause]:
+def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load) -> tuple[int, IntervalCause]:
     """`rate_max`: the budget of a coordinator that keeps up; 0: the interval is always the configured one."""
     if not rate_max:
-        return configured_ms, Cause.CONFIGURED
+        return configured_ms, IntervalCause.CONFIGURED
 
     def within_budget(halvings: int) -> int:
         times = -(-(nodes * 1000 << halvings) // (rate_max * configured_ms))
@@ -56,8 +56,8 @@ def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load
 
     for_size_ms, interval_ms = within_budget(0), within_budget(load.halvings)
     if interval_ms > for_size_ms:
-        return interval_ms, Cause.LOAD
-    return interval_ms, Cause.NODES if interval_ms > configured_ms else Cause.CONFIGURED
+        return interval_ms, IntervalCause.LOAD
+    return interval_ms, IntervalCause.NODES if interval_ms > configured_ms else IntervalCause.CONFIGURED
 
 
 def node_interval_ms(

@@ -65,11 +65,11 @@ def take_runs(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Work
     last = record.last_run
     # Only a plan that is known to be based on these runs may correct their times. For other plans, the start time is
     # what distinguishes two plans for the same run.
-    mend_times = command.planned_at_index > 0 and versions.mend_times(t.state)
+    correct_times = command.planned_at_index > 0 and versions.correct_times(t.state)
     for run in command.runs:
         before = known.get(run.number)
         if before is not None:
-            _check_change(record, before, run, mend_times=mend_times)
+            _check_change(record, before, run, correct_times=correct_times)
         else:
             _check_new(record, run, command, number=last + 1)
             last = run.number
@@ -150,8 +150,8 @@ def _check_new(record: WorkloadRecord, run: JobRun, command: ApplyPlan, *, numbe
         raise _outdated(record, f"generation {run.generation} has its run")
 
 
-def _check_change(record: WorkloadRecord, before: JobRun, after: JobRun, *, mend_times: bool) -> None:
-    if mend_times:
+def _check_change(record: WorkloadRecord, before: JobRun, after: JobRun, *, correct_times: bool) -> None:
+    if correct_times:
         before = _restamped(before, after)
     if before == after:
         return

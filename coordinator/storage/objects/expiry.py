@@ -90,7 +90,7 @@ class Expiry(LeaderLoop):
                 await store.propose(SetExpiryTime(0), actor=ACTOR)
             return 0
         trusted_ms = max(self._trusted_ms, stored_ms)
-        if doubt := rules.clock_doubt(now_ms, store.steadiness, state.nodes.values()):
+        if doubt := rules.clock_doubt(now_ms, store.clock_stability, state.nodes.values()):
             log.warning("objects.expiry_paused", cause=doubt)
         else:
             self._trusted_ms = trusted_ms = rules.trusted_time(trusted_ms, now_ms=now_ms, elapsed_ms=elapsed_ms)

@@ -20,11 +20,11 @@ SETTLE_MS: Final = 3_600_000  # after the clock has jumped
 CATCH_UP: Final = 10  # the trusted time advances by at most so many times the time that was seen to pass
 
 
-def clock_doubt(now_ms: int, steadiness: ClockStability, nodes: Iterable[Node]) -> str:
+def clock_doubt(now_ms: int, clock_stability: ClockStability, nodes: Iterable[Node]) -> str:
     """Why nothing may expire now, or ""."""
     if now_ms < CREDIBLE_MS:
         return "the clock is not set"
-    if steadiness.before_ms is not None and now_ms - steadiness.since_ms < SETTLE_MS:
+    if clock_stability.before_ms is not None and now_ms - clock_stability.since_ms < SETTLE_MS:
         return "the clock has jumped within the last hour"
     behind = [node.clock_skew_ms < -SKEW_MS_MAX for node in nodes if node.state is NodeState.READY]
     if 2 * sum(behind) > len(behind):

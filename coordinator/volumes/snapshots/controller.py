@@ -31,10 +31,10 @@ _SNAPSHOTS, _TRANSFERS, _REPOSITORY = "snapshots", "transfers", "repository"
 _PLANNERS = {_SNAPSHOTS: plan_snapshots, _REPOSITORY: plan_repository}
 
 
-def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, steadiness: ClockStability) -> Plan:
+def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, clock_stability: ClockStability) -> Plan:
     if schema_of_all(state) < TRANSFER_SCHEMA:
         return Plan()
-    deadlines = Deadlines(now_ms, steadiness)
+    deadlines = Deadlines(now_ms, clock_stability)
     if subject[0] == _TRANSFERS:
         commands = tuple(plan_transfers(state, subject[1:], deadlines, index=index))
     else:
@@ -93,7 +93,7 @@ def volume_loop(store: Store[State], *, rng: random.Random) -> ReconcileLoop[Sta
         dirty=lambda batch: dirty_subjects(batch.changes, batch.state),
         all_keys=all_subjects,
         reconcile=lambda state, subject, now_ms, _: reconcile(
-            state, subject, index=store.snapshot.index, now_ms=now_ms, steadiness=store.steadiness
+            state, subject, index=store.snapshot.index, now_ms=now_ms, clock_stability=store.clock_stability
         ),
         rng=rng,
         actor="system/volumes",

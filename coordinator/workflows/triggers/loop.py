@@ -74,15 +74,15 @@ class TriggerLoop(LeaderLoop):
     def __init__(self, engine: RunEngine) -> None:
         self._engine, self._catalog = engine, catalog_of(engine)
         super().__init__(engine.store, "triggers", prepare=engine.index.settle, woken=self._catalog.agenda.changed)
-        self._steadiness = engine.store.steadiness
+        self._clock_stability = engine.store.clock_stability
         self._busy: dict[Subject, bool] = {}  # whether it has come up again since its work began
         self._due = shares.FairQueue[Subject]()
 
     async def lead(self, term: int) -> float | None:
         store = self._engine.store
         now_ms = store.now_ms()
-        if store.steadiness != self._steadiness:
-            self._steadiness = store.steadiness
+        if store.clock_stability != self._clock_stability:
+            self._clock_stability = store.clock_stability
             self._catalog.recheck_times()
         for subject in self._take_work(now_ms):
             self.spawn(self._work(subject), ends_with_term=False)
@@ -133,7 +133,7 @@ class TriggerLoop(LeaderLoop):
             await backfills.work(engine, catalog, subject)
             return None
         decisions: dict[str, Callable[[Transaction], int | None]] = {
-            records.TIMERS: lambda transaction: timers.decide(transaction, subject, engine.store.steadiness),
+            records.TIMERS: lambda transaction: timers.decide(transaction, subject, engine.store.clock_stability),
             records.QUEUE: lambda transaction: queueing.decide(transaction, catalog, subject),
             records.DUE: lambda transaction: deadlines.decide(transaction, subject),
             agenda.TOPIC: lambda transaction: correlation.decide(transaction, catalog, subject),

@@ -74,14 +74,14 @@ def set_paused(transaction: Transaction, current: WorkflowVersion, actor: str, *
     return True
 
 
-def clock_was_wrong(stored_ms: int, now_ms: int, steadiness: ClockStability) -> bool:
+def clock_was_wrong(stored_ms: int, now_ms: int, clock_stability: ClockStability) -> bool:
     """Whether a stored time lies far ahead of a clock that has run long enough to be trusted."""
-    return stored_ms > now_ms + FAR_MS and 0 < steadiness.since_ms <= now_ms - rules.SURE_MS
+    return stored_ms > now_ms + FAR_MS and 0 < clock_stability.since_ms <= now_ms - rules.SURE_MS
 
 
 async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | None:
     wake_ms, current, startable = await engine.transact(
-        lambda transaction: _decide(transaction, catalog, subject, engine.store.steadiness),
+        lambda transaction: _decide(transaction, catalog, subject, engine.store.clock_stability),
         namespace=subject.namespace,
         linearizable=False,
     )
@@ -95,7 +95,7 @@ async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | N
 
 
 def _decide(
-    transaction: Transaction, catalog: Catalog, subject: Subject, steadiness: ClockStability
+    transaction: Transaction, catalog: Catalog, subject: Subject, clock_stability: ClockStability
 ) -> tuple[int | None, WorkflowVersion | None, tuple[int, ...]]:
     """When to look again, and the due times whose runs can start."""
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
@@ -105,7 +105,7 @@ def _decide(
     state, schedule, wake_ms = for_version(before, current), schedule_of(current), None
     competing = catalog.workflow(current.namespace, current.name).competing
     if schedule is not None and state.timing and not state.paused_by:
-        if clock_was_wrong(state.until_ms, now_ms, steadiness):
+        if clock_was_wrong(state.until_ms, now_ms, clock_stability):
             state = replace(state, until_ms=now_ms)
         state = _with_due(transaction, current, schedule, state, len(competing))
         far = state.until_ms > now_ms + FAR_MS

@@ -21,7 +21,7 @@ from cloudless.workflow.expressions.context import ExpressionError
 INTERVAL_MIN_MS: Final = 1000  # between two runs of one timer
 
 
-def decide(transaction: Transaction, subject: Subject, steadiness: ClockStability) -> int | None:
+def decide(transaction: Transaction, subject: Subject, clock_stability: ClockStability) -> int | None:
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
     if current is None:
         return None
@@ -30,7 +30,7 @@ def decide(transaction: Transaction, subject: Subject, steadiness: ClockStabilit
     after: dict[str, TimerState] = {}
     for key, event in {_key(event): event for event in declared(current).timers}.items():
         state = before.get(key) or _armed(transaction, current, event, current.created_at_ms, 0)
-        if schedules.clock_was_wrong(state.since_ms, now_ms, steadiness):
+        if schedules.clock_was_wrong(state.since_ms, now_ms, clock_stability):
             state = _armed(transaction, current, event, now_ms, state.fired)
         if state.due_ms is not None and state.due_ms <= now_ms and not pause.paused_by and not transaction.full:
             if state.due_ms >= pause.resumed_ms:

@@ -17,7 +17,7 @@ from cloudless.coordinator.rpc.services.usage import usage_by_node
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workloads.autoscalers.state import ReportAutoscaler
 from cloudless.coordinator.workloads.core.autoscaling.behavior import History
-from cloudless.coordinator.workloads.core.autoscaling.decision import MEASURED, Sample, decide, is_news
+from cloudless.coordinator.workloads.core.autoscaling.decision import MEASURED, Sample, decide, is_worth_recording
 from cloudless.coordinator.workloads.core.autoscaling.targets import why_inactive
 from cloudless.core.model import Role
 from cloudless.core.spec import ResourceAmounts
@@ -111,7 +111,7 @@ class AutoscalerLoop(LeaderLoop):
                 self._histories[identity] = decision.history.with_change(change, now_ms=monotonic_ms)
                 because = decision.because
         status = AutoscalerStatus(count, decision.current, message, self._store.now_ms())
-        if because or is_news(autoscaler.status, status):
+        if because or is_worth_recording(autoscaler.status, status):
             report = ReportAutoscaler(metadata.namespace, metadata.name, autoscaler.revision, status, because)
             await self._store.propose(report, actor=ACTOR, term=term)
 

@@ -106,7 +106,7 @@ class Fabric:
         self.state = State.empty("test.local")
         self.log: list[bytes] = []
         self.now_ms = START_MS
-        self.steadiness = ClockStability()  # of the clock that `now_ms` is from
+        self.clock_stability = ClockStability()  # of the clock that `now_ms` is from
         self.dirty: set[WorkloadKey] = set()
         self.wake_at_ms: dict[WorkloadKey, int] = {}
         self.usage: dict[str, NodeUsage] = {}  # what nodes say live, by id
@@ -146,7 +146,7 @@ class Fabric:
     def set_clock(self, jump_ms: int) -> None:
         """The coordinator's clock jumps, and the coordinator sees it."""
         before_ms, self.now_ms = self.now_ms, self.now_ms + jump_ms
-        self.steadiness = ClockStability(self.now_ms, (self.steadiness.since_ms or START_MS, before_ms))
+        self.clock_stability = ClockStability(self.now_ms, (self.clock_stability.since_ms or START_MS, before_ms))
         self.wake_at_ms.clear()
         self.dirty |= set(self.state.workloads)
 
@@ -195,7 +195,7 @@ class Fabric:
             weights=Weights(),
             usage=self.usage,
             id_seed=self._seed,
-            steadiness=self.steadiness,
+            clock_stability=self.clock_stability,
         )
         if plan.wake_at_ms is not None:
             assert plan.wake_at_ms > self.now_ms, "a deadline that has passed would spin"

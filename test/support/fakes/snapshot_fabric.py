@@ -99,7 +99,7 @@ class SnapshotFabric(VolumeFabric):
         subjects, self._subjects = sorted(self._subjects), set()
         for subject in subjects:
             plan = controller.reconcile(
-                self.state, subject, index=self.index, now_ms=self.now_ms, steadiness=self.steadiness
+                self.state, subject, index=self.index, now_ms=self.now_ms, clock_stability=self.clock_stability
             )
             self._due_ms.pop(subject, None)
             if plan.wake_at_ms is not None:

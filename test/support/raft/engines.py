@@ -19,7 +19,7 @@ from typing import Any
 from structlog.testing import capture_logs
 
 from cloudless.config import RaftConfig, StoreConfig
-from cloudless.coordinator.engine.interface import Committed, EngineParts
+from cloudless.coordinator.engine.interface import Committed, EngineDependencies
 from cloudless.coordinator.raft.engine import RaftEngine, RaftOptions, open_raft
 from cloudless.coordinator.wal.files import AppendFile, OsFilesystem
 from cloudless.coordinator.wal.record import LogEntry, is_internal
@@ -122,7 +122,7 @@ class Member:
         loop = asyncio.get_running_loop()
         self.host, self.failures, self.led = MapHost(), [], []
         self.filesystem.make_dir(self.directory)
-        parts = EngineParts(
+        parts = EngineDependencies(
             directory=self.directory,
             member=self.name,
             config=StoreConfig(engine="raft", raft=RaftConfig(), **{"segment_bytes": 4096, **settings}),

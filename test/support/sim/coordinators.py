@@ -15,7 +15,7 @@ from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.coordinator.controllers.runner import ReconcileLoop
 from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.state import State, WorkloadKey
-from cloudless.coordinator.engine.interface import ConsensusEngine, EngineParts, StateHost
+from cloudless.coordinator.engine.interface import ConsensusEngine, EngineDependencies, StateHost
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.options import RaftOptions
@@ -136,7 +136,7 @@ class SimCoordinator(Host):
         self.spawn(presence.run())
         raise await store.wait_failed()
 
-    async def _open_engine(self, parts: EngineParts, host: StateHost) -> ConsensusEngine:
+    async def _open_engine(self, parts: EngineDependencies, host: StateHost) -> ConsensusEngine:
         world, process = self.world, self.process
         assert process is not None
         transport = ProcessTransport(world.loop, process, world.members.transport(self.name))

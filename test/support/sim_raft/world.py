@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.config import RaftConfig, StoreConfig
-from cloudless.coordinator.engine.interface import ConsensusEngine, EngineParts, StateHost
+from cloudless.coordinator.engine.interface import ConsensusEngine, EngineDependencies, StateHost
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.link import Transport
@@ -194,7 +194,7 @@ class SimMember:
         world = self._world
         opened: list[ConsensusEngine] = []
 
-        async def open_engine(parts: EngineParts, host: StateHost) -> ConsensusEngine:
+        async def open_engine(parts: EngineDependencies, host: StateHost) -> ConsensusEngine:
             watched = _WatchedHost(world.oracle, process, host)
             engine = await open_raft(parts, watched, transport=transport, options=self.options)
             opened.append(engine)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from cloudless.config import RaftConfig, StoreConfig
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.engine.interface import ConsensusEngine, EngineParts, StateHost
+from cloudless.coordinator.engine.interface import ConsensusEngine, EngineDependencies, StateHost
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.options import RaftOptions
@@ -78,7 +78,7 @@ class StoreHost(Host):
             self.world.members.crash(self.name)
             (self.disk.power_cut if power_cut else self.disk.restart)()
 
-    async def _open_engine(self, parts: EngineParts, host: StateHost) -> ConsensusEngine:
+    async def _open_engine(self, parts: EngineDependencies, host: StateHost) -> ConsensusEngine:
         assert self.process is not None
         transport = ProcessTransport(self.world.loop, self.process, self.world.members.transport(self.name))
         return await open_raft(parts, host, transport=transport, options=self._options)

@@ -73,7 +73,7 @@ def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: Histor
     return Decision(limited, history, current, problem, describe_use(metrics[decisive], current[decisive]))
 
 
-def is_news(before: AutoscalerStatus | None, after: AutoscalerStatus) -> bool:
+def is_worth_recording(before: AutoscalerStatus | None, after: AutoscalerStatus) -> bool:
     """Whether a status is worth a log entry. Use fluctuates, and an idle fabric should not write all the time."""
     if before is None or (before.replicas, before.message) != (after.replicas, after.message):
         return True

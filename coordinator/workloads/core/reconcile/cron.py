@@ -41,8 +41,8 @@ def due_runs(record: WorkloadRecord, deadlines: Deadlines) -> tuple[list[JobRun]
     if schedule is None or schedule.suspend:
         return [], 0
     since_ms = record.scheduled_until_ms or record.created_at_ms
-    steady_since_ms = deadlines.steadiness.since_ms
-    if since_ms > deadlines.now_ms + FAR_MS and steady_since_ms and deadlines.passed(steady_since_ms + SURE_MS):
+    stable_since_ms = deadlines.clock_stability.since_ms
+    if since_ms > deadlines.now_ms + FAR_MS and stable_since_ms and deadlines.passed(stable_since_ms + SURE_MS):
         return [], -deadlines.now_ms
     due = due_between(schedule, since_ms, deadlines.now_ms, runs.UNFINISHED_MAX)
     coming_ms = next_due(schedule, max(since_ms, deadlines.now_ms))

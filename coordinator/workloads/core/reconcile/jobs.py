@@ -85,13 +85,13 @@ class _Runs:
         for a cron, this waits until the current clock is trusted: it may be the wrong one, and the next leader would
         rely on its times."""
         of_interest = of_runs.is_unfinished(run) or self._ends_with_its_time
-        if not of_interest or not versions.mend_times(self._state):
+        if not of_interest or not versions.correct_times(self._state):
             return run
         ended_ms = self._deadlines.restamped(run.finished_at_ms)
         started_ms = min(run.started_at_ms, ended_ms) if ended_ms else self._deadlines.restamped(run.started_at_ms)
         mended = replace(run, started_at_ms=started_ms, finished_at_ms=ended_ms)
-        steady_since_ms = self._deadlines.steadiness.since_ms
-        if mended == run or not steady_since_ms or not self._deadlines.passed(steady_since_ms + SURE_MS):
+        stable_since_ms = self._deadlines.clock_stability.since_ms
+        if mended == run or not stable_since_ms or not self._deadlines.passed(stable_since_ms + SURE_MS):
             return run
         return mended
 

@@ -39,7 +39,7 @@ class Deadlines:
     """Collects the earliest time at which a decision may change without any event."""
 
     now_ms: int
-    steadiness: ClockStability = ClockStability()  # of the clock that gave `now_ms`
+    clock_stability: ClockStability = ClockStability()  # of the clock that gave `now_ms`
     earliest_ms: int | None = None
 
     def passed(self, at_ms: int) -> bool:
@@ -53,12 +53,12 @@ class Deadlines:
         """The start of a wait, from a log timestamp converted to the current clock. Returns `unknown_ms` if a wrong
         clock wrote a future time that cannot be corrected, which could otherwise mean waiting for years. The default 0
         (long ago) suits waits that should rather be too short than too long."""
-        began_ms = self.steadiness.corrected(stamp_ms, now_ms=self.now_ms)
+        began_ms = self.clock_stability.corrected(stamp_ms, now_ms=self.now_ms)
         return unknown_ms if began_ms > self.now_ms + AHEAD_MS else began_ms
 
     def long_past(self, stamp_ms: int, wait_ms: int) -> bool:
         """Whether a wait from this stamp is over, and stays over while the clock runs on."""
-        return max(stamp_ms, self.steadiness.corrected(stamp_ms, now_ms=self.now_ms)) + wait_ms <= self.now_ms
+        return max(stamp_ms, self.clock_stability.corrected(stamp_ms, now_ms=self.now_ms)) + wait_ms <= self.now_ms
 
     def restamped(self, stamp_ms: int) -> int:
         """The corrected value to store for a timestamp from a wrong clock. A later leader has not seen the jump, so its
@@ -105,7 +105,7 @@ def group_replicas(state: State, record: WorkloadRecord, deadlines: Deadlines) -
         state,
         (record.metadata.namespace, record.metadata.name),
         lambda replica: _is_steady(replica, state, record, deadlines),
-        terms=(record.generation, record.spec.rollout.min_ready_ms, deadlines.steadiness),
+        terms=(record.generation, record.spec.rollout.min_ready_ms, deadlines.clock_stability),
         now_ms=deadlines.now_ms,
     ) as found:
         steady, others = list(found.steady), found.others

@@ -52,12 +52,12 @@ def reconcile(
     id_seed: int,
     rebalancing: bool = True,
     dry_run: bool = False,
-    steadiness: ClockStability = ClockStability(),  # noqa: B008 (frozen)
+    clock_stability: ClockStability = ClockStability(),  # noqa: B008 (frozen)
 ) -> Plan:
     """Plans the next step towards the workload's desired state. The plan is empty if there is nothing to do.
 
-    `now_ms` is wall clock time, as in log entries, and `steadiness` describes that clock. `usage` is the nodes' live
-    usage, where known. `id_seed` names new replicas; use a fresh random number for each call, so that ids are not
+    `now_ms` is wall clock time, as in log entries, and `clock_stability` describes that clock. `usage` is the nodes'
+    live usage, where known. `id_seed` names new replicas; use a fresh random number for each call, so that ids are not
     reused. Without `rebalancing`, no move to a better node is started or waited for. A `dry_run` assumes that
     dependencies succeed, and does not poll disruption budgets.
 
@@ -68,7 +68,7 @@ def reconcile(
         return Plan()
     if (amended := amendment(state, record)) is not None:
         return Plan((amended,))
-    deadlines = replica_groups.Deadlines(now_ms, steadiness)
+    deadlines = replica_groups.Deadlines(now_ms, clock_stability)
     groups = replica_groups.group_replicas(state, record, deadlines)
     waits = waits_for(state, record, assume_success=dry_run)
     builder = PlanBuilder(

@@ -7,7 +7,7 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.autoscalers.state import PutAutoscaler
 from cloudless.coordinator.workloads.core.autoscaling.behavior import History, rate_limited, stabilized
-from cloudless.coordinator.workloads.core.autoscaling.decision import Sample, decide, is_news
+from cloudless.coordinator.workloads.core.autoscaling.decision import Sample, decide, is_worth_recording
 from cloudless.coordinator.workloads.core.autoscaling.recommendation import Reading, recommend
 from cloudless.coordinator.workloads.core.autoscaling.targets import why_inactive, with_autoscaled_count
 from cloudless.core.spec import Metadata, ResourceAmounts, Rollout, WorkloadType
@@ -118,10 +118,10 @@ def test_the_highest_metric_decides_and_an_unknown_one_prevents_scaling_down():
 
 def test_small_fluctuations_are_recorded_once_a_minute():
     before = AutoscalerStatus(2, (50,))
-    assert not is_news(before, AutoscalerStatus(2, (53,), observed_at_ms=15_000))
-    assert not is_news(before, AutoscalerStatus(2, (50,), observed_at_ms=10**9))
-    assert is_news(before, AutoscalerStatus(2, (53,), observed_at_ms=60_000))
-    assert is_news(before, AutoscalerStatus(2, (70,)))
+    assert not is_worth_recording(before, AutoscalerStatus(2, (53,), observed_at_ms=15_000))
+    assert not is_worth_recording(before, AutoscalerStatus(2, (50,), observed_at_ms=10**9))
+    assert is_worth_recording(before, AutoscalerStatus(2, (53,), observed_at_ms=60_000))
+    assert is_worth_recording(before, AutoscalerStatus(2, (70,)))
 
 
 def test_a_manifest_keeps_the_count():

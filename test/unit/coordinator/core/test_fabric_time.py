@@ -85,17 +85,17 @@ def test_clock_jump_is_distinguished_from_elapsed_time() -> None:
     member.now()
     member.true_ms = 5 * MINUTE
     member.now()
-    assert member.time.steadiness == ClockStability(EPOCH_MS)
+    assert member.time.clock_stability == ClockStability(EPOCH_MS)
     member.skew_ms = 180 * MINUTE
     jumped_ms = EPOCH_MS + member.now()
-    ahead = member.time.steadiness
+    ahead = member.time.clock_stability
     assert ahead == ClockStability(jumped_ms, (EPOCH_MS, EPOCH_MS + 5 * MINUTE))
     assert ahead.corrected(EPOCH_MS + MINUTE, now_ms=jumped_ms) == jumped_ms - 4 * MINUTE
     for untouched in (0, EPOCH_MS - 1, jumped_ms + 1):
         assert ahead.corrected(untouched, now_ms=jumped_ms + 1) == untouched
     member.skew_ms = 0
     back_ms = EPOCH_MS + member.now()
-    back = member.time.steadiness
+    back = member.time.clock_stability
     assert back.corrected(jumped_ms, now_ms=back_ms) == back_ms
     assert back.corrected(jumped_ms, now_ms=jumped_ms) == jumped_ms, "the time has come: it may be a newer stamp"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.config import StoreConfig
-from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.interface import EngineDependencies
 from cloudless.coordinator.engine.members import other_members
 from cloudless.coordinator.engine.single import SingleEngine, open_single
 from cloudless.coordinator.raft.core.model import Configuration, encode_configuration
@@ -25,7 +25,7 @@ from cloudless.testing.raft.engines import MapHost, Member, Members, run
 async def alone(member: Member, host: MapHost) -> SingleEngine:
     """This member's folder, opened by the other engine."""
     loop = asyncio.get_running_loop()
-    parts = EngineParts(
+    parts = EngineDependencies(
         directory=member.directory,
         member=member.name,
         config=StoreConfig(engine="single", segment_bytes=4096),

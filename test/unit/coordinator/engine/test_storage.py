@@ -7,10 +7,10 @@ import pytest
 
 from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
-from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.interface import EngineDependencies
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.wal import snapshots as snapshot_files
-from cloudless.coordinator.wal.incoming import Incoming
+from cloudless.coordinator.wal.incoming import IncomingSnapshotFile
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.segment import read_head
@@ -51,7 +51,7 @@ def snapshot(index, term=1, configuration=b"") -> StoredSnapshot:
 
 def open_storage(disk, host=None, **kwargs) -> Storage:
     disk.make_dir(DIR)
-    parts = EngineParts(
+    parts = EngineDependencies(
         directory=DIR,
         member="c1",
         config=StoreConfig(segment_bytes=400),
@@ -233,7 +233,7 @@ def test_missing_segment_is_harmless_if_a_snapshot_covers_it(disk, covered):
 # Snapshots in pieces
 
 
-def send(disk, source: Snapshots, index: int, incoming: Incoming, piece: int = 7) -> None:
+def send(disk, source: Snapshots, index: int, incoming: IncomingSnapshotFile, piece: int = 7) -> None:
     while incoming.offset < source.file_size(index):
         incoming.append(source.read_part(index, incoming.offset, piece))
 
@@ -260,7 +260,7 @@ def test_damaged_or_unfinished_incoming_snapshot_is_removed(disk, damage):
     source, target = Snapshots(disk, Path("/from")), Snapshots(disk, DIR)
     source.save(snapshot(30))
     data = source.read_part(30, 0, source.file_size(30))
-    incoming = Incoming(target, 31 if damage == "other" else 30, len(data))
+    incoming = IncomingSnapshotFile(target, 31 if damage == "other" else 30, len(data))
     if damage == "flip":
         data = data[:-1] + bytes([data[-1] ^ 1])
     incoming.append(data[:-1] if damage == "short" else data)
@@ -275,7 +275,7 @@ def test_damaged_or_unfinished_incoming_snapshot_is_removed(disk, damage):
 def test_incoming_snapshot_on_a_full_disk_leaves_nothing(disk):
     source, target = Snapshots(disk, Path("/from")), Snapshots(disk, DIR)
     source.save(StoredSnapshot(30, 1, bytes(1000)))
-    incoming = Incoming(target, 30, source.file_size(30))
+    incoming = IncomingSnapshotFile(target, 30, source.file_size(30))
     incoming.append(source.read_part(30, 0, 500))
     disk.capacity_bytes = disk.used_bytes() + 10
     with pytest.raises(DiskFull, match="snapshot of index 30"):

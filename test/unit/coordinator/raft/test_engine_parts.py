@@ -22,7 +22,7 @@ from cloudless.coordinator.raft.snapshots import SnapshotReceiver
 from cloudless.coordinator.raft.writer import Writer
 from cloudless.coordinator.store.proposer import PROPOSE_TIMEOUT_S
 from cloudless.coordinator.wal.files import OsFilesystem
-from cloudless.coordinator.wal.incoming import Incoming
+from cloudless.coordinator.wal.incoming import IncomingSnapshotFile
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
@@ -521,7 +521,9 @@ def test_snapshot_transfer_restarts_when_the_leader_rewrites_the_snapshot(tmp_pa
         whole = snapshots.read_part(9, 0, 2**20)
         assert (len(whole), first < second) == (second, True)
         receiving = SnapshotReceiver(
-            SimpleNamespace(incoming=lambda index, total: Incoming(snapshots, index, total), snapshots=snapshots),
+            SimpleNamespace(
+                incoming=lambda index, total: IncomingSnapshotFile(snapshots, index, total), snapshots=snapshots
+            ),
             run_blocking=blocking,
             spawn=lambda work: asyncio.ensure_future(work),
             feed=told.append,

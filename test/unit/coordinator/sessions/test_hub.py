@@ -596,7 +596,7 @@ async def test_removed_node_is_disconnected(rig):
     assert rig.hub.live("n1") is None
     await asyncio.sleep(20)
     assert "n1" not in rig.state.nodes
-    assert set(rig.hub._leases._contacts) <= {"n2"}
+    assert set(rig.hub._detector._contacts) <= {"n2"}
 
 
 @scenario

@@ -444,7 +444,7 @@ async def test_every_coordinator_forgets_the_nodes_that_were_removed(rig):
         await asyncio.wait([agent.serving])
     await asyncio.sleep(30)
     for name, hub in rig.hubs.items():
-        tables = {key: set(kept) for key, kept in vars(hub._leases).items() if isinstance(kept, dict)}
+        tables = {key: set(kept) for key, kept in vars(hub._detector).items() if isinstance(kept, dict)}
         del tables["_LeaderLoop__tasks"]  # not keyed by node
         assert set().union(*tables.values()) <= {"n1", "n2", "n3"}, (name, tables)
 

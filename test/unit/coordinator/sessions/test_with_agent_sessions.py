@@ -16,7 +16,7 @@ from cloudless.agent.session.stream import LinkServices
 from cloudless.agent.state.status import StatusReports
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.health.heartbeat_interval import Cause, Load, fabric_interval, node_interval_ms
+from cloudless.coordinator.core.health.heartbeat_interval import IntervalCause, Load, fabric_interval, node_interval_ms
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
@@ -229,7 +229,7 @@ def test_slow_mass_reconnect_marks_only_the_absent_node_unreachable():
         for number in range(30):
             await fabric.store.propose(c.ReportNode(f"n{number}", NodeState.READY), actor="coordinator/c1")
         await asyncio.sleep(1)
-        fabric.hubs["c1"]._leases.set_leading(True)
+        fabric.hubs["c1"]._detector.set_leading(True)
         first = fabric.add()
         await asyncio.sleep(1)
         first.task.cancel()
@@ -250,15 +250,15 @@ def test_an_overloaded_coordinator_asks_for_fewer_heartbeats_until_it_has_recove
     async def story(fabric):
         device, pacer = fabric.add(), fabric.hubs["c1"].pacer
         await asyncio.sleep(20.5)
-        assert (pacer.interval_ms, pacer.cause) == (1000, Cause.CONFIGURED)
+        assert (pacer.interval_ms, pacer.cause) == (1000, IntervalCause.CONFIGURED)
         sleep = asyncio.sleep
         with monkeypatch.context() as patch:
             patch.setattr(asyncio, "sleep", lambda seconds: sleep(seconds + 0.1))
             await sleep(30)
-            assert (pacer.interval_ms, pacer.cause) == (4000, Cause.LOAD)
+            assert (pacer.interval_ms, pacer.cause) == (4000, IntervalCause.LOAD)
             assert await device.heartbeats_in(40) in (10, 11)
         await asyncio.sleep(200)
-        assert (pacer.interval_ms, pacer.cause) == (1000, Cause.CONFIGURED)
+        assert (pacer.interval_ms, pacer.cause) == (1000, IntervalCause.CONFIGURED)
         assert await device.heartbeats_in(10) == 10
         assert fabric.false_alarms() == []
 
@@ -268,21 +268,21 @@ def test_an_overloaded_coordinator_asks_for_fewer_heartbeats_until_it_has_recove
 @pytest.mark.parametrize(
     ("nodes", "halvings", "expected"),
     [
-        (0, 0, (1000, Cause.CONFIGURED)),
-        (125, 3, (1000, Cause.CONFIGURED)),
-        (126, 3, (2000, Cause.LOAD)),
-        (1000, 0, (1000, Cause.CONFIGURED)),
-        (1001, 0, (2000, Cause.NODES)),
-        (5000, 0, (5000, Cause.NODES)),
-        (5000, 1, (10_000, Cause.LOAD)),
-        (100_000, 0, (60_000, Cause.NODES)),
+        (0, 0, (1000, IntervalCause.CONFIGURED)),
+        (125, 3, (1000, IntervalCause.CONFIGURED)),
+        (126, 3, (2000, IntervalCause.LOAD)),
+        (1000, 0, (1000, IntervalCause.CONFIGURED)),
+        (1001, 0, (2000, IntervalCause.NODES)),
+        (5000, 0, (5000, IntervalCause.NODES)),
+        (5000, 1, (10_000, IntervalCause.LOAD)),
+        (100_000, 0, (60_000, IntervalCause.NODES)),
     ],
 )
 def test_the_fabrics_interval_with_default_settings(nodes, halvings, expected):
     config = SessionConfig()
     settings = {"configured_ms": config.heartbeat_interval_ms, "nodes": nodes, "load": Load(halvings)}
     assert fabric_interval(**settings, rate_max=config.heartbeat_rate_max) == expected
-    assert fabric_interval(**settings, rate_max=0) == (1000, Cause.CONFIGURED)
+    assert fabric_interval(**settings, rate_max=0) == (1000, IntervalCause.CONFIGURED)
 
 
 @pytest.mark.parametrize(("renewal_ms", "expected"), [(None, 8000), (30_000, 8000), (6000, 3000), (1000, 1000)])

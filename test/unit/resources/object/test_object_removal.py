@@ -167,6 +167,8 @@ async def test_an_object_that_was_stamped_by_an_unset_clock_does_not_expire(clie
 )
 def test_the_clock_is_doubted_after_a_jump_and_against_most_nodes(jumped_ms_ago, skews_h, doubted):
     now_ms = 1_800_000_000_000
-    steadiness = ClockStability(now_ms) if jumped_ms_ago is None else ClockStability(now_ms - jumped_ms_ago, (1, 2))
+    clock_stability = (
+        ClockStability(now_ms) if jumped_ms_ago is None else ClockStability(now_ms - jumped_ms_ago, (1, 2))
+    )
     nodes = [Node("n", state=NodeState.READY, clock_skew_ms=hours * 3_600_000) for hours in skews_h]
-    assert bool(clock_doubt(now_ms, steadiness, nodes)) == doubted
+    assert bool(clock_doubt(now_ms, clock_stability, nodes)) == doubted

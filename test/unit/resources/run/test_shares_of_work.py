@@ -54,7 +54,7 @@ def test_triggers(monkeypatch):
     agenda = Agenda()
     monkeypatch.setattr(loop, "IN_FLIGHT_MAX", 8)
     monkeypatch.setattr(loop, "catalog_of", lambda engine: SimpleNamespace(agenda=agenda))
-    triggers = loop.TriggerLoop(SimpleNamespace(store=SimpleNamespace(steadiness=None), index=EmptyIndex()))
+    triggers = loop.TriggerLoop(SimpleNamespace(store=SimpleNamespace(clock_stability=None), index=EmptyIndex()))
     for number in range(20):
         agenda.add(Subject("schedule", "busy", f"w{number}"))
     assert len(list(triggers._take_work(1))) == 6

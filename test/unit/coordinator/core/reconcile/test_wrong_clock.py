@@ -26,7 +26,7 @@ def set_back(request):
     def jump(fabric, hours):
         fabric.set_clock(-hours * HOUR)
         if request.param == "not seen":
-            fabric.steadiness = ClockStability(fabric.now_ms)
+            fabric.clock_stability = ClockStability(fabric.now_ms)
 
     return jump
 
@@ -125,7 +125,7 @@ def test_job_deadline_ignores_a_clock_jump(jump_ms):
 
 def anew(fabric):
     """Another coordinator leads, which has seen no jump."""
-    fabric.steadiness = ClockStability(fabric.now_ms)
+    fabric.clock_stability = ClockStability(fabric.now_ms)
     fabric.dirty |= set(fabric.state.workloads)
     fabric.settle()
 
