@@ -144,7 +144,7 @@ class ConsensusEngine(Protocol):
 
     @property
     def leader(self) -> str:
-        """Id of the member that leads, as far as this one knows, or ""."""
+        """The known leader's id, or ""."""
         ...
 
     @property

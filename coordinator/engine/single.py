@@ -225,8 +225,6 @@ class SingleEngine:
         for listener in self._listeners:
             listener(False)
 
-    # Writing
-
     def _schedule(self) -> None:
         """Schedules a flush. All proposals from one event loop iteration form one group."""
         if not self._flushing:
@@ -289,8 +287,6 @@ class SingleEngine:
             self._schedule()
         else:
             self._settle()
-
-    # Applying
 
     def _committed(self, group: list[_Pending]) -> None:
         self._pace.took(self._wal.last_sync_s)

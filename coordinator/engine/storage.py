@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False)
 class Storage:
-    """The log and the snapshots of one member, and the state that they lead to. Made by `Storage.open`."""
+    """One member's log and snapshots. Created by `Storage.open`."""
 
     wal: Log
     snapshots: Snapshots

@@ -142,8 +142,6 @@ class EtcdEngine:
         index = self._host.applied_index
         await self._parts.run_blocking(lambda: self._note.write(index))
 
-    # Engine
-
     @property
     def term(self) -> int:
         return self._leadership.term or max(self._leadership.holder_term, self._host.applied_term)
@@ -266,8 +264,6 @@ class EtcdEngine:
         self._appender.stop()
         self._appender.refuse_waiting(error)
         self._parts.on_failure(error)
-
-    # Snapshots
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> tuple[int, int]:
         """Only the leader stores snapshots."""

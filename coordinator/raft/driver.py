@@ -61,7 +61,7 @@ _ROLES: Final = ("leader", "follower", "candidate", "learner", "removed")
 
 
 class Driver:
-    """Drives one member, as the module describes. Inactive until `start`."""
+    """Drives one member. Inactive until `start`."""
 
     def __init__(
         self,
@@ -189,10 +189,7 @@ class Driver:
             effects.StoreSnapshot: self.snapshot_receiver.store,
         }
 
-    # Lifecycle
-
     def start(self) -> None:
-        """Starts the transport and the timers."""
         start = self._storage.start
         if start is not None:
             configuration = start.configuration or encode_configuration(self.state.configuration_at(start.index))
@@ -251,16 +248,12 @@ class Driver:
         log.error("raft.bug", member=self._parts.member, exc_info=error)
         self.fail(Internal(f"bug in the replicated log: {error!r}", remedy="restart, and report this"))
 
-    # Inputs
-
     def wake(self) -> None:
-        """Schedules a turn."""
         if not self._scheduled and not self._stopped:
             self._scheduled = True
             self._loop.call_soon(self._turn)
 
     def propose(self, proposal: Proposal) -> None:
-        """Adds a proposal to the next batch."""
         self.proposals.add(proposal)
         self.batcher.begin()
 
@@ -320,8 +313,6 @@ class Driver:
         self.forwarder.lost(member)
         self.changes.lost(member)
         self.feed(events.Unreachable(member))
-
-    # A turn
 
     def _turn(self) -> None:
         self._scheduled = False
@@ -390,8 +381,6 @@ class Driver:
         self._tick_delayed = False
         self._step(events.Tick())
 
-    # Effects
-
     def _persist(self, effect: effects.Persist) -> None:
         if effect.truncate_from:
             self.cache.truncate_from(effect.truncate_from)
@@ -429,8 +418,6 @@ class Driver:
         self._show_role()
         if self.proposals.waiting:
             self.wake()
-
-    # Completions
 
     def _on_durable(self, number: int, last_index: int, last_term: int) -> None:
         if self._stopped:
@@ -492,8 +479,6 @@ class Driver:
     def _follow(self, index: int, term: int) -> None:
         with self.compacting:
             self._storage.follow(index, term)  # `maintenance` tells the core what that removed
-
-    # Roles
 
     def _leads(self) -> bool:
         return self.state.role is Role.LEADER

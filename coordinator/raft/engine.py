@@ -111,8 +111,6 @@ class RaftEngine:
         self._closed: asyncio.Event = asyncio.Event()
         self._saving = asyncio.Lock()
 
-    # Engine
-
     def propose(self, data: bytes, *, term: int | None = None) -> Awaitable[Committed]:
         self._check_usable()
         driver = self._driver
@@ -245,8 +243,6 @@ class RaftEngine:
         slowest = min((progress.match_index for progress in state.progress.values()), default=0)
         return max(min(slowest, snapshot_index), trailing, 0)
 
-    # Membership
-
     async def add_learner(self, member: str, address: str) -> None:
         self._check_usable()
         await self._driver.changes.change("add", member, address)
@@ -266,8 +262,6 @@ class RaftEngine:
     async def transfer(self, member: str = "") -> str:
         self._check_usable()
         return await self._driver.changes.change("transfer", member)
-
-    # Lifecycle
 
     async def wait_ready(self) -> None:
         """Waits up to READY_S for this member to become leader."""

@@ -89,7 +89,7 @@ class SnapshotSender:
             return
         self._hold(effect.to, found.index)
         if self.tables is not None and self.tables.file.index and found.index not in self._copies:
-            if not self._copying and self.seconds() >= self._copy_after_s:  # else the core asks again
+            if not self._copying and self.seconds() >= self._copy_after_s:  # otherwise the core retries
                 self._copying = effect.to
                 self.spawn(self._copy(self.tables, replace(effect, index=found.index)))
             return

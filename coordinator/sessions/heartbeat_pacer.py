@@ -35,8 +35,9 @@ class HeartbeatPacer:
         self.update()
 
     def update(self) -> None:
-        """Counts the nodes of the log and not the sessions: after a restart they all return at once, and with several
-        coordinators any one may have to take them all."""
+        """Counts registered nodes, not sessions: all nodes reconnect at once after a restart, and any one coordinator
+        may have to serve them all.
+        """
         count = sum(node.state is not NodeState.LOST for node in self._nodes().values())
         interval_ms, self.cause = self._interval(count, self._load)
         if interval_ms != self.interval_ms:
@@ -48,7 +49,7 @@ class HeartbeatPacer:
         """Runs until cancelled."""
         while True:
             if self._interval(len(self._nodes()), Load(HALVINGS_MAX))[1] is IntervalCause.CONFIGURED:
-                self._load = Load()  # no load would change anything, so an idle coordinator is not woken to measure it
+                self._load = Load()  # load cannot affect the interval, so do not wake up to measure it
                 await asyncio.sleep(_WINDOW_MS / 1000)
             else:
                 self._load = self._load.after(await self._lateness_ms())

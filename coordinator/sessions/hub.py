@@ -169,8 +169,6 @@ class SessionHub:
         self._calls = TaskSet()
         self._closing = False
 
-    # Lifecycle
-
     async def start(self) -> None:
         """Starts watching the store and detecting failures. The return grace of ready nodes starts now."""
         self._detector.start()
@@ -199,8 +197,6 @@ class SessionHub:
             call.cancel()
         await asyncio.gather(*self._tasks, *self._calls, return_exceptions=True)
         self._tasks = []
-
-    # Sessions
 
     async def serve(
         self,
@@ -273,8 +269,6 @@ class SessionHub:
             self._ended(session, cause)
             await stream.close()
 
-    # Every node, wherever it is connected
-
     def live(self, node_id: str) -> LiveNode | None:
         """The node's latest status; None while it is disconnected."""
         return self._live_nodes.get(node_id)
@@ -294,8 +288,6 @@ class SessionHub:
     def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
         """Streams the status of the local sessions to a subscribing coordinator."""
         return self._announcer.observe()
-
-    # Channels
 
     async def open_channel(self, node_id: str, request: session_pb2.OpenChannel) -> Channel:
         """Opens a channel to a node, wherever it is connected; `request` gives its purpose, and its id is filled in.
@@ -341,8 +333,6 @@ class SessionHub:
         `NodeRemoved`)."""
         await self._admit(node_id)
         await self._channels.accept(node_id, stream)
-
-    # Session start and end
 
     async def _admit(self, node_id: str) -> None:
         if node_id in self._store.snapshot.state.nodes:

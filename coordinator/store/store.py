@@ -82,7 +82,7 @@ _TABLE_READERS = 3
 
 
 class Store(Generic[S]):
-    """See the module. Made by `Store.open`. Implements `engine.interface.StateHost` for its engine."""
+    """Created by `Store.open`. Implements `engine.interface.StateHost` for its engine."""
 
     def __init__(
         self,
@@ -240,8 +240,6 @@ class Store(Generic[S]):
         self.tables.start()
         self._snapshot_writer.start(self._running)
 
-    # Reading
-
     @property
     def snapshot(self) -> Snapshot[S]:
         """The newest state that is applied here. A read of it is linearizable after `read_barrier`."""
@@ -274,7 +272,7 @@ class Store(Generic[S]):
 
     @property
     def clock_stability(self) -> ClockStability:
-        """How long the fabric's time has run here without a jump, and how far it jumped."""
+        """Fabric time's latest jump on this member, and how long it has been stable."""
         return self._time.clock_stability
 
     def _learn_time(self, event: Event, *, following: bool) -> None:
@@ -292,8 +290,6 @@ class Store(Generic[S]):
     def seconds(self) -> Callable[[], float]:
         """The monotonic timer that durations are measured with; virtual in a simulation."""
         return self._seconds
-
-    # Writing
 
     async def propose(
         self,
@@ -358,8 +354,6 @@ class Store(Generic[S]):
             await self._snapshot_writer.write_now()
         return await engine.finish_purge(index)
 
-    # Engine status
-
     @property
     def _running(self) -> ConsensusEngine:
         assert self._engine is not None, "the store is not open yet"
@@ -376,7 +370,7 @@ class Store(Generic[S]):
 
     @property
     def leader_id(self) -> str:
-        """Id of the coordinator that leads, as far as this one knows, or ""."""
+        """The known leader's id, or ""."""
         return self._running.leader
 
     def status(self) -> EngineStatus:
@@ -462,8 +456,6 @@ class Store(Generic[S]):
         for event in filter(has_leader_time, newest):
             self._learn_time(event, following=False)
             break
-
-    # Lifecycle
 
     @property
     def failure(self) -> CloudlessError | None:

@@ -93,8 +93,10 @@ def replayed(directory: Path, *, trust_domain: str) -> Iterator[tuple[State, int
 
 
 def reset(directory: Path, *, force: bool = False) -> Path:
-    """Moves the tables aside, returns where to, and leaves empty ones that fit the newest snapshot. Raises Corrupt,
-    NotFound, FailedPrecondition (DataDirectoryInUse, OtherCoordinators), OSError."""
+    """Replaces the tables with empty ones that fit the newest snapshot. Returns the new path of the old ones.
+
+    Raises Corrupt, NotFound, FailedPrecondition (DataDirectoryInUse, OtherCoordinators), OSError.
+    """
     if not (directory / "wal").is_dir():
         raise NotFound(
             f"{directory} contains no log",

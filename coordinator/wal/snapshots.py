@@ -161,8 +161,6 @@ class Snapshots:
         )
         return tuple(sorted(found, reverse=True))
 
-    # Reading
-
     def read(self, index: int) -> StoredSnapshot:
         """One snapshot. Raises Corrupt, naming the file."""
         found, size = read_file(self._filesystem, self._directory / file_name(index), index=index)
@@ -195,8 +193,6 @@ class Snapshots:
             newest = sorted(self._good, reverse=True)[:KEEP]
             return min((newest[-1], *self._held)) if len(newest) == KEEP else 0
 
-    # Sending
-
     def hold(self, index: int) -> None:
         """Keeps this snapshot and the log after it until `release`, while it is being sent. May be nested."""
         with self._guard:
@@ -216,8 +212,6 @@ class Snapshots:
     def read_part(self, index: int, offset: int, length: int) -> bytes:
         """A range of the raw file; fewer bytes at its end. Raises FileNotFoundError if it was removed."""
         return self._filesystem.read(self._directory / file_name(index), offset=offset, length=length)
-
-    # Writing
 
     def save(self, snapshot: StoredSnapshot) -> int:
         """Writes a snapshot durably and removes all but the newest good ones. Returns its size in bytes. One thread at

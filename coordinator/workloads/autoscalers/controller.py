@@ -83,7 +83,7 @@ class AutoscalerLoop(LeaderLoop):
             (each.replica_id, each.container): ResourceAmounts(max(0, each.cpu_millis), max(0, each.memory_bytes))
             for answer in answers
             for each in answer.containers
-            if not each.error and each.replica_id in answer.replica_ids  # a node speaks for its own replicas only
+            if not each.error and each.replica_id in answer.replica_ids  # a node may report only on its own replicas
         }
         return Sample(used, began_at_ms)
 

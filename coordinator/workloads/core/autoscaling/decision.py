@@ -74,7 +74,7 @@ def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: Histor
 
 
 def is_worth_recording(before: AutoscalerStatus | None, after: AutoscalerStatus) -> bool:
-    """Whether a status is worth a log entry. Use fluctuates, and an idle fabric should not write all the time."""
+    """Whether a status is worth a log entry. Usage fluctuates, and an idle fabric should not write constantly."""
     if before is None or (before.replicas, before.message) != (after.replicas, after.message):
         return True
     if len(before.current) != len(after.current):

@@ -43,7 +43,6 @@ RESULTS_KEPT: Final = 10  # the newest terminated replicas kept per run
 
 
 def plan_runs(builder: PlanBuilder, deadlines: Deadlines) -> None:
-    """Plans all runs of the workload and their replicas."""
     _Runs(builder, deadlines).plan()
 
 
@@ -94,8 +93,6 @@ class _Runs:
         if mended == run or not stable_since_ms or not self._deadlines.passed(stable_since_ms + SURE_MS):
             return run
         return mended
-
-    # -- existing replicas --------------------------------------------------------------------------------
 
     def _sort(self) -> None:
         for replica in self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name):
@@ -151,8 +148,6 @@ class _Runs:
     def _may_run(self, replica: Replica) -> bool:
         return replica.status.phase not in of_runs.ENDED and bool(replica.node_id) and not self._is_away(replica)
 
-    # -- starting and ending runs -------------------------------------------------------------------------
-
     def _begin(self) -> None:
         record = self._record
         if record.spec.type is WorkloadType.CRON:
@@ -203,8 +198,6 @@ class _Runs:
         ended_ms = max(run.finished_at_ms for run in self._runs.values())
         ended_ms = max(ended_ms, self._deadlines.since(ended_ms))
         return self._deadlines.passed(ended_ms + self._completion.ttl_after_finished_ms)
-
-    # -- one run ------------------------------------------------------------------------------------------
 
     def _advance(self, run: JobRun) -> None:
         if self._spec.step is not None:
@@ -321,7 +314,7 @@ class _Runs:
         return self._planners[generation]
 
     def _clear(self, number: int) -> None:
-        """Stops what a finished run left, except for its results."""
+        """Stops a finished run's remaining replicas, except for its results."""
         run = self._runs[number]
         held = sorted(self._held[number], key=lambda r: (r.phase_since_ms, r.id), reverse=True)
         results = [replica for replica in held if of_runs.is_result(replica)]

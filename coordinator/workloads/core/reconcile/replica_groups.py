@@ -57,7 +57,7 @@ class Deadlines:
         return unknown_ms if began_ms > self.now_ms + AHEAD_MS else began_ms
 
     def long_past(self, stamp_ms: int, wait_ms: int) -> bool:
-        """Whether a wait from this stamp is over, and stays over while the clock runs on."""
+        """Whether a wait that began at this timestamp is over, and stays over as the clock advances."""
         return max(stamp_ms, self.clock_stability.corrected(stamp_ms, now_ms=self.now_ms)) + wait_ms <= self.now_ms
 
     def restamped(self, stamp_ms: int) -> int:
@@ -158,7 +158,7 @@ def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines
 
 
 def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:
-    """Whether it may only be between two crashes."""
+    """Whether the replica may be ready only between two crashes."""
     if ready.status.reason == CRASH_LOOP:
         return True
     restarted = ready.status.restart_count > 0
@@ -227,13 +227,12 @@ def owner_evicts(node: Node) -> bool:
 
 
 def must_leave(node: Node, spec: WorkloadSpec) -> bool:
-    """Whether the node no longer keeps replicas that run this spec: it drains, or evicts them."""
+    """Whether replicas of this spec must leave the node, because it drains or evicts them."""
     return node.draining or evicts(node, spec)
 
 
 def evicts(node: Node, spec: WorkloadSpec) -> bool:
-    """Whether the node stops replicas that run this spec: its owner wants it back, or it has a NoExecute taint for
-    them."""
+    """Whether the node evicts replicas of this spec: its owner reclaims it, or a NoExecute taint applies."""
     return owner_evicts(node) or any(
         taint.effect is TaintEffect.NO_EXECUTE and not tolerates(spec.placement.tolerations, taint)
         for taint in node.taints
@@ -250,8 +249,9 @@ def _backoff(record: WorkloadRecord) -> Backoff:
 
 
 def retry_at_ms(failed: Replica, record: WorkloadRecord) -> int:
-    """When a failed replica may be replaced: the first one at once, then after a delay that doubles with each failure
-    in a row, so that a replica that fails everywhere does not keep the fabric busy."""
+    """When a failed replica may be replaced: at once the first time, then with exponential backoff, so that a replica
+    that fails everywhere does not keep the fabric busy.
+    """
     attempts = next_attempt(failed, record) - 1
     if attempts <= 0:
         return failed.phase_since_ms
