@@ -86,7 +86,7 @@ def decoded(data: bytes | str, cls: type[T]) -> T:
 
 
 def answer(value: Mapping[str, Any] | str, *, status: int = 200) -> web.Response:
-    """A string is JSON already."""
+    """A string is sent as is: it must be JSON."""
     text = value if isinstance(value, str) else json.dumps(value)
     headers = {**DATA_HEADERS, **REFUSAL_HEADERS.get(status, {})}
     return web.Response(text=text, status=status, content_type="application/json", headers=headers)

@@ -36,7 +36,7 @@ class Host(Protocol):
         ...
 
     def is_named(self, name: str) -> bool:
-        """Whether a browser may address it by this host name or IP address."""
+        """Whether a browser may use this host name or IP address."""
         ...
 
     async def log_in(self, request: web.BaseRequest, secret: str) -> str:

@@ -96,7 +96,7 @@ class Console:
         route = request.method, path.removeprefix(PREFIX)
         if route in _WITHOUT_SESSION:
             return await _WITHOUT_SESSION[route](host, request)
-        # These three cannot have the header, and check the session by themselves.
+        # These three routes cannot send the CSRF header, so each checks the session itself.
         if route == ("GET", "streams"):
             return await self._sockets.serve(request, Hello, streams.run)
         if route == ("GET", "terminal"):

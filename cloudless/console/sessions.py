@@ -86,5 +86,5 @@ def set_cookie(request: web.BaseRequest, response: web.StreamResponse, kind: str
 
 
 def _name(request: web.BaseRequest, kind: str) -> str:
-    """With the port, so that consoles on one host do not replace each other's."""
+    """Includes the port, so that consoles on one host keep separate cookies."""
     return f"{'__Host-' if request.secure else ''}cloudless-{kind}{port_of(request)}"

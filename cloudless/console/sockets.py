@@ -62,7 +62,7 @@ class Sockets:
         return socket
 
     async def close(self, credential: str | None = None) -> None:
-        """Those of one credential, or all."""
+        """Closes the sockets of one credential, or all."""
         closing = [socket.close() for socket, owner in self._open.items() if credential in (None, owner)]
         await asyncio.gather(*closing)
 

@@ -36,7 +36,7 @@ class Resize(Form, frozen=True):
 
 
 async def run(exchange: Exchange, socket: web.WebSocketResponse, start: Start) -> None:
-    """Until the command exits, or the socket closes, which ends the command."""
+    """Runs until the command exits. Closing the socket terminates the command."""
     requests: asyncio.Queue[Any] = asyncio.Queue(_BACKLOG_MAX)
     begin = control_pb2.ExecStart(
         namespace=start.namespace or exchange.host.namespace,

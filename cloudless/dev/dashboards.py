@@ -360,7 +360,6 @@ DASHBOARDS: Final = (FABRIC, NODES, SCHEDULING, WORKLOADS, RAFT, NETWORK, RUNTIM
 
 
 def main(folder: Path) -> None:
-    """Writes each dashboard into a file of its own."""
     for dashboard in DASHBOARDS:
         text = json.dumps(build(dashboard), indent=2, ensure_ascii=False)
         (folder / f"{dashboard.name}.json").write_text(text + "\n")

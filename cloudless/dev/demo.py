@@ -203,7 +203,6 @@ def _pages(local: LocalFabric) -> list[tuple[str, str, str, str]]:
 
 
 def _page_text(page: str) -> str:
-    """The text of a page, without its markup."""
     body = re.sub(r"<title>.*?</title>|<[^>]*>", " ", page, flags=re.DOTALL)
     return " ".join(body.split())[:72]
 

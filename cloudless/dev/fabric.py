@@ -97,8 +97,6 @@ class LocalFabric:
         self._processes = directory / "processes.json"
         self._children: dict[str, subprocess.Popen[bytes]] = {}
 
-    # processes
-
     def started(self) -> dict[str, ProcessId]:
         """The processes that were started and not yet stopped, by name. Some may have exited."""
         if not self._processes.exists():
@@ -192,8 +190,6 @@ class LocalFabric:
         temporary.write_text(json.dumps({name: dataclasses.asdict(p) for name, p in processes.items()}))
         temporary.replace(self._processes)
 
-    # members
-
     @staticmethod
     def coordinator_process(coordinator_id: str) -> str:
         """The name of the coordinator's process and directory: `coordinator` for the first one."""
@@ -251,7 +247,7 @@ class LocalFabric:
         self.spawn(name, [*enter, str(self.programs / "cloudless-coordinator"), *_flags(flags)])
 
     def _new_port(self) -> int:
-        """For a listener of a coordinator's first start; 0: any."""
+        """The port for a listener at a coordinator's first start; 0: any."""
         return 0
 
     def start_coordinators(self, count: int, *, timeout_s: float = 60.0) -> list[str]:
@@ -365,8 +361,7 @@ class LocalFabric:
         return dict(json.loads(saved.read_text())) if saved.exists() else {}
 
     def start_agent(self, plan: AgentPlan) -> None:
-        """Starts an agent; enrols it first, with a token of its own, when it has no identity yet. One that runs is
-        left alone."""
+        """Starts an agent unless it is running. One without an identity is first enrolled with its own token."""
         data = self.directory / "agents" / plan.name
         token_file = data / "join.token"
         if not (data / "identity").exists() and not token_file.exists():
@@ -419,8 +414,6 @@ class LocalFabric:
             "runtime-bridge": f"{self.tag}{plan.index}",
             "runtime-subnet": f"{self.subnet_prefix}.{plan.index}.0/24",
         }
-
-    # Clients
 
     def scrape_targets(self) -> list[dict[str, Any]]:
         """The metrics addresses of all started processes, in Prometheus' `file_sd_config` format."""

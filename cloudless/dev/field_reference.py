@@ -29,7 +29,6 @@ An empty value is always accepted. Fields below an ignored or refused field shar
 
 
 def pages() -> dict[str, str]:
-    """The text of each page, by file name."""
     kinds = {**kubernetes_fields.KINDS, "any other kind": kubernetes_fields.OTHER_KINDS}
     kubernetes = ["## Kinds", "", *_rows("Kind", kinds), *_sections(kubernetes_fields.ROOTS)]
     return {

@@ -54,7 +54,6 @@ def by_instance(title: str, query: str, unit: str = "short", **options: Any) -> 
 
 
 def build(dashboard: Dashboard) -> dict[str, Any]:
-    """The dashboard as Grafana reads it."""
     return {
         "uid": f"cloudless-{dashboard.name}",
         "title": f"Cloudless / {dashboard.title}",

@@ -32,7 +32,6 @@ class ProcessId:
 
 
 def with_arguments(matches: Callable[[Sequence[str]], bool]) -> list[ProcessId]:
-    """Processes whose argument list matches."""
     found = []
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit():

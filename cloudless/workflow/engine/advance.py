@@ -81,8 +81,8 @@ def _drain(draft: RunDraft, crowded: bool) -> bool:
 
 
 def _large_fan_outs(draft: RunDraft) -> set[int]:
-    """In a large run, the fan-outs of which a task is queued or running. Their other items can wait for that, which is
-    better than an incident for lack of capacity."""
+    """In a large run, the fan-outs with a queued or running task. Their other items wait for it instead of raising a
+    capacity incident."""
     if draft.header.value_bytes <= limits.BYTES_PER_ADVANCE:
         return set()
     busy = (token for token in draft.tokens.values() if token.status in (Status.QUEUED, Status.RUNNING))

@@ -87,7 +87,7 @@ class RunDraft:
 
     @property
     def hidden_entry(self) -> str:
-        """The node of a run that is not one of the author's workflow, such as a direct inference; else empty."""
+        """The hidden node at which the run started, as for direct inference; else empty."""
         return next((each for each in self.origin.at if self.graph.nodes[each].hidden), "")
 
     def children(self, token_id: int) -> list[Token]:
@@ -153,8 +153,6 @@ class RunDraft:
             message = f"the run would have more than {limits.TOKENS_MAX} live tokens; start fewer steps at a time"
             raise Blocked("TooManyTokens", message, incident=True)
 
-    # Values
-
     def values(self, token_id: int) -> Mapping[str, str]:
         return self._values.get(token_id, {})
 
@@ -197,8 +195,6 @@ class RunDraft:
             message = "the step would write more than 1 MiB at once; set fewer or smaller variables in one step"
             raise Blocked("ChangeTooLarge", message, incident=True)
 
-    # Everything else
-
     def set_header(self, **fields: Any) -> None:
         self.header = replace(self.header, **fields)
 
@@ -231,7 +227,7 @@ class RunDraft:
         return bool(self._changed_tokens)
 
     def finish(self, *, paused: bool, earliest_ms: int) -> Advanced:
-        """`earliest_ms`: a paused run goes on then, and another is not woken before."""
+        """`earliest_ms`: when a paused run resumes; no run is woken earlier."""
         before = self._before
         times = [time for token in self.tokens.values() for time in (token.due_ms, token.deadline_ms) if time]
         self.set_header(

@@ -68,7 +68,7 @@ def token_of(draft: RunDraft, token_id: int) -> Token:
 
 
 def _task(draft: RunDraft, token_id: int, attempt: int, *, any_attempt: bool = False) -> tuple[Token, Work]:
-    """A work token whose attempt is still wanted."""
+    """The token and its work, if the attempt is still wanted."""
     token = token_of(draft, token_id)
     work = draft.node(token).work
     if work is None or token.role is Role.BODY:
@@ -207,7 +207,7 @@ def is_due(time_ms: int, now_ms: int) -> bool:
 
 
 def tick(draft: RunDraft, _: events.Tick) -> None:
-    """Fires in the order of the due times, and stops when the run must pause. The others are then still due."""
+    """Fires timers in order of due time until the run must pause. The rest stay due."""
     due = sorted(
         (time_ms, token.id)
         for token in draft.tokens.values()

@@ -40,7 +40,7 @@ def fire(draft: RunDraft, token: Token, event: str, failure: Failure | None = No
 
 
 def failed(draft: RunDraft, token: Token, hook: Node, cause: Failure) -> None:
-    """Notes that a hook was given up. The id of a notification's node begins with that of its step."""
+    """Records an abandoned hook. A notification's node id begins with its step's id."""
     failure = Failure(cause.code, cause.message[:_MESSAGE_CHARS_MAX], node=hook.id.rpartition(":")[0])
     draft.record(Type.HOOK_FAILED, token, error=error_json(failure))
     others = [each for each in draft.header.undelivered if each.node != failure.node]

@@ -27,7 +27,7 @@ def as_text(value: Any) -> str:
 
 
 def task_of(given: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The input of an `ai` step for that of direct inference, whose caller chooses neither server nor key."""
+    """Converts direct inference input to `ai` step input. The caller chooses neither server nor key."""
     if "request" not in given:
         return given
     request = given["request"] if isinstance(given["request"], dict) else {}

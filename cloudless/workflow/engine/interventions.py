@@ -229,7 +229,7 @@ def _revive(draft: RunDraft) -> Token:
 
 
 def _remaining_failure(draft: RunDraft) -> Failure | None:
-    """That of a step which is not run again, and still fails the run."""
+    """The failure of a step that is not rerun and still fails the run."""
     values = draft.values(ROOT_TOKEN)
     for node in draft.graph.members[ROOT]:
         state = values.get(STEP_STATE + node.id)

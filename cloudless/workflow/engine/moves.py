@@ -100,7 +100,7 @@ def visit(draft: RunDraft, token: Token) -> Token:
 
 
 def arm_boundaries(draft: RunDraft, token: Token, *, every: bool = True) -> None:
-    """Those that are not armed; without `every`, only the interrupting ones."""
+    """Arms the unarmed boundary events; without `every`, only interrupting ones."""
     armed = {each.node for each in draft.children(token.id)}
     for boundary in draft.graph.boundaries.get(token.node, ()):
         if boundary.wait is not None and boundary.id not in armed and (boundary.interrupting or every):
@@ -270,7 +270,7 @@ def _complete(draft: RunDraft, token: Token) -> None:
         outcomes.finish(draft, token, StepState.SUCCEEDED)
         return
     output = draft.values(token.id).get(OUTPUT, NULL)
-    # The output of work was checked when it came.
+    # A work node's output was checked on arrival.
     schema = node.schema if node.work is None else ""
     if schema and (why := schemas.violation(schema, output, Scope(draft, token).charge)) is not None:
         raise Blocked("InvalidOutput", f"the output does not match its schema: {why}")
@@ -320,7 +320,7 @@ def _check(draft: RunDraft, token: Token, node: Node) -> bool:
     draft.set_header(warnings=draft.header.warnings + len(results["warned"]))
     if results["failed"]:
         message = "; ".join([f"failed checks: {', '.join(results['failed'])}", *causes])
-        # To resolve its incident runs the step again: the same output would fail again.
+        # Resolving the incident reruns the step, since the same output would fail again.
         outcomes.give_up(draft, draft.update(token, stage=Stage.ATTEMPT), Failure("CheckFailed", message))
     return not results["failed"]
 

@@ -101,7 +101,7 @@ def close_if_empty(draft: RunDraft, scope: Token) -> None:
 
 
 def start_triggered(draft: RunDraft, scope: Token, nodes: Iterable[Node]) -> None:
-    """Starts or skips those of the nodes whose trigger rule is decided, and so on downstream."""
+    """Starts or skips each node whose trigger rule is decided, and so on downstream."""
     todo = deque(nodes)
     while todo:
         node, values = todo.popleft(), draft.values(scope.id)

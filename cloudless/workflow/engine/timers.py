@@ -33,7 +33,7 @@ def check(timer: Timer, value: Any) -> None:
 
 
 def duration_ms(text: str) -> int:
-    """Of a duration whose length does not depend on the calendar. Raises ExpressionError."""
+    """The duration must not depend on the calendar. Raises ExpressionError."""
     check(Timer.AFTER, text)
     duration = _duration(text.strip())
     if duration is None or duration.months or duration.microseconds < 0:

@@ -113,8 +113,6 @@ class Scope:
                 return json_values.decode(draft.values(item.parent)[ITEMS])[item.index]
         raise KeyError(name)
 
-    # Evaluation. Each method raises Blocked, naming `what`.
-
     def _evaluate(self, evaluate: Callable[[Value, Scope], T], value: Value, what: str) -> T:
         self.charge(_EVALUATION_COST)
         if self._draft.cost > limits.COST_MAX:
@@ -141,8 +139,8 @@ class Scope:
         return "" if value is None else as_name(self.value(value, what), what)
 
     def assignments(self, assignments: Sequence[Assignment], *, fresh: bool = False) -> dict[str, Any]:
-        """The variables that they give. Each sees those before it. One that sets a field keeps the other fields of the
-        variable, unless `fresh`, as in the input mappings of Camunda 8."""
+        """Evaluates assignments in order; each sees the earlier ones. Setting a field keeps the variable's other
+        fields, unless `fresh`, as in Camunda 8 input mappings."""
         found: dict[str, Any] = {}
         for assignment in assignments:
             target = assignment.target

@@ -44,7 +44,7 @@ _ARITHMETIC: Final = {
 
 @cached
 def parse(text: str) -> Program:
-    """Of one expression, or of text with several. Raises ExpressionError."""
+    """Parses one expression, or text with several. Raises ExpressionError."""
     text, at = text.strip(), 0
     parts: list[Tree] = []
     names: set[str] = set()

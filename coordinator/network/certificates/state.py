@@ -66,7 +66,7 @@ def find(state: State, host: str) -> HostCertificate | None:
 
 
 def stored_secret(state: State, record: HostCertificate) -> SecretRecord | None:
-    """None also if somebody has deleted or replaced the secret, whose contents are then not validated."""
+    """None also if the secret was deleted or replaced, since its contents are then unvalidated."""
     stored, found = record.stored, state.table(SecretRecord).get((NAMESPACE, certificate_secret(record.host)))
     if stored is None or found is None:
         return None

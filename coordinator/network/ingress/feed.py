@@ -187,7 +187,7 @@ class Link:
             running, self._running, self._sent, self._index_min = self._running, False, None, 0
             return [pb.IngressTable(revision=feed.store.snapshot.index)] if running else ()
         feed.labelled.add(self)
-        # The node may come from a coordinator that has shown it a later state than the last table here.
+        # The node's previous coordinator may have sent it a newer table than the last one built here.
         self._index_min = self._index_min or feed.store.snapshot.index
         parts = feed.parts(index_min=self._index_min)
         if parts is None or parts is self._sent:

@@ -18,7 +18,8 @@ CERTIFICATES_MAX: Final = 4000  # each is one of the fabric's 5,000 secrets
 
 
 def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) -> None:
-    """`specs`: all ingresses before the write. One that does not grow is always accepted. Raises ResourceExhausted."""
+    """`specs`: all ingresses before the write. An ingress that does not grow is always accepted. Raises
+    ResourceExhausted."""
     namespace, before = key[0], specs.get(key)
     own = [each for (other, _), each in specs.items() if other == namespace]
     _check(namespace, "ingresses", INGRESSES_MAX, used=len(specs), own=len(own), more=int(before is None))

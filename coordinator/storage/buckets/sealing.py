@@ -68,7 +68,7 @@ def _bucket_secret(state: State, envelope: Envelope, namespace: str, name: str) 
 
 
 def stored_secret(state: State, envelope: Envelope, access_key_id: str) -> str:
-    """Of a key that exists."""
+    """The access key must exist."""
     sealed = sealed_keys.find(state, secret_name(access_key_id))
     assert sealed is not None
     return envelope.open_key(sealed).decode()

@@ -62,7 +62,7 @@ def data_key_name(bucket: str) -> str:
 
 
 def bucket_named(state: State, name: str) -> Bucket | None:
-    """In whichever namespace it is. A stored bucket has its defaults filled in."""
+    """Searches all namespaces. A stored bucket has its defaults filled in."""
     key = sealed_keys.find(state, data_key_name(name))
     return None if key is None else state.table(Bucket)[key.namespace, name]
 
@@ -156,7 +156,7 @@ def _existing(state: State, namespace: str, name: str, uid: int) -> Bucket:
 
 
 def _workloads_using(state: State, namespace: str, name: str) -> list[str]:
-    """Those that name the bucket, or still have a replica of a generation that did."""
+    """The workloads that name the bucket, or still have a replica of a generation that did."""
     users = []
     for key, record in state.workloads.items():
         if key[0] == namespace:

@@ -28,7 +28,7 @@ _SESSIONS: Final[weakref.WeakKeyDictionary[SessionHub, StorageSessions]] = weakr
 
 
 def sessions_of(backend: Backend) -> StorageSessions:
-    """The one of this coordinator. Its `run` must be running."""
+    """This coordinator's instance. Its `run` must be running."""
     if backend.hub not in _SESSIONS:
         _SESSIONS[backend.hub] = StorageSessions(backend.store, backend.config.id)
     return _SESSIONS[backend.hub]

@@ -53,7 +53,7 @@ class StorageMaps:
         return self._probes.get(node_id, ())
 
     def since(self, known: int | None) -> pb.StorageMap:
-        """What leads from an earlier version, or from none, to this one."""
+        """The delta from an earlier version, or from none, to this one."""
         if known is not None and self.version - known > len(self._changes):
             known = None
         if known not in self._messages:

@@ -44,7 +44,7 @@ def role(state: State, node_id: str) -> tuple[bool, bool]:
 
 
 def is_absent(node: Node, now_ms: int) -> bool:
-    """Whether the node's agent is away, or says that it runs no storage process."""
+    """Whether the node's agent is offline or reports no storage process."""
     away = node.state is not NodeState.READY and now_ms - node.state_since_ms >= NODE_ABSENT_MS
     return away or not node.device.has_feature(STORAGE_FEATURE)
 
@@ -81,7 +81,7 @@ def reported(node: Node, request: Any, *, coordinator_id: str, probe: tuple[str,
 
 
 def differs(record: StorageNode | None, report: StorageNode) -> bool:
-    """Whether the report is worth a log entry. Usage is, once it has changed by a tenth, or by 2 % of the capacity."""
+    """Whether the report needs a log entry. Usage must change by 10 %, or by 2 % of the capacity."""
     if record is None:
         return True
     step = max(2**20, min(record.used_bytes // 10, record.capacity_bytes // 50))
@@ -122,7 +122,7 @@ def corrections(state: State, now_ms: int) -> Iterator[MarkStorageNode | RemoveS
         if record.coordinator_id:
             unreachable = _unreachable(record, [records["", each] for each in probers.get(node.id, ())])
         long_offline = bool(record.offline_since_ms) and now_ms - record.offline_since_ms >= GONE_AFTER_MS
-        # An empty holder that nobody reaches has never been one.
+        # An unreachable holder without data is gone at once.
         gone = (unreachable or not record.coordinator_id) and (long_offline or (unreachable and not record.used_bytes))
         disconnected = bool(record.coordinator_id) and is_absent(node, now_ms)
         if disconnected or (unreachable, gone) != (record.unreachable, record.gone):

@@ -170,7 +170,7 @@ class StorageSessions(LeaderLoop):
                 await self._store.propose(command, actor="system/storage-nodes")
 
     def _ended(self, state: State) -> list[MarkStorageNode]:
-        """For the sessions that the records place at this coordinator, and that it does not have."""
+        """Marks the sessions that are recorded at this coordinator but not open here."""
         now_s, records = asyncio.get_running_loop().time(), state.table(StorageNode)
         mine = (records[key] for key in sorted(records) if records[key].coordinator_id == self._id)
         missing = [record for record in mine if record.node_id not in self._sessions]

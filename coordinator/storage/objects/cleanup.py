@@ -101,7 +101,7 @@ def _releases(view: View, through: int) -> tuple[TrashRelease, ...]:
 
 
 def _receipts(view: View, through: int) -> int:
-    """The last entry whose receipts go next; 0: none."""
+    """The last log entry whose receipts are deleted next; 0: none."""
     ((entry,),) = view.query(
         "SELECT max(entry) FROM (SELECT entry FROM object_receipts WHERE entry <= ? ORDER BY entry LIMIT ?)",
         (through, ROWS_PER_ENTRY),

@@ -33,7 +33,7 @@ class StoredVersion:
 
     @property
     def visible(self) -> bool:
-        """Whether it is the latest version and no delete marker. Only such a one is in the table OBJECTS."""
+        """Whether it is the latest version and not a delete marker. Only these are in the table OBJECTS."""
         return bool(self.data) and not self.replaced_ms
 
 

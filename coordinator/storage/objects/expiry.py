@@ -71,7 +71,6 @@ class Expiry(LeaderLoop):
         log.error("objects.expiry_bug", exc_info=error)
 
     async def scan(self) -> None:
-        """One pass over all buckets."""
         buckets = self._store.snapshot.state.table(Bucket)
         names = sorted(name for name, bucket in buckets.items() if rules.active_rules(bucket))
         time_ms = await self._trusted_time(wanted=bool(names))
@@ -80,7 +79,7 @@ class Expiry(LeaderLoop):
                 await self._scan_range(name, buckets[name], table, prefix, time_ms)
 
     async def _trusted_time(self, *, wanted: bool) -> int:
-        """The time by which this pass judges; 0: there is no pass."""
+        """The time used for expiry in this pass; 0: skip the pass."""
         store, state = self._store, self._store.snapshot.state
         stored_ms, now_ms, now_s = ledger_of(state).expiry_time_ms, store.now_ms(), store.seconds()
         elapsed_ms, self._trusted_at_s = int(1000 * (now_s - self._trusted_at_s)), now_s

@@ -34,7 +34,7 @@ def clock_doubt(now_ms: int, clock_stability: ClockStability, nodes: Iterable[No
 
 def trusted_time(trusted_ms: int, *, now_ms: int, elapsed_ms: int) -> int:
     """The next trusted time. A clock that is years ahead after a restart looks like a long outage, and no check can
-    tell the two apart; so both are caught up with slowly."""
+    tell the two apart; so trusted time catches up slowly in both."""
     return max(trusted_ms, min(now_ms, trusted_ms + CATCH_UP * elapsed_ms)) if trusted_ms else now_ms
 
 
@@ -64,7 +64,7 @@ def upload_expired(bucket: Bucket, upload: StoredUpload, time_ms: int) -> bool:
 
 
 def expire_version(key: bytes, version_id: str, time_ms: int, draft: ObjectEdits) -> None:
-    """Judges again: the version, its tags or the rules may have changed since the scan."""
+    """Checks again: the version, its tags or the rules may have changed since the scan."""
     history = draft.history(key)
     version = history.find(version_id)
     if version is None or not version_expired(draft.bucket, version, time_ms):

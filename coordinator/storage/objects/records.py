@@ -44,7 +44,7 @@ def rank_of(version_id: str) -> int | None:
 
 
 def id_bytes(text: str) -> bytes:
-    """Of an upload id or a version id. Empty if it is malformed."""
+    """Decodes an upload id or a version id. Empty if it is malformed."""
     try:
         raw = bytes.fromhex(text)
     except ValueError:

@@ -53,7 +53,7 @@ def add_blob(draft: ObjectEdits, blob: PackedBlob) -> None:
 
 
 def _still_holds(node_id: str, ticket: int, context: BatchContext) -> bool:
-    """Not if the node was removed during the upload, or its disk was replaced."""
+    """False if the node was removed during the upload, or its disk was replaced."""
     record = storage_node(context.state, node_id)
     return node_id in context.holders and (record is None or record.disk_index <= ticket)
 

@@ -132,7 +132,7 @@ class _RepairTerm:
             await until(self._store, lambda: self._store.snapshot.state.table(RepairBatch) is not batches, TICK_S)
 
     def _quiet_s(self, state: State, fleet: Fleet) -> float:
-        """How long nothing becomes due, unless the state changes."""
+        """How long until work is due, unless the state changes."""
         config, record, now_ms = self._config, maintenance_of(state), self._store.now_ms()
         due_ms = [record.marked_at_ms + config.collection_interval_ms] if record.garbage else []
         for member in fleet.members.values():
@@ -238,7 +238,7 @@ class _RepairTerm:
         if len(queued.failed) > _FAILURES_MAX:
             return Plan()
         plan = planning.plan(chunk.name, chunk.size, chunk.copies, policy, fleet, now_ms=now_ms, failed=queued.failed)
-        # A chunk that is given up is no progress, so that the retries of a lasting failure become rare.
+        # Giving up a chunk is not progress, so retries of a lasting failure back off.
         if not plan.work:
             rest = planning.plan(chunk.name, chunk.size, chunk.copies, policy, fleet, now_ms=now_ms)
             self._worked |= not rest.work

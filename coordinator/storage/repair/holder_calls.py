@@ -148,8 +148,8 @@ class HolderCalls:
 
 
 def _needed(view: View, node_id: str, names: Sequence[bytes], fleet: Fleet) -> list[ChunkCopy]:
-    """Of files that have no valid row, those to record: they are back on a disk that had been replaced, or are copies
-    of a chunk that has too few."""
+    """The files without a valid row that must be recorded: those back on a replaced disk, and copies of a chunk that
+    has too few."""
     rows = {copy.name: copy for copy in queries.held_rows(view, node_id, names)}
     chunks = queries.chunks(view, [rows[name].chunk if name in rows else name for name in names])
     needed = []

@@ -103,7 +103,7 @@ def plan(
     usable = free if urgent else [member for member in free if not member.holder.metered]
     shards = _shard_set(rows.staying)
     spare = _shard_targets(rows, shards, usable, fleet) if _codable(policy, size) else None
-    # Only now: a failure must not change the form, or every retry would first undo the shards of the last.
+    # Filter only now: if a failure changed the form, each retry would first undo the previous one's shards.
     usable = [member for member in usable if member.holder.node_id not in failed]
     if spare is None:
         keep = _whole(rows.staying)

@@ -40,7 +40,7 @@ def page(view: View, after: bytes) -> tuple[list[Chunk], bytes | None]:
 
 
 def chunks(view: View, names: Sequence[bytes]) -> dict[bytes, Chunk]:
-    """Those of the named chunks that have a reference or a copy."""
+    """The named chunks that have a reference or a copy."""
     found: dict[bytes, Chunk] = {}
     for some, marks in _batches(names):
         found.update(_chunks(view, f"chunk IN ({marks})", some))

@@ -92,8 +92,8 @@ def has_started(replica: Replica) -> bool:
 
 
 def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports) -> Iterator[Stake]:
-    """The volumes on disk that are deleted with these replicas. Those are protected that hold what an application
-    wrote, unless a manifest declared them disposable: as `ephemeral`, or by making the workload a job."""
+    """The volumes on disk that are deleted with these replicas. Volumes with application data are protected, unless a
+    manifest declared them disposable: as `ephemeral`, or by making the workload a job."""
     for replica in replicas:
         spec = state.spec_of(replica)
         if spec is None:

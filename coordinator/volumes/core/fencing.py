@@ -23,7 +23,7 @@ def may_run(replica: Replica) -> bool:
     if replica.status.phase not in ENDED:
         return bool(replica.node_id)
     states = {container.state for container in replica.status.containers}
-    # One that is waiting may be about to start. A result stays for its logs, so nothing can wait until it is gone.
+    # A waiting one may be about to start. A finished replica stays for its logs, so nothing can await its removal.
     return "running" in states or ("waiting" in states and not is_result(replica))
 
 

@@ -26,7 +26,7 @@ _STEM_MAX: Final = 200  # leaves room for the suffix in a name
 
 
 def are_listed(state: State) -> bool:
-    """Before every coordinator applies entries so, a copy is recorded only if its name is free."""
+    """Until every coordinator supports this, a copy is recorded only if its name is free."""
     return versions.level(state) >= RESTORE_SCHEMA
 
 

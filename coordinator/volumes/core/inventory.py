@@ -136,7 +136,7 @@ def _with_volumes(state: State, namespace: str) -> Iterator[WorkloadRecord]:
 
 
 def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
-    """The volumes in a node's assignments. One that is deleted says so once no replica holds it."""
+    """The volumes in a node's assignments. One is marked deleted once no replica holds it."""
     return tuple(
         AssignedVolume(
             uid=volume.status.uid,

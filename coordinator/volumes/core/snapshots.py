@@ -30,7 +30,7 @@ def _by_volume(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[Key, tuple[Volume
 
 
 def snapshots_of(state: State, namespace: str, volume: str) -> tuple[VolumeSnapshot, ...]:
-    """Of every volume that has had this name: the pending ones, then the others from the oldest."""
+    """The snapshots of every volume that has had this name: pending first, then oldest first."""
     return _by_volume(state.table(VolumeSnapshot)).get((namespace, volume), ())
 
 
@@ -67,13 +67,13 @@ def unseal_repositories(t: Transition) -> int:
 
 
 def own_snapshots(state: State, volume: PersistentVolume) -> list[VolumeSnapshot]:
-    """Those that were begun on this volume, and not on an earlier one of its name, from the oldest."""
+    """The snapshots of this volume, not of an earlier one with its name, oldest first."""
     named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
     return [each for each in named if each.status.id and each.status.volume_created_at_ms == volume.created_at_ms]
 
 
 def is_usable(snapshot: VolumeSnapshot) -> bool:
-    """Whether a restore may begin from it. Those of a move are temporary, and need not be consistent."""
+    """Whether it can be restored. A move's snapshots are temporary and may be inconsistent."""
     status = snapshot.status
     return status.phase is SnapshotPhase.READY and not snapshot.deleting and status.trigger is not SnapshotTrigger.MOVE
 

@@ -186,7 +186,7 @@ def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
 
 
 def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
-    """That of the volume's earlier snapshots at its present destination, unless it is sealed, or a new one."""
+    """The repository of earlier snapshots at the volume's current destination; a new one if sealed or missing."""
     namespace, name = table.TABLE.key(volume)
     destination = volume.spec.snapshots.destination if volume.spec.snapshots else None
     seals = destination is not None and versions.level(t.state) >= table.RESTORE_SCHEMA

@@ -25,8 +25,9 @@ def obstacle(state: State, node: Node, namespace: str, name: str) -> str:
 def pruners(state: State, repository: VolumeRepository) -> list[str]:
     """The nodes that may prune it, Ready or not, the best first.
 
-    A node that has had the data is awaited. Without one, any node will do that could run the volume's users. If it has
-    no users, nothing says whom its owner trusts, and the data stays."""
+    A node that has had the data is awaited. Without one, any node will do that could run the volume's users. Without
+    users, no node is known to be trusted, and the data stays.
+    """
     namespace, snapshots = repository.metadata.namespace, stored_in(state, repository.metadata.name)
     name = snapshots[-1].spec.volume if snapshots else ""
     volume, known = state.table(PersistentVolume).get((namespace, name)), [repository.writer]

@@ -35,7 +35,7 @@ def companions(state: State, volume: PersistentVolume) -> list[PersistentVolume]
 
 
 def _steps(state: State, namespace: str) -> Iterator[WorkloadRecord]:
-    """Of each version that can still start a job."""
+    """The job steps of each version that can still start a job."""
     versions = state.table(WorkflowVersion)
     for key in sorted(key for key in versions if key[0] == namespace):
         version = versions[key]

@@ -85,7 +85,7 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
 
 
 def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[VolumeSnapshot]:
-    """Retention: of the scheduled ones, and only while there is a schedule. The one that a failover needs stays."""
+    """Retention covers only scheduled snapshots, while there is a schedule. One that a failover needs stays."""
     policy = volume.spec.snapshots
     if policy is None or not policy.schedule:
         return

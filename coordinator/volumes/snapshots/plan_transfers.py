@@ -49,7 +49,7 @@ def plan_transfers(state: State, key: Key, deadlines: Deadlines, *, index: int) 
     elif not has_transfer(volume):
         yield from _idle(state, volume, deadlines)
     elif undecided(volume) and restored_since(transfer_of(volume).id, index):
-        # It may have ended in either way since the backup, so either copy may have the newer writes.
+        # It may have succeeded or failed since the backup, so either copy may have the newer writes.
         yield _command(volume, TransferStep.FAIL, "the coordinators were restored from a backup")
     elif (members := rules.members_of(state, volume))[0].metadata.name != key[1]:
         deadlines.passed(deadlines.now_ms + _RECHECK_MS)  # the first may be deleted
@@ -77,7 +77,7 @@ def _leftover(state: State, copy: PersistentVolume, index: int) -> Iterator[Comm
 
 
 def _has_failed_over(volume: PersistentVolume) -> bool:
-    """Then an old copy that was still waiting for a confirmation may be newer than the volume's contents."""
+    """If so, an old copy that still awaited confirmation may be newer than the volume's contents."""
     transfer = volume.status.transfer
     switched = (TransferPhase.STARTING, TransferPhase.DONE)
     return transfer is not None and transfer.kind is FAILOVER and transfer.phase in switched
@@ -100,9 +100,6 @@ def _advance(state: State, members: Members, deadlines: Deadlines) -> Iterator[C
 def _command(volume: PersistentVolume, step: TransferStep, message: str = "", to_node: str = "") -> Command:
     transfer, metadata = transfer_of(volume), volume.metadata
     return AdvanceVolumeTransfer(metadata.namespace, metadata.name, transfer.id, transfer.phase, step, to_node, message)
-
-
-# -- starting automatically -------------------------------------------------------------------------------
 
 
 def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
@@ -151,9 +148,6 @@ def _is_copying(state: State, volume: PersistentVolume) -> bool:
     return transfer is not None and transfer.phase is TransferPhase.COPYING and not rules.is_filled(state, volume)
 
 
-# -- failing ----------------------------------------------------------------------------------------------
-
-
 def _failure(state: State, members: Members, deadlines: Deadlines) -> str:
     """Why the transfer cannot go on; empty if it can."""
     transfer = transfer_of(members[0])
@@ -190,7 +184,7 @@ def _source_failure(state: State, members: Members, deadlines: Deadlines) -> str
 
 
 def _absence(state: State, node_id: str, members: Members, deadlines: Deadlines) -> str:
-    """A copy ahead waits until the node is lost, as nothing else waits for it."""
+    """A background copy blocks nothing, so it waits until the node is lost."""
     node = state.nodes.get(node_id)
     if node is None:
         return f"node {node_id} was removed"
@@ -219,9 +213,6 @@ def _copy_failure(state: State, volume: PersistentVolume, deadlines: Deadlines) 
 
 def _snapshot(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
     return state.table(VolumeSnapshot).get((volume.metadata.namespace, transfer_of(volume).snapshot))
-
-
-# -- steps ------------------------------------------------------------------------------------------------
 
 
 def _waiting(state: State, members: Members, deadlines: Deadlines) -> tuple[Step | None, str]:

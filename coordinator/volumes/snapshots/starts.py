@@ -73,8 +73,7 @@ def failover(
     snapshot: str = "",
     skip_lease: bool = False,
 ) -> StartVolumeTransfer:
-    """Of the volume and the unavailable ones that go with it. `snapshot` is for this volume; the others use their
-    latest."""
+    """Includes the volume's unavailable companions. `snapshot` is for this volume; the others use their latest."""
     members = [
         each
         for each in group_of(state, volume)
@@ -109,7 +108,7 @@ def failover_target(state: State, members: Members, to_node: str) -> Target:
 
 
 def _fence_ms(state: State, members: Members) -> int:
-    """After how long an absence a node whose agent runs has stopped the replicas; 0: they have no volume lease."""
+    """How long a disconnected agent takes to stop the replicas; 0: they have no volume lease."""
     leased_ms = max(map(lease_ms, members))
     specs = [spec for replica in rules.attached(state, members) if (spec := state.spec_of(replica)) is not None]
     if not leased_ms or not specs:

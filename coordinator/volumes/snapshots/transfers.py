@@ -59,8 +59,6 @@ from cloudless.resources.volume.transfer import (
 )
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeSnapshot
 
-# -- starting ---------------------------------------------------------------------------------------------
-
 
 def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
     kind, names = command.kind, command.volumes
@@ -158,9 +156,6 @@ def _check_target(state: State, node_id: str, size_bytes: int) -> None:
             reason="NoVolumeSpace",
             remedy="delete a volume there, or ask the owner to raise owner.disk",
         )
-
-
-# -- steps ------------------------------------------------------------------------------------------------
 
 
 def advance_transfer(t: Transition, command: AdvanceVolumeTransfer) -> ApplyResult:

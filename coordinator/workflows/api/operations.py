@@ -1,4 +1,4 @@
-"""What operators do to runs. Each function returns the run afterwards; `advance` decides what is allowed."""
+"""Operator actions on runs. Each function returns the updated run; `advance` decides what is allowed."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class OperationResult:
-    """`repeated`: an earlier request has done it."""
+    """`repeated`: an earlier copy of the request made the change."""
 
     graph: Graph
     run: Run

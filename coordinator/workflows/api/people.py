@@ -23,7 +23,7 @@ _PERSONAL: Final = ("user/", "oidc/")
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """`operator`, `admin` and `viewer`: their roles in the task's namespace."""
+    """`operator`, `admin` and `viewer`: the user's roles in the task's namespace."""
 
     actor: str
     groups: Collection[str] = ()
@@ -59,7 +59,7 @@ class Person:
 
 @dataclass(frozen=True, slots=True)
 class TaskSelector:
-    """Chooses one of the open tasks of a run that a person may see. Empty fields match all."""
+    """Selects one of a run's open tasks that a user may see. Empty fields match all."""
 
     token: int = 0
     step: str = ""

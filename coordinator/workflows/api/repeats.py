@@ -27,7 +27,7 @@ _decode: Final = msgspec.json.Decoder(tuple[int, int, list[tuple[str, int, str]]
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """`first_sent_ms`: in fabric time, if the client says that this is a repeat."""
+    """`first_sent_ms`: in fabric time, if the client marks this as a retry."""
 
     digest: str
     first_sent_ms: int | None = None
@@ -41,7 +41,7 @@ def digest(*parts: bytes) -> str:
 
 
 def once(transaction: Transaction, request: Request | None, act: Callable[[], str]) -> str:
-    """What `act` answers, or has answered to the same request before. Keep the answer short."""
+    """The result of `act`, or its stored result for the same request. Keep it short."""
     if request is None:
         return act()
     name = f"request/{int(request.digest[:8], 16) % SLOTS}"

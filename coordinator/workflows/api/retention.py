@@ -57,7 +57,7 @@ def expired_runs(view: View, now_ms: int) -> tuple[DeletedRun, ...]:
 
 
 def unused_versions(view: View, state: State, now_ms: int, after: int) -> tuple[tuple[DeletedVersion, ...], int]:
-    """Those after the uid `after`, and the last uid that was examined, or 0 at the end. `state` is not newer than
+    """The versions after uid `after`, and the last uid that was examined, or 0 at the end. `state` is not newer than
     `view`: a version that it lacks gets no new run."""
     rows = view.query(
         "SELECT namespace, name, uid, created_ms FROM workflow_versions WHERE uid > ? ORDER BY uid LIMIT ?",

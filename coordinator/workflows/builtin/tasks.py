@@ -133,7 +133,7 @@ def secrets_of(work: Work) -> dict[str, str]:
 
 
 def _task(graph: Graph, run: Run, attempt: Any) -> tuple[Token, Work]:
-    """The key tells the task from one that has its numbers after a restore."""
+    """The key distinguishes the task from one that reuses its numbers after a restore."""
     token = run.tokens.get(attempt.token)
     work = None if token is None else graph.nodes[token.node].work
     if token is None or work is None or work.executor is not Executor.BUILTIN:

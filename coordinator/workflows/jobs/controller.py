@@ -90,7 +90,6 @@ class StepJobController(LeaderLoop):
             self._watch = None
 
     def _catch_up(self) -> None:
-        """Brings `_jobs` up to the current state."""
         state = self._store.snapshot.state
         if self._listed:
             self._watch = self._watch or self._store.watch()

@@ -19,7 +19,7 @@ from cloudless.errors import ResourceExhausted
 from cloudless.workflow.engine import limits
 
 GROWTH_FACTOR: Final = 7  # a namespace that is alone may grow to seven eighths of the pool
-# Divisors of the pool's bytes. Whatever others hold, a namespace may start runs below the one and grow to the other.
+# Divisors of the pool's bytes: a namespace's guaranteed shares for starting runs and for growing them.
 _START_FLOOR: Final = 256
 _GROWTH_FLOOR: Final = 32
 
@@ -82,8 +82,8 @@ def is_crowded(use: RunUsage) -> bool:
 
 
 def growth_bytes(use: RunUsage) -> int:
-    """How much the namespace's runs may grow. Up to an equal part of the pool that does not depend on what the others
-    hold, so the pool can be exceeded until their runs have finished."""
+    """How much the namespace's runs may grow. An equal share of the pool is guaranteed whatever others hold, so the
+    pool can be exceeded until their runs finish."""
     pool = limits.LIVE_BYTES_MAX
     assured = pool // min(max(use.namespaces, 2), _GROWTH_FLOOR)
     return max(assured - use.own_bytes, shares.room(pool, used=use.bytes, own=use.own_bytes, factor=GROWTH_FACTOR))

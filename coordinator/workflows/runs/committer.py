@@ -35,7 +35,7 @@ TRANSACTIONS_MAX: Final = 128
 WAITING_MAX: Final = 4096  # of a namespace that is alone
 ATTEMPTS_MAX: Final = 200
 ROUND_UNITS: Final = 6000  # after so much work on the event loop, a batch takes no further decision
-# Divides the allowance in a namespace that has deferred decisions: what one spends before it is deferred is wasted.
+# Divides the allowance in a namespace with deferred decisions, since work done before a deferral is wasted.
 BUSY_DIVISOR: Final = 6
 
 
@@ -109,8 +109,8 @@ class _OperationQueue:
 
 
 class Committer:
-    """`extend` may add to a decided transaction, and returns what is told whether it was applied. `on_commit` gets the
-    changes that this coordinator has committed, for metrics and spans. Event loop only."""
+    """`extend` may add to a decided transaction, and returns a callback for whether it was applied. `on_commit` gets
+    the changes that this coordinator has committed, for metrics and spans. Event loop only."""
 
     def __init__(
         self,

@@ -23,7 +23,7 @@ class Deferred(BaseException):
 
 
 class Held(BaseException):
-    """Another decision's computation is about this run. To change the run now would waste it."""
+    """A deferred computation is using this run. Changing the run now would waste it."""
 
     def __init__(self, run_id: int) -> None:
         self.run_id = run_id

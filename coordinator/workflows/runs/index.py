@@ -69,7 +69,7 @@ class RunIndex:
         return self._buckets.get(bucket, ())
 
     def buckets(self, kind: str) -> list[Bucket]:
-        """Those that have members. It scans all buckets."""
+        """The non-empty buckets. Scans all buckets."""
         return [bucket for bucket in self._buckets if bucket[0] == kind]
 
     def next_timer_ms(self) -> int | None:

@@ -42,7 +42,7 @@ def observe(transaction: Transaction, _graph: Graph, _before: Run | None, advanc
     for record in advanced.history:
         if record.type == Type.STEP_SUCCEEDED and record.node in nodes:
             detail = json_values.decode(record.detail or "{}")
-            # A caught error is not good. In a repeated step, `output` is that of one item, and so is `previous`.
+            # A caught error does not count. In a repeated step, `output` is that of one item, and so is `previous`.
             if "error" not in detail and detail.get("role") != Role.BODY:
                 good[record.node] = json_values.encode(detail.get("output"))
     for node, text in good.items():

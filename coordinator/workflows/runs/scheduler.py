@@ -82,7 +82,7 @@ class RunScheduler(LeaderLoop):
         return sleep_s(self._engine.index.next_timer_ms(), now_ms=store.now_ms())
 
     def _take_work(self, now_ms: int) -> list[RunKey]:
-        """A run that is busy is passed over: `_work` puts it back when it ends."""
+        """Skips busy runs: `_work` requeues each when it ends."""
         self._sort_due(now_ms)
         found = list[RunKey]()
         busy, sending, turns = (Counter(key[0] for key in keys) for keys in (self._busy, self._sending, self._turns))

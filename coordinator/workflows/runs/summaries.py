@@ -59,5 +59,5 @@ def events(run: Run, history: Sequence[HistoryRecord]) -> tuple[RunEvent, ...]:
 
 
 def undelivered_step(record: HistoryRecord) -> str:
-    """Of a record of the type HOOK_FAILED. Empty for a lineage event."""
+    """Takes a HOOK_FAILED record. Empty for a lineage event."""
     return str(json_values.decode(record.detail)["error"]["step"])

@@ -137,8 +137,6 @@ class Transaction:
             return True
         return any(count and self.refusal(namespace) for namespace, count in self.started.items())
 
-    # Admission
-
     def refusal(self, namespace: str, *, called: bool = False) -> ResourceExhausted | None:
         return admission.refusal(self._use(namespace), runs_limit(self.state, namespace), called=called)
 
@@ -162,8 +160,6 @@ class Transaction:
             namespaces=len(tally.runs) + (namespace not in tally.runs),
         )
 
-    # Runs
-
     def _find(self, namespace: str, run_id: int) -> PendingRun | None:
         found = self.runs.get(run_id)
         if found is None and run_id in self.batch.runs:
@@ -181,7 +177,7 @@ class Transaction:
         return None if found is None else found.run
 
     def version(self, run: Run) -> WorkflowVersion:
-        """Of a run that this transaction has returned."""
+        """`run` must come from this transaction."""
         found = self.runs.get(run.id) or self._find(run.header.origin.namespace, run.id)
         assert found is not None
         return found.version
@@ -225,7 +221,7 @@ class Transaction:
         return advanced
 
     def _repeatable(self, event: events.Event) -> events.Event:
-        """The event without what differs each time that its decision is made."""
+        """The event without the fields that change when its decision is repeated."""
         if not isinstance(event, events.Start):
             return event
         date_ms = 0 if event.origin.date_ms == self.now_ms else event.origin.date_ms

@@ -276,7 +276,7 @@ class Datasets:
 
 
 def _described(known: lineage.Lineage, names: list[str]) -> list[lineage_pb2.Dataset]:
-    """As many of the first as a response holds."""
+    """The leading datasets that fit into one response."""
     found, size_bytes = [], 0
     for name in names:
         if size_bytes > _DATASETS_BYTES_MAX:

@@ -86,7 +86,7 @@ class Catalog:
         return self._workflows.get((namespace, name)) or Workflow()
 
     def items(self, current: WorkflowVersion, kind: str) -> list[str]:
-        """Of the workflow's records of that kind, in no particular order."""
+        """The items of the workflow's records of that kind, unordered."""
         names = map(records.parse, self.workflow(current.namespace, current.name).records.get(kind, ()))
         return [name.item for name in names if name is not None and name.first_uid == current.first_uid]
 
@@ -221,7 +221,7 @@ class Catalog:
         self._forget_if_unused(key)
 
     def workflow_of(self, namespace: str, run_id: int) -> str:
-        """Of an unfinished run; else empty."""
+        """Empty unless the run is unfinished."""
         return self._runs.get((namespace, run_id), ("", 0))[0]
 
 

@@ -45,7 +45,6 @@ class Correlation:
         self._subscriptions: dict[str, tuple[int, int]] | None = None
 
     def drain(self) -> None:
-        """Offers the buffered messages."""
         transaction, namespace = self._transaction, self._namespace
         for number, indexed in self._catalog.buffer.of(self._topic):
             if self.cut_short:

@@ -49,7 +49,7 @@ def constant(value: Value | None, now_ms: int = 0) -> Any:
 
 
 def no_input(version: WorkflowVersion) -> str:
-    """The input of a run that nobody gave one: null, or an empty object if the workflow's schema refuses null."""
+    """The default input of a run: null, or an empty object if the workflow's schema refuses null."""
     schema = graph_of(version).root.schema
     return "{}" if schema and schemas.violation(schema, json_values.NULL) is not None else json_values.NULL
 

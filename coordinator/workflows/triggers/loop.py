@@ -125,7 +125,7 @@ class TriggerLoop(LeaderLoop):
         self.wake()
 
     async def _reconcile(self, subject: Subject) -> int | None:
-        """Does the subject's work, and returns the time of its next; None: only a change can bring more."""
+        """Does the subject's work. Returns when it is next due; None: only after a change."""
         engine, catalog = self._engine, self._catalog
         if subject.kind == records.SCHEDULE:
             return await schedules.work(engine, catalog, subject)

@@ -1,4 +1,4 @@
-"""The health of workflows that nobody starts by hand, and whose failures nobody would otherwise see."""
+"""The health of automatically started workflows, whose failures would otherwise go unnoticed."""
 
 from __future__ import annotations
 

@@ -158,7 +158,7 @@ _library_is_valid: Final = _Validator.is_valid
 
 
 def _evolve(self: Any, *, schema: Any, _resolver: Any = None) -> Any:
-    """The library's own changes to another class where a subschema has `$schema`."""
+    """The library's version switches class when a subschema has `$schema`."""
     work = _WORK.get()
     work.meter.spend(_SUBSCHEMA_COST + _entries(schema) // 4 + work.surcharge)
     schema = _NOTHING if schema is False else schema

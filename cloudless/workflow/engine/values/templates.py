@@ -59,7 +59,7 @@ _split_cached: Final = lru_cache(2048)(_split)
 
 
 def _end(text: str, at: int) -> int:
-    """Where the `}}` is that closes an expression; those of its maps, strings and comments do not."""
+    """The position of the closing `}}`, ignoring any in maps, strings and comments."""
     depth = 0
     while found := _MARK.search(text, at):
         mark, at = found[0], found.end()
@@ -102,7 +102,7 @@ def _is_one(parts: tuple[str, ...]) -> bool:
 
 
 def strings(template: Any) -> Iterator[str]:
-    """Those that are not the same as their value."""
+    """Yields the strings that need template expansion."""
     todo = [template]
     while todo:
         each = todo.pop()

@@ -23,7 +23,7 @@ _OPERATORS: Final = frozenset({"!_", "-_", "_[_]", "_[?_]", *(f"_{sign}_" for si
 
 
 class Program(NamedTuple):
-    """Besides those of `syntax`, the tree has the kinds local, fact and table."""
+    """The tree has the node kinds of `syntax`, plus local, fact and table."""
 
     tree: Tree
     references: References

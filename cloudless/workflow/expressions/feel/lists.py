@@ -81,7 +81,7 @@ def _index_of(meter: Meter, items: list[Any], match: Any) -> list[Decimal]:
 
 
 def _groups(meter: Meter, items: list[Any]) -> list[list[Any]]:
-    """The items that equal each other, in the order of their first."""
+    """Groups equal items, in order of first occurrence."""
     groups: list[list[Any]] = []
     candidates: dict[str, list[list[Any]]] = {}
     for item in items:

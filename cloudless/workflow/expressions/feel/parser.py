@@ -166,7 +166,7 @@ class _Parser(Cursor):
         return " ".join(words), self._expression()
 
     def _words(self) -> list[str]:
-        """Those that come next."""
+        """Peeks at the next words."""
         words: list[str] = []
         while len(words) < _WORDS_MAX and self.peek(len(words)).kind == "word":
             words.append(self.peek(len(words)).text)

@@ -13,7 +13,7 @@ from cloudless.workflow.expressions.feel.builtin import builtin, require
 from cloudless.workflow.expressions.feel.values import DECIMAL, Months, duration_of, text_of, whole
 from cloudless.workflow.expressions.meter import Meter
 
-# Those of `calendar` follow the locale.
+# The names in `calendar` depend on the locale.
 _DAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _MONTHS: Final = (
     "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November",

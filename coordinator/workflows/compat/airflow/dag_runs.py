@@ -84,7 +84,7 @@ async def trigger(exchange: Exchange) -> Reply:
     date_ms = parameters.time_ms("body", "logical_date", given["logical_date"]) if "logical_date" in given else None
     if date_ms is not None and not 0 <= date_ms < 2**47:
         raise unsupported("body", "logical_date", "give a date between 1970 and 6000")
-    # Airflow has one run for each logical date. Without an id of its own, the key gives the same.
+    # Airflow has one run per logical date. Without a run id, the key enforces that.
     key = given.get("dag_run_id") or ("" if date_ms is None else start_key("manual", date_ms))
     if key and (key == ALL or not _RUN_ID.fullmatch(key)):
         raise Refusal(400, f"The run_id provided '{key[:250]}' does not match regex pattern '^{_RUN_ID.pattern}$'")

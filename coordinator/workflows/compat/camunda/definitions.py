@@ -50,7 +50,7 @@ def process_fields(process_id: str, *, version: int, generation: int) -> Item:
 
 
 class Definitions:
-    """Those that one request has looked up."""
+    """Caches the definitions that one request looks up."""
 
     def __init__(self, exchange: Exchange) -> None:
         self._exchange = exchange
