@@ -69,7 +69,7 @@ soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests
 	@SOAK=1 ALL=1 scripts/test
 	@$(MAKE) --no-print-directory test-pipeline
 	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)
-	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_access_goes_astray
+	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_invalid_memory_access
 	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(SOAK_RAFT_SEEDS)
 	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(SOAK_TABLE_SEEDS)
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SOAK_SEEDS) --keep-going

@@ -1,7 +1,6 @@
-"""Backups of three real coordinators under a steady stream of writes, and a new cluster that is begun from one of them
-where the old one stood: the state is that of the backup's entry, bit for bit, everything that was acknowledged before
-the backup began is in it, and a real agent comes back by itself with its processes. And without any backup: one that
-survives the others goes on with all that was acknowledged.
+"""Backups of three real coordinators under writes, restored to a new cluster at the same addresses. The state equals
+that at the backup's entry and includes every earlier acknowledged write, and a real agent reconnects with its
+processes. Without a backup, a sole survivor recovers with all acknowledged writes.
 
 CHAOS_ROUNDS sets how many backups are taken (three in the gate at least).
 """
@@ -136,7 +135,7 @@ def check_damaged_ones_are_refused(fabric: LocalFabric, good: Path, folder: Path
         assert not target.exists() or not list(target.iterdir()), f"seed {SEED}: {what}"
 
 
-def test_backups_under_load_and_a_new_cluster_from_one(fabric, tmp_path):
+def test_backups_under_load_restore_to_a_new_cluster(fabric, tmp_path):
     print(f"CHAOS_SEED={SEED}")
     apply(fabric, "kept", KEPT, replicas=2)
     pids = sleepers(KEPT)
@@ -210,7 +209,7 @@ def test_backups_under_load_and_a_new_cluster_from_one(fabric, tmp_path):
     assert not sleepers(KEPT)
 
 
-def test_one_of_three_survives_and_goes_on_with_everything(fabric):
+def test_sole_survivor_of_three_recovers_with_all_data(fabric):
     apply(fabric, "kept", KEPT, replicas=2)
     pids = sleepers(KEPT)
     writers = Writers(fabric, count=4)

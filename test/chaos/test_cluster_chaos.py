@@ -200,7 +200,7 @@ def test_the_leader_is_frozen(cluster):
         cluster.writers.wait_for_more(10)
 
 
-def test_the_coordinators_are_cut_apart(cluster):
+def test_coordinator_partition(cluster):
     for _ in range(ROUNDS):
         cluster.pause()
         alone = cluster.rng.choice((cluster.fabric.leader(), *IDS))
@@ -214,7 +214,7 @@ def test_the_coordinators_are_cut_apart(cluster):
         cluster.writers.wait_for_more(10)
 
 
-def test_one_way_is_cut(cluster):
+def test_one_way_partition(cluster):
     for _ in range(ROUNDS):
         cluster.pause()
         leader = cluster.fabric.leader()

@@ -1,7 +1,6 @@
-"""Coordinators come and go under a steady stream of writes, by the commands that a person uses, on real processes:
-three become five and three again, one that lost its disk is replaced, the leader is removed. No write fails, none is
-lost, none is done twice, and every coordinator ends with the same state. And who knocks at a member listener without
-being a member is turned away and named in the events.
+"""Membership changes through the CLI on real processes under writes: growing to five and shrinking to three, replacing
+a member that lost its disk, and removing the leader. No write fails, is lost or is applied twice, and all coordinators
+end with the same state. A non-member at the member listener is refused and recorded in an event.
 
 CHAOS_ROUNDS sets the rounds of each (one in the gate), CHAOS_SEED whom it strikes.
 """
@@ -139,7 +138,7 @@ def operator(fabric):
         started.writers.ask_to_stop()
 
 
-def test_one_that_lost_its_disk_is_replaced(operator):
+def test_member_with_a_lost_disk_is_replaced(operator):
     fabric = operator.fabric
     for _ in range(ROUNDS):
         lost = operator.rng.choice([name for name in operator.ids() if name != "c1"])  # whom the tokens name
@@ -162,7 +161,7 @@ def test_one_that_lost_its_disk_is_replaced(operator):
         assert len(operator.ids()) == 3
 
 
-def test_three_become_five_and_three_again(operator):
+def test_cluster_grows_to_five_members_and_shrinks_to_three(operator):
     for _ in range(ROUNDS):
         for _ in range(2):
             operator.add()
@@ -182,7 +181,7 @@ def test_three_become_five_and_three_again(operator):
         assert len(operator.ids()) == 3
 
 
-def test_who_is_refused_at_the_member_listener_is_seen_in_the_events(fabric, tmp_path):
+def test_member_listener_refusal_is_recorded_as_an_event(fabric, tmp_path):
     """A follower under another's id, a stranger with the right names, a node."""
     leader = fabric.leader()
     status = fabric.status(leader)

@@ -1,4 +1,4 @@
-"""A real coordinator whose disk is full or damaged: it refuses clearly, loses nothing, and says what to do."""
+"""A real coordinator with a full or damaged disk refuses clearly, loses nothing and gives a hint."""
 
 import ctypes
 import errno
@@ -33,7 +33,7 @@ def records(segment):
     return segment.read_bytes().rstrip(b"\0")
 
 
-def test_a_cut_tail_is_taken_off_and_a_hole_in_the_middle_refuses_to_start(fabric):
+def test_torn_tail_is_truncated_and_mid_log_corruption_prevents_start(fabric):
     fabric.start_coordinator()
     for _ in range(40):
         fabric.ctl("token", "create", "--node", "n-*")
@@ -73,7 +73,7 @@ def _fill(file):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting a small disk needs root")
-def test_a_full_disk_refuses_writes_and_goes_on_when_there_is_room(fabric):
+def test_full_disk_refuses_writes_until_space_is_freed(fabric):
     data = fabric.directory / "coordinator"
     data.mkdir(parents=True)
     libc = ctypes.CDLL(None, use_errno=True)

@@ -1,7 +1,6 @@
-"""Clients write, compare, delete, read and watch through three real coordinators at once while the leader is killed,
-frozen, cut off, asked to hand over or removed. Whatever they were answered could have come from one coordinator that
-does one thing at a time: the histories are linearizable, a write is done once or, where that was said, not at all, and
-watches that went on elsewhere have neither a gap nor a repetition.
+"""Concurrent clients write, compare, delete, read and watch through three real coordinators while the leader is killed,
+frozen, partitioned, transferred or removed. Histories are linearizable, a write is applied once or, if so reported, not
+at all, and resumed watches have no gaps or duplicates.
 
 Each coordinator runs on a host of its own (a network namespace). CHAOS_ROUNDS sets how many histories each fault gets,
 CHAOS_SEED what happens in them.
@@ -179,7 +178,7 @@ FAULTS: dict[str, Callable[[Cluster, Clients], None]] = {
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_what_clients_see_could_have_come_from_one_coordinator(cluster: Cluster, fault: str) -> None:
+def test_client_histories_are_linearizable(cluster: Cluster, fault: str) -> None:
     print(f"CHAOS_SEED={SEED}")
     for _ in range(ROUNDS):
         history = History()

@@ -1,5 +1,5 @@
-"""A service of three behind a load generator, on devices of their own, with real containers: rolling, canary and
-blue-green updates and a drain cost no request, and a version that never becomes ready goes away by itself.
+"""A service of three real containers on separate devices, under load: rolling, canary and blue-green updates and a
+drain drop no request, and a version that never becomes ready is rolled back.
 
 The load generator does what a load balancer in front of the devices does: it follows which devices have a ready replica
 that is to stay, and sends each request to one of them, at the workload's host port, once. What fails is counted.
@@ -181,7 +181,7 @@ def served(fabric: LocalFabric, load: Load, version: str) -> None:
     assert load.failures == []
 
 
-def test_a_rolling_update_costs_no_request(fabric: LocalFabric, load: Load) -> None:
+def test_rolling_update_drops_no_request(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v2", wait=True)
     until(fabric, "COMPLETE")
     served(fabric, load, "v2")
@@ -197,7 +197,7 @@ def test_a_canary_serves_beside_the_old_version_and_then_alone(fabric: LocalFabr
     served(fabric, load, "v3")
 
 
-def test_the_new_colour_takes_over_when_it_is_promoted(fabric: LocalFabric, load: Load) -> None:
+def test_blue_green_promotion_switches_traffic(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v4", "strategy: BlueGreen")
     until(fabric, "AWAITING_PROMOTION")
     ready = [r for r in workload_replicas(fabric) if r.status.phase == types_pb2.REPLICA_PHASE_READY]
@@ -212,7 +212,7 @@ def workload_replicas(fabric: LocalFabric) -> list[Any]:
     return list(fabric.call("WorkloadService", "ListReplicas", request).replicas)
 
 
-def test_a_drained_device_costs_no_request(fabric: LocalFabric, load: Load) -> None:
+def test_node_drain_drops_no_request(fabric: LocalFabric, load: Load) -> None:
     victim = workload_replicas(fabric)[0].node_id
     fabric.ctl("drain", victim, "--timeout", "60s")
     assert all(replica.node_id != victim for replica in workload_replicas(fabric))
@@ -220,7 +220,7 @@ def test_a_drained_device_costs_no_request(fabric: LocalFabric, load: Load) -> N
     fabric.ctl("uncordon", victim)
 
 
-def test_a_version_that_never_becomes_ready_goes_away_by_itself(fabric: LocalFabric, load: Load) -> None:
+def test_version_that_never_becomes_ready_is_rolled_back(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v5", f"{ROLLING}, progressDeadline: 4s, autoRollback: true", path="/missing")
     until(fabric, "ROLLED_BACK")
     assert load.answers["v5"] == 0

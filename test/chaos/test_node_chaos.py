@@ -1,5 +1,5 @@
-"""Six devices on hosts of their own, with real containers, and three coordinators: devices lose their power, their
-cable, their address and a third of their packets, reboot where nobody hears them, leave in good order and join anew.
+"""Six devices with real containers and three coordinators, under power loss, link loss, address changes, packet loss,
+offline reboots, graceful shutdowns and joins.
 
 CHAOS_ROUNDS sets how many rounds each fault gets (one in the gate, 50 in `make chaos`); from ten on the figures are
 held to their bars: from the loss of a device to ready replacements P50 under 3 s and P95 under 6 s, from a join to
@@ -223,7 +223,7 @@ def told(what: str, seconds: list[float], *, p50_s: float = 0.0, p95_s: float) -
 
 
 @pytest.mark.parametrize("how", ["killed", "powered off"])
-def test_what_a_lost_device_ran_runs_elsewhere_within_seconds(devices: Devices, how: str) -> None:
+def test_replicas_of_a_lost_node_are_rescheduled_within_seconds(devices: Devices, how: str) -> None:
     took = []
     for _ in range(ROUNDS):
         victim = devices.victim()
@@ -242,7 +242,7 @@ def test_what_a_lost_device_ran_runs_elsewhere_within_seconds(devices: Devices, 
     told(f"device {how} to replacements ready", took, p50_s=LOSS_P50_S, p95_s=LOSS_P95_S)
 
 
-def test_a_device_without_its_cable_goes_on_and_one_copy_stays_when_it_is_back(devices: Devices) -> None:
+def test_disconnected_node_keeps_running_and_one_copy_remains_after_reconnect(devices: Devices) -> None:
     for _ in range(ROUNDS):
         victim = devices.victim()
         patient = identities(devices.ready("patient"))
@@ -255,7 +255,7 @@ def test_a_device_without_its_cable_goes_on_and_one_copy_stays_when_it_is_back(d
         assert identities(devices.ready("patient")) == patient
 
 
-def test_a_flapping_link_loses_nobody(devices: Devices) -> None:
+def test_flapping_link_causes_no_node_loss(devices: Devices) -> None:
     for _ in range(ROUNDS):
         victim = devices.victim()
         everything = identities([*devices.ready("hasty"), *devices.ready("patient")])
@@ -268,7 +268,7 @@ def test_a_flapping_link_loses_nobody(devices: Devices) -> None:
         assert identities([*devices.ready("hasty"), *devices.ready("patient")]) == everything
 
 
-def test_a_device_that_reboots_where_nobody_hears_it_starts_what_it_may(devices: Devices) -> None:
+def test_node_rebooted_offline_restarts_permitted_replicas(devices: Devices) -> None:
     for _ in range(ROUNDS):
         victim = devices.rng.choice(sorted({replica.node_id for replica in devices.ready("patient")}))
         patient = identities(devices.ready("patient"))
@@ -283,7 +283,7 @@ def test_a_device_that_reboots_where_nobody_hears_it_starts_what_it_may(devices:
         assert {replica.id for replica in devices.ready("patient")} == set(patient)
 
 
-def test_another_address_is_the_same_device(devices: Devices) -> None:
+def test_node_keeps_its_identity_after_an_address_change(devices: Devices) -> None:
     for _ in range(ROUNDS):
         victim = devices.victim()
         everything = identities([*devices.ready("hasty"), *devices.ready("patient")])
@@ -298,7 +298,7 @@ def test_another_address_is_the_same_device(devices: Devices) -> None:
         print(f"\nnew address: ready again {took:.1f} s after 4 s")
 
 
-def test_a_third_of_the_packets_lost_loses_nobody(devices: Devices) -> None:
+def test_one_third_packet_loss_causes_no_node_loss(devices: Devices) -> None:
     victim = devices.victim()
     everything = identities([*devices.ready("hasty"), *devices.ready("patient")])
     since = len(devices.events("node.unreachable", victim))
@@ -313,7 +313,7 @@ def test_a_third_of_the_packets_lost_loses_nobody(devices: Devices) -> None:
     assert identities([*devices.ready("hasty"), *devices.ready("patient")]) == everything
 
 
-def test_a_device_that_leaves_in_good_order_is_known_to_be_away_at_once(devices: Devices) -> None:
+def test_graceful_node_shutdown_is_detected_at_once(devices: Devices) -> None:
     took = []
     for _ in range(ROUNDS):
         victim = devices.victim()

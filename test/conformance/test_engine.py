@@ -1,4 +1,4 @@
-"""What the store promises with every engine, and what it does when disks, processes and callers fail."""
+"""The store's contract on every engine, including failures of disks, processes and callers."""
 
 import asyncio
 import contextlib
@@ -59,7 +59,7 @@ async def gather(*calls):
 
 
 @on()
-async def test_what_one_caller_proposes_at_once_is_applied_in_that_order(cluster: Cluster):
+async def test_concurrent_proposals_of_one_caller_apply_in_order(cluster: Cluster):
     store = await cluster.start()
     results = await asyncio.gather(*(cluster.put(store, "x", i) for i in range(100)))
     revisions = [result.revision for result in results]
@@ -69,7 +69,7 @@ async def test_what_one_caller_proposes_at_once_is_applied_in_that_order(cluster
 
 
 @on()
-async def test_a_write_is_applied_where_it_was_made_when_it_returns(cluster: Cluster):
+async def test_write_is_applied_locally_before_it_returns(cluster: Cluster):
     await cluster.start()
     for number, store in enumerate((*cluster.stores.values(), *cluster.stores.values())):
         result = await cluster.put(store, f"n{number}", number)
@@ -78,7 +78,7 @@ async def test_a_write_is_applied_where_it_was_made_when_it_returns(cluster: Clu
 
 
 @on()
-async def test_many_callers_on_every_member_get_each_their_own_answer(cluster: Cluster):
+async def test_concurrent_callers_on_all_members_get_their_own_results(cluster: Cluster):
     await cluster.start()
 
     async def caller(number, store):
@@ -111,7 +111,7 @@ async def test_an_acknowledged_write_is_there_after_a_clean_restart(cluster: Clu
 
 
 @on()
-async def test_a_repeated_request_id_gets_the_first_answer_over_restarts_and_everywhere(cluster: Cluster):
+async def test_repeated_request_id_gets_the_first_result_across_restarts_and_members(cluster: Cluster):
     store = await cluster.start()
     first = await cluster.put(store, "a", 1, request_id="again")
     with pytest.raises(Conflict):
@@ -128,7 +128,7 @@ async def test_a_repeated_request_id_gets_the_first_answer_over_restarts_and_eve
 
 
 @on()
-async def test_what_is_too_large_is_refused_for_good_and_harms_nothing(cluster: Cluster):
+async def test_oversized_proposal_is_refused_permanently(cluster: Cluster):
     await cluster.start()
     for store in cluster.stores.values():
         with pytest.raises(InvalidArgument) as caught:
@@ -138,7 +138,7 @@ async def test_what_is_too_large_is_refused_for_good_and_harms_nothing(cluster: 
 
 
 @on()
-async def test_what_waits_is_bounded_and_the_rest_is_refused_at_once(cluster: Cluster, monkeypatch):
+async def test_proposal_queue_is_bounded_and_overflow_is_refused(cluster: Cluster, monkeypatch):
     store = await cluster.start()
     monkeypatch.setattr(cluster.kind.limits, "QUEUE_ENTRIES_MAX", 10)
     results = await gather(*(cluster.put(store, f"n{i}", i, request_id=f"q{i}") for i in range(30)))
@@ -155,7 +155,7 @@ async def test_what_waits_is_bounded_and_the_rest_is_refused_at_once(cluster: Cl
 
 
 @on()
-async def test_a_caller_that_gives_up_leaves_the_others_alone(cluster: Cluster):
+async def test_cancelled_caller_does_not_affect_others(cluster: Cluster):
     store = await cluster.start()
     tasks = [asyncio.ensure_future(cluster.put(store, f"n{i}", i)) for i in range(40)]
     await asyncio.sleep(0)
@@ -175,7 +175,7 @@ async def test_a_caller_that_gives_up_leaves_the_others_alone(cluster: Cluster):
 
 
 @on()
-async def test_a_read_behind_the_barrier_sees_every_write_acknowledged_before_it_anywhere(cluster: Cluster):
+async def test_barrier_read_sees_all_earlier_acknowledged_writes(cluster: Cluster):
     await cluster.start()
     writers = itertools.cycle(cluster.stores.values())
     for number in range(20):
@@ -187,7 +187,7 @@ async def test_a_read_behind_the_barrier_sees_every_write_acknowledged_before_it
 
 
 @on()
-async def test_barriers_and_writes_at_once(cluster: Cluster):
+async def test_concurrent_barriers_and_writes(cluster: Cluster):
     await cluster.start()
     done = 0
 
@@ -254,7 +254,7 @@ async def test_leadership_begins_with_true_and_ends_with_false(cluster: Cluster)
 
 
 @on()
-async def test_the_status_says_what_is_so(cluster: Cluster):
+async def test_status_reports_the_engine_state(cluster: Cluster):
     store = await cluster.start()
     await asyncio.gather(*(cluster.put(store, f"n{i}", i) for i in range(10)))
     await cluster.converge()
@@ -295,7 +295,7 @@ async def test_members_cannot_be_changed_without_replication(cluster: Cluster):
 
 
 @on(replicated=True)
-async def test_changes_of_members_that_make_no_sense_are_refused(cluster: Cluster):
+async def test_invalid_membership_changes_are_refused(cluster: Cluster):
     store = await cluster.start()
     for each in cluster.stores.values():
         with pytest.raises(FailedPrecondition) as caught:
@@ -331,7 +331,7 @@ async def test_a_watch_gets_every_change_once_and_in_order_over_snapshots(cluste
 
 
 @on()
-async def test_a_watch_is_resumed_after_a_restart_or_told_to_list_again(cluster: Cluster):
+async def test_watch_resumes_after_a_restart_or_requires_a_relist(cluster: Cluster):
     store = await cluster.start(snapshot_entries=1000)
     for i in range(20):
         await cluster.put(store, f"n{i}", i)
@@ -356,7 +356,7 @@ async def test_a_watch_is_resumed_after_a_restart_or_told_to_list_again(cluster:
 
 
 @on()
-async def test_snapshots_make_the_log_short_and_lose_nothing(cluster: Cluster):
+async def test_snapshots_compact_the_log_without_loss(cluster: Cluster):
     store = await cluster.start(snapshot_entries=25, segment_bytes=1500)
     for i in range(2000):
         await cluster.put(store, f"n{i % 9}", i)
@@ -400,7 +400,7 @@ async def test_a_member_that_was_away_catches_up(cluster: Cluster):
 
 
 @on()
-async def test_close_finishes_what_was_proposed_and_takes_nothing_more(cluster: Cluster):
+async def test_close_finishes_pending_proposals_and_refuses_new_ones(cluster: Cluster):
     store = await cluster.start()
     tasks = [asyncio.ensure_future(cluster.put(store, f"n{i}", i)) for i in range(20)]
     await asyncio.sleep(0)
@@ -478,7 +478,7 @@ async def test_members_killed_under_load_lose_nothing_acknowledged(cluster: Clus
 
 
 @on(local=True)
-async def test_full_disks_refuse_or_delay_writes_and_recover_by_themselves(cluster: Cluster):
+async def test_full_disks_refuse_or_delay_writes_and_recover_automatically(cluster: Cluster):
     store = await cluster.start(propose_timeout_s=2.0)
     await cluster.put(store, "before")
     for disk in cluster.disks.values():
@@ -500,7 +500,7 @@ async def test_full_disks_refuse_or_delay_writes_and_recover_by_themselves(clust
 
 
 @on(local=True)
-async def test_a_disk_that_fails_ends_this_member_and_no_other(cluster: Cluster):
+async def test_disk_failure_stops_only_its_member(cluster: Cluster):
     store = await cluster.start(propose_timeout_s=2.0)
     await cluster.put(store, "before")
     watch, told, victim = store.watch(), [], store.leader_id

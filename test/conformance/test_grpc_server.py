@@ -118,7 +118,7 @@ async def test_messages_larger_than_any_window(fabric: Fabric) -> None:
     assert await soon(fabric.channel.unary_unary("/test.T/Twice")(request)) == request * 6
 
 
-async def test_a_client_that_does_not_read_has_the_handler_wait(fabric: Fabric) -> None:
+async def test_client_that_does_not_read_blocks_the_handler(fabric: Fabric) -> None:
     written = 0
     message = bytes(MIB // 8)
 
@@ -137,7 +137,7 @@ async def test_a_client_that_does_not_read_has_the_handler_wait(fabric: Fabric) 
     assert await call.read() is grpc.aio.EOF
 
 
-async def test_a_handler_that_does_not_read_has_the_client_wait(fabric: Fabric) -> None:
+async def test_handler_that_does_not_read_blocks_the_client(fabric: Fabric) -> None:
     written, reading = 0, asyncio.Event()
 
     async def swallow(requests: Any, context: Any) -> bytes:
@@ -160,7 +160,7 @@ async def test_a_handler_that_does_not_read_has_the_client_wait(fabric: Fabric) 
     assert await soon(call) == b"800"
 
 
-async def test_a_client_learns_why_the_call_ended_while_it_still_sends(fabric: Fabric) -> None:
+async def test_client_gets_the_status_while_still_sending(fabric: Fabric) -> None:
     async def enough(requests: Any, context: Any) -> None:
         await context.read()
         context.set_code(grpc.StatusCode.FAILED_PRECONDITION)
@@ -207,7 +207,7 @@ async def test_a_cancelled_call_ends_its_handler_at_once(fabric: Fabric, doing: 
     await soon(ended)
 
 
-async def test_calls_given_up_before_they_begin_leave_nothing_behind(fabric: Fabric) -> None:
+async def test_calls_cancelled_before_they_start_leak_nothing(fabric: Fabric) -> None:
     running = 0
 
     async def handler(request: bytes, context: Any) -> bytes:
@@ -344,7 +344,7 @@ async def test_messages_that_are_too_large_either_way(fabric: Fabric) -> None:
     await fabric.round_trip()
 
 
-async def test_calls_of_nothing_that_is_served(fabric: Fabric) -> None:
+async def test_calls_to_unknown_methods(fabric: Fabric) -> None:
     for call in (
         fabric.channel.unary_unary("/test.T/None")(b""),
         fabric.channel.unary_unary("/")(b""),
@@ -356,7 +356,7 @@ async def test_calls_of_nothing_that_is_served(fabric: Fabric) -> None:
     await fabric.round_trip()
 
 
-async def test_more_calls_at_once_than_a_connection_takes(fabric: Fabric) -> None:
+async def test_concurrent_calls_above_the_stream_limit(fabric: Fabric) -> None:
     begun, go = 0, asyncio.Event()
 
     async def handler(request: bytes, context: Any) -> bytes:
@@ -396,7 +396,7 @@ async def test_thousands_of_calls_leave_no_objects(fabric: Fabric) -> None:
     assert await calls(1500) < before + 500
 
 
-async def test_stop_lets_calls_end_in_time(fabric: Fabric) -> None:
+async def test_stop_lets_calls_finish_within_the_grace_period(fabric: Fabric) -> None:
     begun, go = asyncio.Event(), asyncio.Event()
 
     async def handler(request: bytes, context: Any) -> bytes:
@@ -447,7 +447,7 @@ async def test_stop_waits_until_a_slow_client_has_read_its_response(fabric: Fabr
     await soon(stopping)
 
 
-async def test_stop_ends_what_does_not_end(fabric: Fabric) -> None:
+async def test_stop_cancels_calls_that_outlast_the_grace_period(fabric: Fabric) -> None:
     cancelled = asyncio.Event()
 
     async def handler(requests: Any, context: Any) -> None:

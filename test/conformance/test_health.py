@@ -48,7 +48,7 @@ def exec_probe(device, program, *, timeout_ms=10_000):
     return Probe(exec=ExecProbe(device.command(program)), timeout_ms=timeout_ms)
 
 
-async def test_an_exec_check_is_its_exit_code_and_its_last_words(device, runtime):
+async def test_exec_check_reports_exit_code_and_output_tail(device, runtime):
     replica = await Checked(runtime, device.container("main", RunForever())).start()
     assert await replica.check(exec_probe(device, Print("well"))) == (True, "exit code 0: well")
     passed, detail = await replica.check(exec_probe(device, Print("x" * 1000, "", 3)))
@@ -76,7 +76,7 @@ async def pids(runtime, replica):
     return (await runtime.stats(replica.replica_id, "main")).pids
 
 
-async def test_a_check_of_what_does_not_run_is_no_verdict(device, runtime):
+async def test_check_of_a_stopped_container_gives_no_verdict(device, runtime):
     replica = await Checked(runtime, device.container("main", RunForever())).start()
     await runtime.stop_container(replica.replica_id, "main", grace_ms=GRACE_MS)
     assert (await replica.check(exec_probe(device, Print())))[0] is None

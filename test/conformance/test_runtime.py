@@ -167,7 +167,7 @@ async def test_ensure_sandbox_changes_nothing_when_repeated(device, runtime):
     assert list(await runtime.list()) == before
 
 
-async def test_remove_leaves_nothing_and_may_be_repeated(device, runtime):
+async def test_remove_is_complete_and_idempotent(device, runtime):
     one, _ = await running(device, runtime, IgnoreSigterm())
     two, _ = await launch(device, runtime, Print("x", exit_code=1))
     await exited(runtime, two)
@@ -312,7 +312,7 @@ async def test_a_stopped_container_can_be_started_again(device, runtime):
 
 
 @pytest.mark.parametrize("orderly", [True, False], ids=["closed", "killed"])
-async def test_a_restarted_agent_adopts_what_runs(device, runtime, orderly):
+async def test_restarted_agent_adopts_running_containers(device, runtime, orderly):
     sandbox, _ = await running(device, runtime, attempt=3)
     before = list(await runtime.list())
     if orderly:
@@ -329,7 +329,7 @@ async def test_a_restarted_agent_adopts_what_runs(device, runtime, orderly):
         await adopted.close()
 
 
-async def test_a_restarted_agent_learns_how_containers_ended_meanwhile(device, runtime):
+async def test_restarted_agent_learns_of_exits_during_its_downtime(device, runtime):
     ended, _ = await launch(device, runtime, Print("bye", exit_code=7), attempt=2)
     await runtime.close()
     adopted = await device.open()

@@ -54,7 +54,7 @@ def test_truncate_then_append(filesystem, folder):
     assert filesystem.read(folder / "x") == b"0123ab"
 
 
-def test_what_is_reserved_reads_as_zeros_until_it_is_written(filesystem, folder):
+def test_preallocated_space_reads_as_zeros(filesystem, folder):
     file = filesystem.open_append(folder / "x")
     file.append(b"0123")
     file.reserve(10)
@@ -108,7 +108,7 @@ def test_an_open_file_keeps_its_content_over_a_rename(filesystem, folder):
 
 
 @pytest.mark.parametrize("operation", ["read", "unlink", "rename"])
-def test_what_is_not_there(filesystem, folder, operation):
+def test_operations_on_missing_files(filesystem, folder, operation):
     arguments = (folder / "missing", folder / "other") if operation == "rename" else (folder / "missing",)
     with pytest.raises(FileNotFoundError):
         getattr(filesystem, operation)(*arguments)
@@ -171,7 +171,7 @@ def test_a_full_disk_refuses_with_enospc_and_recovers(kind, tmp_path):
         assert filesystem.read(folder / "x") == b"a" * 20_000 + b"c"
 
 
-def test_the_lock_names_the_process_that_holds_it(tmp_path):
+def test_lock_reports_its_holder(tmp_path):
     lock = OsFilesystem().lock(tmp_path / "lock")
     with pytest.raises(FailedPrecondition, match=f"pid {os.getpid()}"):
         OsFilesystem().lock(tmp_path / "lock")

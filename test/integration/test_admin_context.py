@@ -1,4 +1,4 @@
-"""The way in for an owner who has no valid certificate left: a context made in the coordinator's data folder."""
+"""Recovering admin access without a valid certificate, with a context made from the coordinator's data directory."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def revoke(c: RunningCoordinator, name: str) -> None:
         await control_pb2_grpc.UserServiceStub(channel).RevokeUser(control_pb2.RevokeUserRequest(name=name))
 
 
-async def test_an_owner_whose_certificate_has_ended_comes_in_again(tmp_path: Path) -> None:
+async def test_owner_with_an_expired_certificate_regains_access(tmp_path: Path) -> None:
     api = f"127.0.0.1:{free_port()}"
     async with running_coordinator(tmp_path, clock=LongAway(), listen__api=api) as c:
         data = c.config.data_dir
@@ -73,7 +73,7 @@ async def test_an_owner_whose_certificate_has_ended_comes_in_again(tmp_path: Pat
         ), shown.err
 
 
-async def test_it_gives_no_rights(tmp_path: Path) -> None:
+async def test_admin_context_grants_no_roles(tmp_path: Path) -> None:
     made = tmp_path / "made.yaml"
     async with running_coordinator(tmp_path) as c:
         command = ("cluster", "admin-context", "--data-dir", str(c.config.data_dir), "--output", str(made))
@@ -99,7 +99,7 @@ async def test_it_gives_no_rights(tmp_path: Path) -> None:
         assert contexts.load(made).get().coordinators == (elsewhere,)
 
 
-async def test_a_folder_tells_where_the_coordinators_were(tmp_path: Path) -> None:
+async def test_coordinator_addresses_are_read_from_the_data_directory(tmp_path: Path) -> None:
     config = coordinator_config(tmp_path)
     assert admin_context.known_coordinators(config.data_dir) == ()
     async with running_coordinator(tmp_path) as c:
@@ -113,7 +113,7 @@ async def test_a_folder_tells_where_the_coordinators_were(tmp_path: Path) -> Non
     assert admin_context.known_coordinators(config.data_dir) == ("192.0.2.7:8443",)
 
 
-async def test_another_folder_is_named(tmp_path: Path) -> None:
+async def test_non_coordinator_directory_is_refused(tmp_path: Path) -> None:
     refused = await ctl(tmp_path, "cluster", "admin-context", "--data-dir", str(tmp_path), "--output", "-")
     assert (refused.code, refused.out) == (3, "")
     assert refused.err.startswith(f"error: {tmp_path} is not a coordinator's data directory")

@@ -82,7 +82,7 @@ def test_a_killed_agent_adopts_and_the_log_is_whole(fabric: LocalFabric) -> None
     assert numbers == list(range(len(numbers)))
 
 
-def test_a_terminated_agent_says_goodbye_and_leaves_the_work(fabric: LocalFabric) -> None:
+def test_terminated_agent_disconnects_gracefully_and_leaves_replicas_running(fabric: LocalFabric) -> None:
     pids = shells(fabric)
     fabric.stop("agent-n1")
     assert '"agent.stopped"' in fabric.log_file("agent-n1").read_text()
@@ -93,7 +93,7 @@ def test_a_terminated_agent_says_goodbye_and_leaves_the_work(fabric: LocalFabric
     assert shells(fabric) == pids
 
 
-def test_a_second_agent_on_the_same_folder_is_refused(fabric: LocalFabric, tmp_path: Path) -> None:
+def test_second_agent_on_the_same_data_directory_is_refused(fabric: LocalFabric, tmp_path: Path) -> None:
     import subprocess
     import sys
 

@@ -1,4 +1,4 @@
-"""An agent's way to its credentials: whatever happens right after the enrolment, the next start finds a coordinator."""
+"""Agent enrolment: after any failure that follows it, the next start finds a coordinator."""
 
 from __future__ import annotations
 
@@ -85,7 +85,9 @@ async def test_a_repeat_that_is_refused_leaves_the_credentials(fabric: RunningCo
     assert await _obtain(config) == (credentials, ())
 
 
-async def test_no_repeat_while_the_journal_knows_addresses(fabric: RunningCoordinator, config: AgentConfig) -> None:
+async def test_enrolment_is_not_repeated_while_the_journal_has_addresses(
+    fabric: RunningCoordinator, config: AgentConfig
+) -> None:
     credentials, _ = await _obtain(config)
     (config.data_dir / "identity" / enrollment.ADDRESSES_FILE).unlink()
     (config.data_dir / "journal").mkdir()
@@ -125,7 +127,7 @@ async def running(config: AgentConfig) -> AsyncIterator[None]:
         await task
 
 
-async def test_a_device_that_slept_for_longer_than_its_certificate_is_let_back_in(tmp_path: Path) -> None:
+async def test_device_offline_past_certificate_expiry_is_readmitted(tmp_path: Path) -> None:
     """It asks by itself; somebody who may says yes, with a token for just this name; nothing is done on the device."""
     async with running_coordinator(tmp_path, identity__node_certificate_ttl_ms=4_000) as fabric:
         token = tmp_path / "join.jwt"
@@ -160,9 +162,7 @@ async def test_a_device_that_slept_for_longer_than_its_certificate_is_let_back_i
         assert {token.node_pattern: token.uses for token in fabric.state.tokens.values()} == {"n*": 1, "n1": 1, "n2": 0}
 
 
-async def test_an_approval_whose_answer_was_lost_is_given_again(
-    fabric: RunningCoordinator, config: AgentConfig
-) -> None:
+async def test_lost_approval_response_is_resent(fabric: RunningCoordinator, config: AgentConfig) -> None:
     await _obtain(config)
     own = stored.load(enrollment.identity_directory(config))
     csr = make_csr(load_key_pem(own.key_pem), own.spiffe_id)
@@ -175,7 +175,7 @@ async def test_an_approval_whose_answer_was_lost_is_given_again(
     assert not any(event.type == "security.approval_needed" for event in fabric.state.events)
 
 
-async def test_a_renewal_on_a_connection_that_is_given_up_fails_as_others_do(tmp_path: Path) -> None:
+async def test_renewal_on_an_abandoned_connection_fails_normally(tmp_path: Path) -> None:
     """A session that moves to another coordinator closes it below the call. gRPC makes a cancellation of that, which
     would end the renewer, and with it the agent."""
     called = asyncio.Event()
@@ -196,7 +196,7 @@ async def test_a_renewal_on_a_connection_that_is_given_up_fails_as_others_do(tmp
             await renewing
 
 
-async def test_who_has_not_the_key_learns_nothing(fabric: RunningCoordinator, config: AgentConfig) -> None:
+async def test_caller_without_the_key_learns_nothing(fabric: RunningCoordinator, config: AgentConfig) -> None:
     await _obtain(config)
     await fabric.token(node_pattern="n1")
     own = stored.load(enrollment.identity_directory(config))
@@ -209,7 +209,7 @@ async def test_who_has_not_the_key_learns_nothing(fabric: RunningCoordinator, co
         assert refused.value.message == "no node has this name and key"
 
 
-async def test_no_coordinator_in_reach_keeps_no_device_with_an_expired_certificate_from_its_work(
+async def test_device_with_an_expired_certificate_runs_without_a_reachable_coordinator(
     config: AgentConfig, tmp_path: Path
 ) -> None:
     """Its token is still there, as on devices without the installer: it is tried again beside the work."""
@@ -222,7 +222,7 @@ async def test_no_coordinator_in_reach_keeps_no_device_with_an_expired_certifica
     assert (known.chain_pem, learnt) == (credentials.chain_pem, addresses)
 
 
-async def test_a_token_lets_a_device_back_in_whose_coordinator_was_away_when_it_started(
+async def test_token_readmits_a_device_that_started_while_the_coordinator_was_down(
     fabric: RunningCoordinator, config: AgentConfig
 ) -> None:
     config = dataclasses.replace(config, node_name="n2")

@@ -1,4 +1,4 @@
-"""The agents of the load generator are treated by a coordinator as real ones are: what they are told is signed."""
+"""The load generator's agents get signed assignments, as real agents do."""
 
 import asyncio
 
@@ -19,7 +19,7 @@ def device() -> types_pb2.DeviceInfo:
     return made
 
 
-async def test_it_is_told_signed_sets_and_renewals_and_obeys(tmp_path):
+async def test_load_agent_accepts_signed_assignments_and_renewals(tmp_path):
     async with running_coordinator(tmp_path, session__heartbeat_interval_ms=200) as coordinator:
         heard = asyncio.Event()
         credentials = await coordinator.node("load-1")

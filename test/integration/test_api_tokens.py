@@ -119,7 +119,7 @@ async def test_anonymous_headers_are_limited_after_decompression(c: RunningCoord
         writer.transport.abort()
 
 
-async def test_a_token_follows_its_creator_and_never_exceeds_them(c: RunningCoordinator) -> None:
+async def test_token_permissions_track_and_never_exceed_its_creator(c: RunningCoordinator) -> None:
     ann = await c.user("ann", (Role.OPERATOR, "default"))
     for more in ((Role.ADMIN, "default"), (Role.VIEWER, "*"), (Role.VIEWER, "shop")):
         assert (await failure_of(c.api_token(more, by=ann))).reason == "RoleNotHeld"
@@ -204,7 +204,7 @@ async def test_a_bad_authorization_header_is_not_rescued_by_a_certificate(c: Run
         assert caught.value.code() is grpc.StatusCode.PERMISSION_DENIED
 
 
-async def test_the_commands(c: RunningCoordinator, tmp_path: Path) -> None:
+async def test_token_cli_commands(c: RunningCoordinator, tmp_path: Path) -> None:
     async def ctl(line: str) -> Any:
         return await in_thread(c.admin_context, *line.split())
 

@@ -133,7 +133,7 @@ def test_the_volume_of_a_compose_services_image_is_kept(fabric: LocalFabric) -> 
         fabric.ctl("delete", "workload", "store", "--volumes", "--wait")
 
 
-def test_what_was_written_to_an_image_volume_is_erased_only_with_the_flag(fabric: LocalFabric) -> None:
+def test_written_image_volume_is_erased_only_with_the_flag(fabric: LocalFabric) -> None:
     first, second = workload("db"), workload("db", "exec sleep 99999")
     apply(fabric, first)
     apply(fabric, second)  # nothing is written yet
@@ -245,7 +245,7 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
     until(fabric, "the event", lambda: "scaled web to 2 (cpu: " in fabric.ctl("describe", "hpa", "web").stdout)
 
 
-def test_a_node_is_removed_with_its_volumes_only_when_told(shared: LocalFabric) -> None:
+def test_node_with_volumes_is_removed_only_on_request(shared: LocalFabric) -> None:
     """Last, because it removes the node."""
     if why := filesystems.why_unavailable():
         missing(f"volumes: {why}")

@@ -205,7 +205,7 @@ def test_a_replica_has_its_host_name_and_hosts(app: Application) -> None:
     assert names == {f"db-{number}.db.default.svc.cluster.local" for number in (0, 1)}
 
 
-def test_every_form_of_a_name_leads_to_its_service(app: Application) -> None:
+def test_every_name_form_resolves_to_its_service(app: Application) -> None:
     wanted = {
         "web:8080": "web", "my_web:9090": "web", "db.example.com:8080": "web", "site:8080": "web",
         "web.default.svc:8080": "web", "web.default.svc.cluster.local:8080": "web", "first": "db-0",

@@ -1,4 +1,4 @@
-"""Who gets in, on which listener, and how far: every RPC over the wire against a real coordinator."""
+"""Authentication and authorization of every RPC on each listener of a real coordinator."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def _without_certificate(c: RunningCoordinator, address: str) -> grpc.aio.Channe
     return grpc.aio.secure_channel(address, credentials, options=channel_options(TRUST_DOMAIN))
 
 
-async def test_without_a_certificate_only_enrolment_and_health_answer(c: RunningCoordinator) -> None:
+async def test_without_a_certificate_only_enrolment_and_health_are_served(c: RunningCoordinator) -> None:
     """A scan of both ports: every RPC there is, and one that there is not."""
     async with _without_certificate(c, c.enroll_address) as channel:
         for method in [*_every_rpc(), "/made.up.Service/Method"]:
@@ -119,7 +119,7 @@ async def _handshake_refused(c: RunningCoordinator, credentials: Credentials) ->
     raise AssertionError("the call was answered")
 
 
-async def test_a_strangers_certificate_is_refused(c: RunningCoordinator, tmp_path: Path) -> None:
+async def test_foreign_certificate_is_refused(c: RunningCoordinator, tmp_path: Path) -> None:
     stranger = Fabric(tmp_path / "stranger", trust_domain=TRUST_DOMAIN).member("user", "admin")
     posing = Credentials.from_pem(key_pem=stranger.key_pem, chain_pem=stranger.chain_pem, bundle_pem=c.admin.bundle_pem)
     assert await _handshake_refused(c, posing) == "CertificateRefused"
@@ -147,7 +147,7 @@ async def test_an_expired_certificate_is_refused(tmp_path: Path) -> None:
         assert await _handshake_refused(c, expired) == "CertificateExpired"
 
 
-async def test_a_node_speaks_for_itself_on_its_session_only(c: RunningCoordinator) -> None:
+async def test_node_certificate_is_limited_to_its_own_session(c: RunningCoordinator) -> None:
     one = await c.node("n1")
     await c.node("n2")
     async with c.channel(one) as channel:
@@ -165,7 +165,7 @@ async def test_a_node_speaks_for_itself_on_its_session_only(c: RunningCoordinato
         assert _status(failure) == ("PERMISSION_DENIED", "ChannelUnknown")
 
 
-async def test_a_person_is_no_node(c: RunningCoordinator) -> None:
+async def test_user_certificate_cannot_act_as_a_node(c: RunningCoordinator) -> None:
     async with c.channel() as channel:
         for name in ("Connect", "Channel", "RenewCertificate"):
             failure = await _call(channel, f"/cloudless.api.v1.SessionService/{name}")
@@ -249,7 +249,7 @@ async def test_who_am_i_and_a_renewed_certificate(c: RunningCoordinator) -> None
         assert error_from_rpc(caught.value).reason == "CsrIdMismatch"
 
 
-async def test_a_revoked_person_is_out_at_once_and_open_streams_end(c: RunningCoordinator) -> None:
+async def test_user_revocation_is_immediate_and_ends_open_streams(c: RunningCoordinator) -> None:
     vera = await c.user("vera", (Role.VIEWER, "*"))
     async with c.channel(vera) as channel, c.channel() as admin:
         workloads = control_pb2_grpc.WorkloadServiceStub(channel)
@@ -265,9 +265,7 @@ async def test_a_revoked_person_is_out_at_once_and_open_streams_end(c: RunningCo
         assert (type(error), error.reason) == (Unauthenticated, "UserRevoked")
 
 
-async def test_one_caller_cannot_open_streams_without_end(
-    c: RunningCoordinator, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_streams_per_caller_are_limited(c: RunningCoordinator, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(authorization, "STREAMS_PER_CALLER_MAX", 2)
     vera = await c.user("vera", (Role.VIEWER, "*"))
     async with c.channel(vera) as channel, c.channel() as admin:
@@ -291,7 +289,7 @@ async def test_one_caller_cannot_open_streams_without_end(
                     await asyncio.sleep(0.01)
 
 
-async def test_reflection_lists_the_services_to_a_person(c: RunningCoordinator) -> None:
+async def test_reflection_lists_the_services_to_a_user(c: RunningCoordinator) -> None:
     request = reflection_pb2.ServerReflectionRequest(list_services="").SerializeToString()
     async with c.channel() as channel:
         call = channel.stream_stream("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo")(iter([request]))

@@ -1,4 +1,4 @@
-"""First start, restarts, crashes between the steps, and the process around it: exit codes, signals, last words."""
+"""First start, restarts, crashes between bootstrap steps, exit codes, signals and final error messages."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def _who_am_i(c: Any) -> str:
         return (await control_pb2_grpc.UserServiceStub(channel).WhoAmI(control_pb2.WhoAmIRequest())).id
 
 
-async def test_the_first_start_makes_a_private_folder_and_an_admin(tmp_path: Path) -> None:
+async def test_first_start_creates_a_private_data_directory_and_an_admin(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as c:
         data = c.config.data_dir
         assert stat.S_IMODE(data.stat().st_mode) == 0o700
@@ -107,7 +107,7 @@ async def test_a_start_that_crashed_is_completed_by_the_next(tmp_path: Path, lef
         assert sum(event.type == "security.user_created" for event in c.state.events) == 1
 
 
-async def test_a_restored_fabric_lets_an_admin_in_whom_it_knows_as_one(tmp_path: Path) -> None:
+async def test_restored_fabric_issues_a_context_for_a_known_admin(tmp_path: Path) -> None:
     """The first admin may have been revoked since. A restored data folder has no mark of a completed first start."""
     data = coordinator_config(tmp_path).data_dir
     async with running_coordinator(tmp_path) as c:
@@ -139,7 +139,7 @@ async def test_the_admin_context_is_merged_into_an_existing_file(tmp_path: Path)
             assert await control_pb2_grpc.UserServiceStub(channel).WhoAmI(control_pb2.WhoAmIRequest())
 
 
-async def test_the_admin_context_replaces_none_of_another_fabric(tmp_path: Path) -> None:
+async def test_admin_context_does_not_replace_that_of_another_fabric(tmp_path: Path) -> None:
     """Fabrics have one name unless somebody says otherwise."""
     mine = tmp_path / "mine.yaml"
     async with running_coordinator(tmp_path / "first", admin_context=mine) as first:
@@ -149,7 +149,7 @@ async def test_the_admin_context_replaces_none_of_another_fabric(tmp_path: Path)
         assert contexts.load(mine).get(before.name) == before
 
 
-async def test_a_loose_folder_is_made_private(tmp_path: Path) -> None:
+async def test_permissive_data_directory_is_made_private(tmp_path: Path) -> None:
     config = coordinator_config(tmp_path)
     config.data_dir.mkdir(mode=0o755)
     config.data_dir.chmod(0o755)
@@ -157,7 +157,7 @@ async def test_a_loose_folder_is_made_private(tmp_path: Path) -> None:
         assert stat.S_IMODE(config.data_dir.stat().st_mode) == 0o700
 
 
-async def test_a_lost_authority_is_never_replaced_silently(tmp_path: Path) -> None:
+async def test_lost_ca_is_never_replaced_silently(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as c:
         _remove(c.config.data_dir / "ca")
     with pytest.raises(Corrupt) as caught:
@@ -167,7 +167,7 @@ async def test_a_lost_authority_is_never_replaced_silently(tmp_path: Path) -> No
     assert "backup" in caught.value.remedy
 
 
-async def test_a_lost_key_of_tokens_is_never_replaced_silently(tmp_path: Path) -> None:
+async def test_lost_token_key_is_never_replaced_silently(tmp_path: Path) -> None:
     """All secrets are sealed with what follows from it."""
     async with running_coordinator(tmp_path) as c:
         _remove(c.config.data_dir / "tokens.key")
@@ -269,7 +269,7 @@ class Process:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-async def test_it_says_where_the_context_is_serves_and_stops_in_good_order(tmp_path: Path, number: int) -> None:
+async def test_coordinator_logs_its_context_path_serves_and_stops_gracefully(tmp_path: Path, number: int) -> None:
     process = await Process(tmp_path).start()
     ready = await process.until_ready()
     listening = json.loads((process.data / "listen.json").read_text())
@@ -292,7 +292,7 @@ async def test_it_says_where_the_context_is_serves_and_stops_in_good_order(tmp_p
     assert [line["event"] for line in log][-1] == "coordinator.stopped"
 
 
-async def test_one_that_is_started_again_knows_how_much_room_its_log_has(tmp_path: Path) -> None:
+async def test_restarted_coordinator_knows_the_free_space_of_its_log(tmp_path: Path) -> None:
     for _ in range(2):
         process = await Process(tmp_path).start()
         reader, writer = await asyncio.open_connection(*(await process.until_ready())["metrics"].split(":"))
@@ -305,7 +305,7 @@ async def test_one_that_is_started_again_knows_how_much_room_its_log_has(tmp_pat
     assert float(free) > 0  # else the alert says that the disk is full
 
 
-async def test_one_that_waits_for_others_stops_when_it_is_told(tmp_path: Path) -> None:
+async def test_coordinator_waiting_for_peers_stops_on_request(tmp_path: Path) -> None:
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))  # and does not listen
         token = JoinToken(id="jc-1", coordinator_id="c2", max_uses=1, expires_at_ms=2**40)
@@ -323,7 +323,7 @@ async def test_one_that_waits_for_others_stops_when_it_is_told(tmp_path: Path) -
     assert (code, log[-1]["event"]) == (0, "coordinator.stopped")
 
 
-async def test_a_second_process_on_the_folder_is_refused(tmp_path: Path) -> None:
+async def test_second_process_on_the_data_directory_is_refused(tmp_path: Path) -> None:
     first = await Process(tmp_path).start()
     await first.until_ready()
     code, _, log = await (await Process(tmp_path).start()).end()
@@ -349,7 +349,7 @@ async def test_a_corrupt_log_is_named_with_its_remedy(tmp_path: Path) -> None:
     assert log[-1]["remedy"]
 
 
-async def test_a_file_that_cannot_be_used_ends_a_start_in_words(tmp_path: Path) -> None:
+async def test_unusable_file_fails_startup_with_a_clear_error(tmp_path: Path) -> None:
     (request := tmp_path / "coordinator" / "restore.backup").mkdir(parents=True)
     code, _, log = await (await Process(tmp_path).start()).end()
     assert code == program.EXIT_SETTINGS
@@ -361,7 +361,7 @@ async def test_a_file_that_cannot_be_used_ends_a_start_in_words(tmp_path: Path) 
 @pytest.mark.parametrize(
     "argument", ["--listen-api=nonsense", "--session-heartbeat-interval=soon", "--log-level=loud", "--store-engine=x"]
 )
-async def test_bad_settings_end_with_2_and_name_themselves(tmp_path: Path, argument: str) -> None:
+async def test_invalid_settings_exit_with_2_and_are_named(tmp_path: Path, argument: str) -> None:
     process = await Process(tmp_path, argument).start()
     code, out, log = await process.end()
     assert code == program.EXIT_SETTINGS

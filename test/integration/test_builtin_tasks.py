@@ -120,7 +120,7 @@ async def reason_of(call: Any) -> str:
     return refusal.value.reason
 
 
-async def test_the_worker_comes_with_a_task_and_goes_when_idle(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_worker_starts_with_a_task_and_stops_when_idle(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
     assert not validate_spec(controller.SPEC)
     await fabric.add_node(builtin.FEATURE)
     await fabric.apply("Workflow", "flow", steps=[MOCK_STEP])
@@ -229,7 +229,7 @@ async def test_retries_follow_the_status_under_one_key(fabric: Fabric, web: WebS
     assert len({each.headers["idempotency-key"] for each in web.requests}) == 1
 
 
-async def test_tasks_run_at_once_renew_their_leases_and_are_given_back(
+async def test_tasks_run_concurrently_renew_leases_and_are_released(
     fabric: Fabric, web: WebServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = tasks._to_proto

@@ -204,7 +204,7 @@ async def test_the_official_sdk_completes_a_scenario(c, sdk, tmp_path):
     await audited(c, {(action, "ok") for action in actions.split()})
 
 
-async def test_what_is_not_supported_is_refused(c):
+async def test_unsupported_requests_are_refused(c):
     job = f"/jobs/{2**62 + 2**26 + 2}"
     async with workflow_api(c) as api:
         for path, body, status, words in (

@@ -73,7 +73,7 @@ async def take(running: RunningCoordinator, path: Path, **options: Any) -> Backu
             return writer.finish()
 
 
-async def test_the_status_says_what_the_coordinator_is(single: RunningCoordinator) -> None:
+async def test_status_describes_the_coordinator(single: RunningCoordinator) -> None:
     async with Api(single) as api:
         status = await api.GetStatus(control_pb2.GetStatusRequest())
     assert (status.coordinator_id, status.role, status.leader_id, status.store_engine) == (
@@ -91,7 +91,7 @@ async def test_the_status_says_what_the_coordinator_is(single: RunningCoordinato
     assert list(view.coordinator.api_addresses) == [single.api_address]
 
 
-async def test_nodes_and_people_find_the_coordinators(single: RunningCoordinator) -> None:
+async def test_nodes_and_users_discover_the_coordinators(single: RunningCoordinator) -> None:
     for name in ("c2", "c3"):
         command = AnnounceCoordinator(name, "1.0", SCHEMA, (f"{name}.example:8443",))
         await single.store.propose(command, actor=f"coordinator/{name}")
@@ -120,7 +120,7 @@ async def test_only_administrators_change_the_cluster(single: RunningCoordinator
             assert (type(error), error.reason) == (PermissionDenied, "RoleRequired")
 
 
-async def test_one_coordinator_alone_stays_alone(single: RunningCoordinator) -> None:
+async def test_single_engine_refuses_membership_changes(single: RunningCoordinator) -> None:
     async with Api(single) as api:
         refusals = {
             "add": await failure_of(api.AddCoordinator(control_pb2.AddCoordinatorRequest(id="c2"))),
@@ -142,7 +142,7 @@ async def test_one_coordinator_alone_stays_alone(single: RunningCoordinator) -> 
     assert single.state.coordinators["c2"].removed
 
 
-async def test_leadership_stays_where_nobody_could_take_it(tmp_path: Path) -> None:
+async def test_leadership_is_not_transferred_without_a_candidate(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 1) as cluster, Api(cluster.members["c1"]) as api:
         error = await failure_of(api.TransferLeadership(control_pb2.TransferLeadershipRequest()))
         assert (type(error), error.reason) == (FailedPrecondition, "NoOtherVoter"), "nothing to try again"
@@ -150,7 +150,7 @@ async def test_leadership_stays_where_nobody_could_take_it(tmp_path: Path) -> No
         assert answer.leader_id == "c1"
 
 
-async def test_a_token_of_a_coordinator(tmp_path: Path) -> None:
+async def test_coordinator_join_token(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 1) as cluster:
         c1 = cluster.members["c1"]
         async with Api(c1) as api:
@@ -222,7 +222,7 @@ async def test_a_restored_fabric_goes_on_under_the_same_identity(tmp_path: Path)
         assert [event.type for event in again.state.events].count("cluster.restored") == 1
 
 
-async def test_a_fabric_is_restored_on_a_machine_that_once_joined_with_a_token(tmp_path: Path) -> None:
+async def test_restore_works_on_a_machine_that_joined_with_a_token(tmp_path: Path) -> None:
     path, data_dir = tmp_path / "f.backup", tmp_path / "new"
     async with running_coordinator(tmp_path / "old", store__engine="single") as lost:
         await lost.put_workload("web", replicas=0)
@@ -235,7 +235,7 @@ async def test_a_fabric_is_restored_on_a_machine_that_once_joined_with_a_token(t
             assert new.coordinator.identity.authority.trust_domain == lost.trust_domain
 
 
-async def test_a_fabric_of_several_is_restored_as_that_of_one_for_good(tmp_path: Path) -> None:
+async def test_multi_member_backup_restores_as_a_single_member_permanently(tmp_path: Path) -> None:
     path, data_dir = tmp_path / "f.backup", tmp_path / "new"
     async with running_coordinators(tmp_path / "old", 2) as old:
         await old.members["c2"].put_workload("web", replicas=0)
@@ -341,7 +341,7 @@ async def _statuses_agree(cluster: Cluster, leader: RunningCoordinator) -> None:
             assert all(view.match_index >= 0 for view in status.coordinators)
 
 
-async def test_a_survivor_without_a_leader_gives_what_it_has(tmp_path: Path) -> None:
+async def test_leaderless_survivor_serves_a_backup(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 3) as cluster:
         leader = await cluster.leader()
         await leader.put_workload("web", replicas=0)

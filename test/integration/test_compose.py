@@ -1,5 +1,5 @@
-"""The compose cluster, from the files that everybody gets, on a real Docker engine. Its images are built on a Debian
-that is made here: no registry is asked."""
+"""The shipped Compose cluster on a real Docker engine. Its images use a locally built Debian base, so no registry is
+needed."""
 
 import json
 import subprocess

@@ -234,9 +234,7 @@ def steps_of(sequence: int) -> list[Callable[[Project], None]]:
 
 
 @pytest.mark.parametrize("sequence", range(SEQUENCES))
-def test_what_the_application_wrote_stays_unless_a_command_names_it(
-    fabric: LocalFabric, tmp_path: Path, sequence: int
-) -> None:
+def test_application_data_is_kept_unless_a_command_names_it(fabric: LocalFabric, tmp_path: Path, sequence: int) -> None:
     project = Project(fabric, tmp_path / "shop", f"shop-{sequence}", random.Random(f"{SEED} {sequence}"))
     print(f"CHAOS_SEED={SEED}")
     try:

@@ -121,7 +121,7 @@ def test_variables_come_from_every_source_and_secrets_stay_off_the_disk(fabric):
     fabric.ctl("delete", "workload", "variables")
 
 
-def test_a_container_waits_for_what_is_missing_and_names_it(fabric):
+def test_container_waits_for_missing_configuration_and_names_it(fabric):
     put(fabric, "Secret", "zero", data={"KEY": base64.b64encode(PASSWORD.encode() + b"\0").decode()})
     run(fabric, "zero", envFrom=[{"secretRef": {"name": "zero"}}])
     run(fabric, "late", env=[source("A", configMapKeyRef={"name": "late", "key": "a"})])

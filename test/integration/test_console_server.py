@@ -250,7 +250,7 @@ async def test_a_key_logs_in_once_and_a_session_ends_with_its_logout(coordinator
         await client.json("GET", "/v1/nodes", status=401)
 
 
-async def test_a_coordinator_never_believes_a_browsers_certificate_or_a_revoked_token(coordinator):
+async def test_coordinator_rejects_browser_certificates_and_revoked_tokens(coordinator):
     token = await coordinator.api_token((Role.VIEWER, "*"))
     async with console_client(origin_of(coordinator), tls=MutualTls.of(coordinator.admin).dialling) as client:
         await client.json("GET", "/v1/nodes", status=401)

@@ -153,7 +153,7 @@ async def test_a_volume_of_the_image_shares_the_storage_limit_with_the_layer(rep
     assert await replicas.run(sandbox, attempt=1) == "full\nfull\n", "the layer is new, and the volume is not"
 
 
-async def test_links_in_the_image_do_not_lead_the_copy_to_the_host(replicas):
+async def test_image_symlinks_cannot_redirect_the_copy_to_the_host(replicas):
     output = await replicas.run(replica(shell("find /real/ /escape/ -mindepth 1 | sort", image=LINKS)))
     assert output == "/real/out\n/real/seed\n"
     assert list(replicas.place.data_dir.rglob("volumes/*/host-only")) == []
@@ -214,7 +214,7 @@ async def test_the_size_of_dev_shm(replicas, containers, size_bytes, size_kib):
 
 
 @ANY_USERS
-async def test_the_containers_of_a_replica_share_what_those_of_a_pod_share(replicas, host_users):
+async def test_containers_of_a_replica_share_resources_like_a_pod(replicas, host_users):
     kinds = ("net", "ipc", "uts", "pid", "mnt")
     script = f"for kind in {' '.join(kinds)}; do readlink /proc/self/ns/$kind; done; hostname; ls /dev/shm; "
     containers = (shell(WAIT), shell(WAIT, name="side", image=NIX))

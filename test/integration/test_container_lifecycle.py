@@ -202,7 +202,7 @@ def test_a_terminal_appends_to_the_log_of_earlier_runs(w):
     w.until(lambda: log.read_text().count("one run") >= 2, "two runs in the log")
 
 
-def test_an_unlimited_container_is_bounded_by_what_the_owner_lends_and_goes_first(w):
+def test_unlimited_container_is_bounded_by_the_owner_limit_and_killed_first(w):
     def holding(mib: int) -> str:
         return f"dd if=/dev/zero bs={mib}M count=1 | sleep 3000"  # dd keeps its buffer while the pipe is full
 

@@ -107,7 +107,7 @@ def test_crun_confines_as_runc_does(found):
     assert "Seccomp:\t2" in own
 
 
-def test_a_class_that_is_not_there_is_refused_with_the_reason_that_the_node_gives(found):
+def test_missing_runtime_class_is_refused_with_the_node_reason(found):
     reason, message = found["kata"]
     assert reason == "FeatureMissing"
     feature = found["features"]["containerd.runtime-class-kata"]
@@ -116,7 +116,7 @@ def test_a_class_that_is_not_there_is_refused_with_the_reason_that_the_node_give
     assert found["features"]["containerd.runtime-class-crun"]["available"]
 
 
-def test_nothing_is_left(found):
+def test_cleanup_leaves_no_resources(found):
     assert found["leftovers"] == []
 
 

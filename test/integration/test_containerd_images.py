@@ -108,7 +108,7 @@ async def test_the_newest_image_counts_however_its_name_is_spelled(runtime, tmp_
         assert [await output_of(runtime, each) for each in spellings] == [f"{number}\n"] * 3
 
 
-async def test_an_image_was_used_for_as_long_as_it_had_a_container(runtime, place, tmp_path, monkeypatch):
+async def test_image_last_use_follows_container_lifetime(runtime, place, tmp_path, monkeypatch):
     now_ms = runtime._images.store.now_ms
     day_ms = 24 * 3600 * 1000
     build_image(tmp_path / "a.tar", "runs:1", cmd=["sleep", "1000"])
@@ -224,7 +224,7 @@ async def test_a_damaged_layer_is_refused_and_nothing_is_left(place, runtime, tm
     assert stored(place) == NOTHING
 
 
-async def test_a_layer_that_is_no_tar_or_another_than_the_config_says_leaves_nothing(place, runtime, tmp_path):
+async def test_invalid_or_mismatched_layer_leaves_no_content(place, runtime, tmp_path):
     for number, layer in enumerate((b"this is no tar" * 100, None)):
         path = tmp_path / f"{number}.tar"
         content = layer if layer is not None else empty_tar()
@@ -274,7 +274,7 @@ async def test_a_layer_cannot_write_outside_of_its_image(place, runtime, tmp_pat
     assert not target.exists()
 
 
-async def test_imports_at_the_same_time(machine, place, runtime, tmp_path):
+async def test_concurrent_imports(machine, place, runtime, tmp_path):
     archives = [machine.box_archive]
     for number in range(2):
         archives.append(tmp_path / f"{number}.tar")
@@ -284,7 +284,7 @@ async def test_imports_at_the_same_time(machine, place, runtime, tmp_path):
     assert stored(place)[2] == []
 
 
-async def test_content_that_got_damaged_is_said_to_be(machine, place, runtime):
+async def test_damaged_content_is_reported(machine, place, runtime):
     (image,) = await runtime.import_image(machine.box_archive)
     blob = machine.daemon.root / "io.containerd.content.v1.content/blobs/sha256" / image.digest.removeprefix("sha256:")
     whole = blob.read_bytes()

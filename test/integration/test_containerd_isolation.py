@@ -1,4 +1,4 @@
-"""What a container on a real containerd may and may not: limits, capabilities, system calls, files, users."""
+"""Container isolation on a real containerd: limits, capabilities, system calls, files and users."""
 
 import asyncio
 import dataclasses
@@ -235,7 +235,7 @@ async def test_capabilities_and_no_new_privileges_for_container_and_exec(runtime
         "busybox ip link add d0 type dummy",
     ],
 )
-async def test_what_would_reach_beyond_the_container_fails(runtime, script):
+async def test_operations_that_escape_the_container_fail(runtime, script):
     view, output = await run(runtime, script)
     assert view.exit_code != 0, output
 
@@ -266,7 +266,7 @@ async def test_a_read_only_root_has_writable_memory_only(runtime):
     assert output.count("Read-only file system") == 2
 
 
-async def test_writes_of_one_attempt_are_gone_with_the_next(runtime):
+async def test_writable_layer_is_reset_between_attempts(runtime):
     sandbox = make("test -e /marker && exit 7; touch /marker; exit 1")
     await start(runtime, sandbox)
     assert (await finished(runtime, sandbox))[0].exit_code == 1
@@ -335,7 +335,7 @@ async def test_the_images_stop_signal_is_used(runtime):
     assert (await finished(runtime, sandbox))[0].exit_code == 33
 
 
-async def test_the_last_words_of_a_program_are_kept_in_both_streams(runtime):
+async def test_final_output_is_kept_in_both_streams(runtime):
     """A shim that is told one name for both streams loses the end of stderr about once in twenty."""
     names = [f"r{n}" for n in range(40)]
     outputs = await asyncio.gather(*(run(runtime, "echo out; echo err >&2; exit 3", name=name) for name in names))
@@ -367,7 +367,7 @@ def secured(**fields):
         (container(image="cloudless.test/absent:1"), FailedPrecondition, "ImageMissing"),
     ],
 )
-async def test_what_cannot_start_is_refused_with_its_reason(runtime, refused_container, error, reason):
+async def test_unstartable_container_is_refused_with_its_reason(runtime, refused_container, error, reason):
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(refused_container,)))
     await runtime.ensure_sandbox(sandbox)
     with pytest.raises(error) as refused:
@@ -377,7 +377,7 @@ async def test_what_cannot_start_is_refused_with_its_reason(runtime, refused_con
     assert view.containers == ()
 
 
-async def test_a_missing_image_says_how_to_bring_it(runtime):
+async def test_missing_image_error_has_a_hint(runtime):
     with pytest.raises(FailedPrecondition, match=r"cloudless\.test/absent:1") as refused:
         await run(runtime, "true", image="cloudless.test/absent:1")
     assert "cloudlessctl image pull" in refused.value.remedy
@@ -391,7 +391,7 @@ cat /proc/sys/net/ipv4/ping_group_range; echo ready; exec sleep 1000
 """
 
 
-async def test_a_replica_with_users_of_its_own_is_root_inside_and_nobody_outside(place, runtime):
+async def test_user_namespace_maps_root_to_an_unprivileged_host_user(place, runtime):
     container = Container(
         name="main",
         image=BOX,

@@ -126,7 +126,7 @@ def test_the_scripts_start_and_stop_it(tmp_path):
         assert not directory.exists()
 
 
-def test_what_cannot_start_says_why(tmp_path):
+def test_start_failure_reports_its_cause(tmp_path):
     require_containerd()
     daemon = containerd.PrivateContainerd(tmp_path / "containerd")
     daemon.directory.mkdir()
@@ -137,14 +137,14 @@ def test_what_cannot_start_says_why(tmp_path):
     daemon.stop(remove=True)
 
 
-def test_overlays_are_tried_not_assumed(tmp_path):
+def test_overlayfs_support_is_probed(tmp_path):
     require_containerd()
     assert containerd.overlay_possible(tmp_path) in (True, False)
     assert list(tmp_path.iterdir()) == []
     assert mounts.mounted_below(tmp_path) == []
 
 
-def test_a_process_is_its_pid_and_its_start(tmp_path):
+def test_process_identity_is_pid_and_start_time(tmp_path):
     child = subprocess.Popen(["sleep", "1000"])
     process = ProcessId.of(child.pid)
     assert process.alive()

@@ -1,5 +1,4 @@
-"""A real containerd that is killed, shims that are killed, agents that are killed: what runs goes on, nothing is lost
-and nothing is left."""
+"""Recovery from killed containerd, shims and agents: containers keep running, and nothing is lost or leaked."""
 
 import asyncio
 import dataclasses
@@ -110,7 +109,7 @@ async def state_is(runtime, state, replica="r1"):
     return await until(check)
 
 
-async def test_containers_survive_a_killed_containerd_and_are_known_again(machine, runtime):
+async def test_containers_survive_a_killed_containerd_and_are_rediscovered(machine, runtime):
     before = await launch(runtime, make(script=COUNT))
     machine.daemon.kill()
     with pytest.raises(Unavailable):
@@ -125,7 +124,7 @@ async def test_containers_survive_a_killed_containerd_and_are_known_again(machin
     assert lines == [f"line {n}" for n in range(1, len(lines) + 1)]
 
 
-async def test_an_exit_while_containerd_is_away_is_kept(machine, runtime):
+async def test_exit_during_containerd_downtime_is_recorded(machine, runtime):
     view = await launch(runtime, make())
 
     async def ready():
@@ -148,7 +147,7 @@ async def gone(pid):
         return True
 
 
-async def test_events_end_with_the_connection_and_come_again(machine, runtime):
+async def test_event_stream_ends_on_disconnect_and_resumes(machine, runtime):
     sandbox = make()
     await launch(runtime, sandbox)
     events = runtime.events()
@@ -302,7 +301,7 @@ async def abandon(_container_id):
     """What an agent that is dead does about a start that failed."""
 
 
-async def test_an_agent_killed_as_it_starts_a_check_holds_up_no_later_one(place, runtime, monkeypatch):
+async def test_agent_killed_while_starting_a_check_blocks_no_later_check(place, runtime, monkeypatch):
     """The shim waits for a reader of the check's output; in containerd 1.6 it answers nothing else meanwhile."""
 
     class Unread:
@@ -337,7 +336,7 @@ async def test_an_agent_killed_as_it_starts_a_check_holds_up_no_later_one(place,
         await again.close()
 
 
-async def test_a_power_cut_takes_tasks_and_networks_and_the_agent_makes_them_again(machine, place, runtime):
+async def test_agent_recreates_tasks_and_networks_after_a_power_cut(machine, place, runtime):
     sandbox = make()
     made = await runtime.ensure_sandbox(sandbox)
     await runtime.start_container(sandbox, sandbox.spec.containers[0], attempt=0)
@@ -367,7 +366,7 @@ async def test_a_power_cut_takes_tasks_and_networks_and_the_agent_makes_them_aga
         await again.close()
 
 
-async def test_a_start_is_enough_to_have_the_network_again_that_a_power_cut_took(place, runtime):
+async def test_start_recreates_the_network_after_a_power_cut(place, runtime):
     """An agent that finds the sandbox's record starts its containers and does not ask for the sandbox once more."""
     sandbox = make()
     await runtime.ensure_sandbox(sandbox)
@@ -377,7 +376,7 @@ async def test_a_start_is_enough_to_have_the_network_again_that_a_power_cut_took
     assert view.state is ContainerState.RUNNING
 
 
-async def test_a_program_that_began_while_containerd_was_killed_does_not_go_on(machine, runtime, monkeypatch):
+async def test_program_started_during_a_containerd_kill_is_terminated(machine, runtime, monkeypatch):
     """Nobody can tell whether it began, nor end it, until containerd is back."""
     await launch(runtime, make(script="exec sleep 1000"))
     call = runtime._client.call
@@ -422,7 +421,7 @@ async def test_leftovers_of_a_killed_agent_are_removed_at_the_next_start(place, 
         await again.close()
 
 
-async def test_a_leftover_that_cannot_be_removed_holds_up_nothing(place, runtime, monkeypatch):
+async def test_unremovable_leftover_does_not_block_startup(place, runtime, monkeypatch):
     await launch(runtime, make("keep"))
     await launch(runtime, make("half"))
     await runtime._tasks.remove(labels.sandbox_id("half"))
@@ -476,7 +475,7 @@ async def test_host_network_has_no_namespace_of_its_own(place, runtime):
     assert os.readlink(f"/proc/{started.pid}/ns/net") == os.readlink("/proc/self/ns/net")
 
 
-async def test_purge_as_a_program_removes_what_runs(place, runtime):
+async def test_purge_command_removes_running_containers(place, runtime):
     await launch(runtime, make())
     await runtime.close()
     config = place.config
@@ -495,7 +494,7 @@ async def test_purge_as_a_program_removes_what_runs(place, runtime):
         assert place.leftovers() == []
 
 
-async def test_calls_before_start_and_without_containerd_say_so(place, tmp_path):
+async def test_calls_before_start_or_without_containerd_fail_clearly(place, tmp_path):
     absent = dataclasses.replace(place.config, containerd_address=str(tmp_path / "none.sock"))
     runtime = ContainerdRuntime(absent, data_dir=tmp_path / "data", clock=SystemClock())
     with pytest.raises(Unavailable):

@@ -1,5 +1,4 @@
-"""Volumes, limited layers and limits of what is sent, over the life of a replica: restarts, an agent that comes back,
-a device that lost its mounts, and what is left in the end (nothing)."""
+"""Volumes, layer limits and bandwidth limits across container restarts, agent restarts, lost mounts and removal."""
 
 import asyncio
 import contextlib
@@ -139,7 +138,7 @@ async def test_a_volume_outlives_its_containers_and_a_layer_does_not(runtime):
     assert text.count("can't open '/gone'") == 2
 
 
-async def test_who_is_not_root_writes_to_a_volume_too(runtime):
+async def test_non_root_user_can_write_to_a_volume(runtime):
     context = SecurityContext(run_as_user=4242, run_as_group=4242, read_only_root_filesystem=True)
     await start(runtime, make("echo mine > /var/data/x && ls -ln /var/data; touch /no", context=context))
     _, text = await ended(runtime, "r1")
@@ -148,7 +147,7 @@ async def test_who_is_not_root_writes_to_a_volume_too(runtime):
     assert "lost+found" not in text
 
 
-async def test_an_agent_that_comes_back_finds_volumes_and_limits_again(runtime, place):
+async def test_restarted_agent_rediscovers_volumes_and_limits(runtime, place):
     limits = ResourceAmounts(storage_bytes=8 * MIB, egress_bps=5_000_000)
     await start(runtime, make(WAIT, limits=limits))
     assert (await run(runtime, "r1", "echo kept > /var/data/x"))[0] == 0
@@ -171,7 +170,7 @@ async def test_an_agent_that_comes_back_finds_volumes_and_limits_again(runtime, 
         await again.close()
 
 
-async def test_after_a_reboot_what_a_replica_kept_is_mounted_again(runtime, place):
+async def test_replica_storage_is_remounted_after_a_reboot(runtime, place):
     sandbox = make("echo more >> /var/data/x; cat /var/data/x; exit 1")
     await start(runtime, sandbox)
     await ended(runtime, "r1")
@@ -183,7 +182,7 @@ async def test_after_a_reboot_what_a_replica_kept_is_mounted_again(runtime, plac
     assert place.replica_leftovers() == []
 
 
-async def test_what_an_agent_left_half_removed_goes_when_it_starts(runtime, place):
+async def test_partly_removed_storage_is_cleaned_up_at_agent_start(runtime, place):
     await start(runtime, make(WAIT))
     left = place.data_dir / "volumes"
     (left / "r9" / "volumes" / "data").mkdir(parents=True)
@@ -197,7 +196,7 @@ async def test_what_an_agent_left_half_removed_goes_when_it_starts(runtime, plac
         await again.close()
 
 
-async def test_a_mount_of_no_volume_is_refused_before_anything_starts(runtime):
+async def test_mount_of_an_undefined_volume_is_refused_before_start(runtime):
     sandbox = make(WAIT)
     without = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=sandbox.spec.containers))
     await runtime.ensure_sandbox(without)
@@ -206,7 +205,7 @@ async def test_a_mount_of_no_volume_is_refused_before_anything_starts(runtime):
     assert refused.value.reason == "UnknownVolume"
 
 
-async def test_given_files_are_read_only_and_secrets_are_in_memory_alone(machine, place, runtime):
+async def test_mounted_files_are_read_only_and_secrets_stay_in_memory(machine, place, runtime):
     """A replica keeps the secret that it began with, past its containers and the agent; a reboot takes that away."""
     script = "cat /conf/app.ini /run/db/version; ! touch /run/db/x 2> /dev/null && ! touch /conf/app.ini 2> /dev/null"
     container = Container(
@@ -336,13 +335,13 @@ def test_containers_that_bring_the_same_secret_share_the_first(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["..", "../r2", "a/b", "", "A"])
-def test_a_volume_is_a_folder_of_its_replica_and_nothing_else(tmp_path, name):
+def test_volume_is_confined_to_its_replica_directory(tmp_path, name):
     with pytest.raises(InvalidArgument):
         Storage(tmp_path).volume("r1", name, size_bytes=0)
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_the_node_says_what_it_can_hold_and_why_not_more(runtime):
+async def test_node_reports_storage_features_and_reasons_for_missing_ones(runtime):
     _, features = await runtime.describe()
     found = {feature.name: feature for feature in features}
     for name in (

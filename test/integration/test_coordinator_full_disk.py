@@ -1,5 +1,4 @@
-"""A full disk keeps no coordinator from starting, nor ends it: what it has can still be read. What it only notes for
-later waits."""
+"""A coordinator starts, keeps running and serves reads on a full disk. Non-essential writes are deferred."""
 
 from __future__ import annotations
 
@@ -18,7 +17,7 @@ from cloudless.testing.coordinator import coordinator_config, running_coordinato
 from cloudless.testing.simloop import SimClock, SimLoop, run
 
 
-async def test_it_starts_though_nobody_can_be_told_where_it_listens(
+async def test_coordinator_starts_when_it_cannot_record_its_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with running_coordinator(tmp_path) as first:
@@ -32,7 +31,7 @@ async def test_it_starts_though_nobody_can_be_told_where_it_listens(
         assert [name for _, name in again.state.workloads] == ["before"]
 
 
-def test_a_member_goes_on_and_notes_the_others_once_there_is_room(tmp_path: Path) -> None:
+def test_member_keeps_running_and_records_peers_once_space_is_freed(tmp_path: Path) -> None:
     config = coordinator_config(tmp_path)
     directory: Any = SimpleNamespace(own_member="", others=lambda: [SimpleNamespace(api_addresses=("c2:8443",))])
     presence: Any = SimpleNamespace(ready=True, leaderless_ms=0)

@@ -68,7 +68,7 @@ def listing(top: Path) -> dict[str, Any]:
     }
 
 
-def test_a_tree_there_and_back(fabric: LocalFabric, work: Path, tree: Path, tmp_path: Path) -> None:
+def test_directory_tree_round_trips(fabric: LocalFabric, work: Path, tree: Path, tmp_path: Path) -> None:
     here(fabric, "cp", str(tree), "workload/box:/tmp/there")
     assert listing(work / "there") == listing(tree)
     own = ReplicaDirectory(work.parent.parent, work.parent.name).user if os.geteuid() == 0 else os.geteuid()
@@ -86,7 +86,7 @@ def test_a_tree_there_and_back(fabric: LocalFabric, work: Path, tree: Path, tmp_
     assert listing(tmp_path / "into/tmp/there/tree") == listing(tree)
 
 
-def test_a_tar_stream_there_and_back(fabric: LocalFabric, work: Path, tree: Path, tmp_path: Path) -> None:
+def test_tar_stream_round_trips(fabric: LocalFabric, work: Path, tree: Path, tmp_path: Path) -> None:
     program = Path(sys.executable).parent / "cloudlessctl"
     environment = {**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file)}
     archive = tmp_path / "tree.tar"
@@ -117,7 +117,7 @@ def test_a_tar_stream_there_and_back(fabric: LocalFabric, work: Path, tree: Path
         (("-c", "side", "box:/tmp", "X"), 3, "no container 'side'"),
     ],
 )
-def test_what_cannot_be_is_said(
+def test_invalid_copies_are_reported(
     fabric: LocalFabric, tmp_path: Path, arguments: tuple[str, ...], code: int, said: str
 ) -> None:
     given = [str(tmp_path / "x") if argument == "X" else argument for argument in arguments]
@@ -126,7 +126,7 @@ def test_what_cannot_be_is_said(
     assert os.listdir(tmp_path) == []
 
 
-def test_links_lead_nowhere_else(fabric: LocalFabric, work: Path, tmp_path: Path) -> None:
+def test_symlinks_cannot_escape(fabric: LocalFabric, work: Path, tmp_path: Path) -> None:
     """What the program in the replica prepares reaches neither the node's files nor this machine's."""
     hostile = work / "hostile"
     hostile.mkdir()
@@ -153,7 +153,7 @@ def test_links_lead_nowhere_else(fabric: LocalFabric, work: Path, tmp_path: Path
     assert sorted(os.listdir(tmp_path / "tree")) == ["absolute"]
 
 
-def test_what_its_user_may_not_write_is_refused(fabric: LocalFabric, work: Path, tmp_path: Path) -> None:
+def test_copy_without_write_permission_is_refused(fabric: LocalFabric, work: Path, tmp_path: Path) -> None:
     own = work / "of-root"
     own.mkdir(mode=0o755)
     (own / "file").write_text("old")
@@ -212,7 +212,7 @@ def test_memory_stays_flat(fabric: LocalFabric, work: Path, tmp_path: Path) -> N
     (work / "large").unlink()
 
 
-def test_a_copy_that_is_cut_leaves_nothing_half(fabric: LocalFabric, work: Path, tmp_path: Path) -> None:
+def test_interrupted_copy_leaves_no_partial_file(fabric: LocalFabric, work: Path, tmp_path: Path) -> None:
     program = Path(sys.executable).parent / "cloudlessctl"
     environment = {**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file)}
     (work / "cut").unlink(missing_ok=True)

@@ -18,7 +18,7 @@ def device() -> types_pb2.DeviceInfo:
     return made
 
 
-async def test_it_goes_on_when_its_coordinator_dies(tmp_path: Path) -> None:
+async def test_dashboard_survives_the_loss_of_its_coordinator(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path) as cluster:
         leader = await cluster.leader()
         kept = next(member for member in cluster.members.values() if member is not leader)

@@ -88,7 +88,7 @@ def squeezed(line):
 
 
 @pytest.mark.parametrize("document", ["README.md", "docs/tutorial.md", "docs/workflows.md"])
-def test_every_command_works_and_shows_what_is_printed(checkout, document):
+def test_documented_commands_run_and_match_their_output(checkout, document):
     found = fences(document)
     blocks = [(kind, body) for kind, body in found if kind.startswith("sh run")]
     assert blocks, f"{document} has no runnable block"

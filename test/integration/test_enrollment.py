@@ -79,7 +79,7 @@ async def _refusal(c: RunningCoordinator, jwt: str, name: str = "n1", csr: bytes
     return status.name, reason
 
 
-async def test_a_device_becomes_a_node(fabric: RunningCoordinator) -> None:
+async def test_device_enrols_as_a_node(fabric: RunningCoordinator) -> None:
     jwt = await fabric.token(node_pattern="n*", region="home", zone="attic", labels={"disk": "ssd"})
     done = await enroll(jwt, "n1")
     assert str(done.credentials.spiffe_id) == f"spiffe://{TRUST_DOMAIN}/node/n1"
@@ -174,7 +174,7 @@ async def test_a_request_for_another_id_is_refused(fabric: RunningCoordinator) -
     assert await _refusal(fabric, jwt, "Not A Name", _csr("n1")) == ("INVALID_ARGUMENT", "BadSpiffeId")
 
 
-async def test_a_name_that_another_device_holds_is_refused_until_that_is_removed(fabric: RunningCoordinator) -> None:
+async def test_name_of_another_device_is_refused_until_that_node_is_removed(fabric: RunningCoordinator) -> None:
     await fabric.node("n1")
     jwt, key = await fabric.token(), new_private_key()
     csr = make_csr(key, SpiffeId(TRUST_DOMAIN, NODE, "n1"))
@@ -198,7 +198,7 @@ async def test_a_repeated_enrolment_counts_once(fabric: RunningCoordinator) -> N
         )
 
 
-async def test_a_removed_node_needs_a_use_of_its_own(fabric: RunningCoordinator) -> None:
+async def test_removed_node_needs_a_new_token_use(fabric: RunningCoordinator) -> None:
     jwt, key = await fabric.token(node_pattern="n1"), new_private_key()
     before = (await enroll(jwt, "n1", key=key)).credentials
     async with fabric.channel() as channel:

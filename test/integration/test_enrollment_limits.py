@@ -1,4 +1,4 @@
-"""What strangers at the enrolment listener can take from others there: their own address's share, for some seconds."""
+"""An unauthenticated client at the enrolment listener can exhaust only its own address's share, for a few seconds."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ class Strangers:
             await channel.close()
 
 
-async def test_one_address_cannot_take_what_all_share(c: RunningCoordinator) -> None:
+async def test_one_address_cannot_exhaust_the_shared_limit(c: RunningCoordinator) -> None:
     jwt = await c.token(node_pattern="*", max_uses=5)
     async with seen_from(ELSEWHERE, c.enroll_address) as elsewhere:
         strangers = Strangers(c, elsewhere)

@@ -79,7 +79,7 @@ async def leader_of(*stores):
     return next(store for store in stores if store.leading)
 
 
-async def test_several_stores_are_one_log(stores):
+async def test_several_stores_share_one_log(stores):
     opened = [await stores(name) for name in ("c1", "c2", "c3")]
     await asyncio.gather(*(put(opened[n % 3], f"u{n}") for n in range(90)))
     for store in opened:
@@ -100,7 +100,7 @@ async def test_a_reopened_store_has_everything_and_a_repeat_has_no_second_effect
     assert await put(again, "alice", request_id="r1") == answer
 
 
-async def test_leadership_moves_at_once_when_the_leader_closes_and_its_term_is_no_longer_good(stores):
+async def test_leader_close_hands_over_at_once_and_invalidates_its_term(stores):
     one, two = await stores("c1"), await stores("c2")
     leader = await leader_of(one, two)
     other = two if leader is one else one
@@ -118,7 +118,7 @@ async def test_leadership_moves_at_once_when_the_leader_closes_and_its_term_is_n
     assert "stale" not in other.snapshot.state.users
 
 
-async def test_metrics_tell_who_leads_and_how_long_writes_take(stores):
+async def test_metrics_report_the_leader_and_write_latency(stores):
     """What the alerts and the dashboards ask for, whatever the engine."""
 
     def shown(name, **labels):
@@ -138,7 +138,7 @@ async def test_metrics_tell_who_leads_and_how_long_writes_take(stores):
     assert (shown("state", state="leader"), shown("state", state="follower")) == (0, 1)
 
 
-async def test_who_wants_another_leader_is_told_how(stores):
+async def test_leadership_transfer_request_gets_a_hint(stores):
     store = await stores("c1")
     with pytest.raises(FailedPrecondition) as refused:
         await store.membership.transfer()
@@ -146,7 +146,7 @@ async def test_who_wants_another_leader_is_told_how(stores):
     assert "raft" not in refused.value.remedy
 
 
-async def test_what_a_leader_plans_is_compared_in_etcd_itself(stores, etcd, request):
+async def test_leader_plans_are_fenced_in_etcd(stores, etcd, request):
     """The leader has not noticed yet that its key is gone: the log refuses its plan all the same."""
     store = await stores("c1")
     await leader_of(store)
@@ -190,7 +190,7 @@ async def test_snapshots_replace_the_log_and_a_new_member_begins_with_one(stores
     assert kept < 150
 
 
-async def test_a_member_whose_place_in_etcd_was_compacted_reads_anew(stores):
+async def test_member_behind_compaction_reloads_its_state(stores):
     one = await stores("c1")
     gone = []
 
@@ -308,7 +308,7 @@ async def test_a_full_etcd_refuses_and_recovers(tmp_path, stores):
         await store.close()
 
 
-async def test_an_etcd_put_back_to_an_older_state_stops_the_coordinator(tmp_path, stores):
+async def test_etcd_rollback_stops_the_coordinator(tmp_path, stores):
     with running_etcd(tmp_path / "own") as (etcd,):
         store = await stores("c1", endpoint=etcd.endpoint)
         for n in range(5):
@@ -341,7 +341,7 @@ async def test_foreign_bytes_in_the_log_stop_the_coordinator_with_the_cause(stor
     assert "prefix" in failure.remedy
 
 
-async def test_a_missing_etcd_is_said_at_once_and_too_large_an_entry_is_refused(stores):
+async def test_unreachable_etcd_and_oversized_entries_fail_at_once(stores):
     with pytest.raises(Unavailable) as missing:
         await stores("c1", endpoint="127.0.0.1:1")
     assert "127.0.0.1:1" in missing.value.message
@@ -355,7 +355,7 @@ async def test_a_missing_etcd_is_said_at_once_and_too_large_an_entry_is_refused(
 
 
 @pytest.mark.parametrize("cut", [0, 5, 15, 17, 30, -1])
-def test_damaged_groups_are_corrupt_and_nothing_else(cut):
+def test_damaged_groups_are_reported_only_as_corruption(cut):
     value = encode_entries(3, [b"one", b"two", b""])
     assert [entry.data for entry in decode_entries(value, first_index=7)] == [b"one", b"two", b""]
     with pytest.raises(Corrupt):
@@ -383,7 +383,7 @@ def test_settings_name_files_that_can_be_read(tmp_path):
     assert bad.value.remedy
 
 
-async def test_a_coordinator_starts_while_the_first_members_of_etcd_are_away(tmp_path, etcd):
+async def test_coordinator_starts_while_the_first_etcd_endpoints_are_down(tmp_path, etcd):
     where = EtcdConfig(endpoints=("127.0.0.1:1", "127.0.0.1:2", etcd.endpoint), prefix="/away/", lease_ttl_ms=LEASE_MS)
     store = await Store.open(
         tmp_path / "c1",
@@ -402,7 +402,7 @@ async def test_a_coordinator_starts_while_the_first_members_of_etcd_are_away(tmp
 
 
 @pytest.mark.parametrize("named", [("cert_file", "key_file"), ("ca_file", "cert_file"), ("ca_file", "key_file")])
-def test_no_certificate_is_silently_left_out(tmp_path, named):
+def test_incomplete_tls_settings_are_rejected(tmp_path, named):
     """Without an authority, the connection would have no TLS at all."""
     (tmp_path / "some.pem").write_text("")
     with pytest.raises(InvalidArgument, match="cert_file and key_file is missing"):

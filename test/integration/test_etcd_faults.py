@@ -1,5 +1,5 @@
-"""What an acknowledged write and a waiting caller are worth when etcd, the link to it or a coordinator fails at the
-worst moment. The etcd is real; a client that fails on demand stands between it and one coordinator."""
+"""Acknowledged writes and waiting callers when etcd, its link or a coordinator fails at the worst moment. The etcd is
+real; one coordinator uses a client that injects faults."""
 
 import asyncio
 import contextlib
@@ -137,7 +137,7 @@ async def test_the_write_that_crosses_the_quota_is_acknowledged_because_etcd_has
     assert "alice" in other.snapshot.state.users
 
 
-async def test_a_write_that_etcd_refused_for_want_of_space_is_not_there_also_where_another_took_its_place(stores):
+async def test_write_refused_for_space_is_absent_when_another_took_its_index(stores):
     store, client = await stores("c1")
     other, _ = await stores("c2")
     client.appends = iter(["refused", "refused"])
@@ -153,7 +153,7 @@ async def test_a_write_that_etcd_refused_for_want_of_space_is_not_there_also_whe
     assert set(store.snapshot.state.users) == {"bob", "dave"}
 
 
-async def test_a_write_refused_for_space_that_cannot_be_looked_for_is_repeated_and_has_one_effect(stores):
+async def test_unverifiable_write_refused_for_space_is_retried_idempotently(stores):
     store, client = await stores("c1")
     client.appends = itertools.chain(["full and away"], itertools.repeat("ok"))
     written = await put(store, "alice")
@@ -195,7 +195,7 @@ async def test_a_write_refused_for_space_whose_place_was_snapshotted_is_of_unkno
 # Following
 
 
-async def test_a_watch_that_breaks_before_its_backlog_came_loses_nothing(stores):
+async def test_watch_that_breaks_before_its_backlog_arrives_loses_nothing(stores):
     one, _ = await stores("c1")
     two, client = await stores("c2")
     await put(one, "u1")
@@ -211,7 +211,7 @@ async def test_a_watch_that_breaks_before_its_backlog_came_loses_nothing(stores)
     assert set(two.snapshot.state.users) == {"u1", "u2", "u3"}
 
 
-async def test_who_hears_nothing_of_etcd_knows_no_leader(stores):
+async def test_member_cut_off_from_etcd_reports_no_leader(stores):
     """Clients and agents are told so, and the coordinator counts as not ready."""
     one, _ = await stores("c1")
     await until(lambda: one.leading)
@@ -224,7 +224,7 @@ async def test_who_hears_nothing_of_etcd_knows_no_leader(stores):
     await until(lambda: two.leader_id == "c1")
 
 
-async def test_who_waits_for_what_a_snapshot_covers_is_answered_and_the_new_leader_leads(stores, monkeypatch):
+async def test_waiters_covered_by_a_snapshot_are_answered_and_the_new_leader_leads(stores, monkeypatch):
     monkeypatch.setattr(etcd_engine, "TRAILING_ENTRIES", 2)
     one, _ = await stores("c1")
     await until(lambda: one.leading)
@@ -257,7 +257,7 @@ async def test_who_waits_for_what_a_snapshot_covers_is_answered_and_the_new_lead
     [Compacted("forgotten"), ResourceExhausted("CLIENT: Received message larger than max")],
     ids=lambda c: c.code,
 )
-async def test_a_backlog_that_cannot_be_watched_is_read_also_where_etcd_is_away_at_first(stores, cause):
+async def test_unwatchable_backlog_is_read_even_if_etcd_is_initially_down(stores, cause):
     one, _ = await stores("c1")
     two, client = await stores("c2")
     plain, refused = client.txn, [Unavailable("etcd does not answer"), DiskFull("etcd has no room")]
@@ -304,7 +304,7 @@ async def test_a_watch_at_a_member_without_a_leader_ends(tmp_path):
             await client.close()
 
 
-async def test_calls_that_fail_together_leave_their_endpoint_once(etcd):
+async def test_concurrent_failures_switch_the_endpoint_once(etcd):
     """Each of them moving on would bring every second one back to where nobody answers."""
     client = EtcdClient(EtcdConfig(endpoints=("127.0.0.1:1", etcd.endpoint)))
     try:
@@ -315,7 +315,7 @@ async def test_calls_that_fail_together_leave_their_endpoint_once(etcd):
         await client.close()
 
 
-async def test_etcd_is_not_looked_for_behind_a_web_proxy(etcd, monkeypatch):
+async def test_etcd_client_ignores_http_proxy_settings(etcd, monkeypatch):
     for name in ("http_proxy", "https_proxy", "grpc_proxy"):
         monkeypatch.setenv(name, "http://127.0.0.1:9")
     monkeypatch.setenv("no_proxy", "")
@@ -348,7 +348,7 @@ async def test_an_older_snapshot_never_replaces_a_newer_one(stores, monkeypatch)
     assert len(three.snapshot.state.users) == 30
 
 
-async def test_a_snapshot_leaves_the_history_to_others_for_a_while(stores, etcd, monkeypatch):
+async def test_snapshot_tolerates_compaction_by_another_member(stores, etcd, monkeypatch):
     """Compacting concerns all of etcd; and others may be faster."""
     compacted = asyncio.Event()
     monkeypatch.setattr(compaction, "HISTORY_S", 0.0)
@@ -412,7 +412,7 @@ async def test_a_snapshot_pointer_that_changed_meanwhile_is_not_overwritten(stor
 # Closing
 
 
-async def test_closing_answers_who_waits_for_etcd(stores, monkeypatch):
+async def test_close_releases_calls_waiting_for_etcd(stores, monkeypatch):
     monkeypatch.setattr(etcd_engine, "CLOSE_S", 0.05)
     store, client = await stores("c1")
     client.appends = iter(["unanswered"])

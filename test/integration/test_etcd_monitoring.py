@@ -31,7 +31,7 @@ def panels():
             yield panel["title"], target["expr"].replace("$__rate_interval", "1m")
 
 
-async def test_who_leads_is_seen_and_that_nobody_does(tmp_path):
+async def test_metrics_show_the_leader_and_its_absence(tmp_path):
     with running_etcd(tmp_path / "own") as (etcd,):
         settings = {"store__engine": "etcd", "store__etcd__endpoints": (etcd.endpoint,), "store__snapshot_entries": 5}
         async with running_coordinator(tmp_path, metrics__listen="127.0.0.1:0", **settings) as c:

@@ -1,5 +1,5 @@
-"""A coordinator looks whether the log in etcd is its fabric's, and as new as what it has seen: a real etcd is put back
-to an older state, emptied, and given to two fabrics at once."""
+"""A coordinator checks that the log in etcd is its fabric's and is not outdated. A real etcd is rolled back, emptied,
+and shared by two fabrics."""
 
 import asyncio
 import contextlib
@@ -63,7 +63,7 @@ async def restart(etcd, data=None):
     await asyncio.to_thread(etcd.wait_ready)
 
 
-async def test_from_an_older_state_the_fabric_goes_on_above_all_that_agents_have_seen(tmp_path, stores):
+async def test_after_etcd_rollback_revisions_continue_above_those_agents_saw(tmp_path, stores):
     """An agent ignores assignments of a lower revision than those that it has."""
     with running_etcd(tmp_path / "own") as (etcd,):
         one, two = await stores("c1", etcd.endpoint, begun=False), await stores("c2", etcd.endpoint)
@@ -97,7 +97,7 @@ async def test_from_an_older_state_the_fabric_goes_on_above_all_that_agents_have
             await store.close()
 
 
-async def test_an_etcd_without_the_log_is_not_taken_for_a_new_fabric(stores, request):
+async def test_empty_etcd_is_not_mistaken_for_a_new_fabric(stores, request):
     store = await stores("c1", shared_etcd(), begun=False)
     await put(store, "alice")
     await store.close()
@@ -123,7 +123,7 @@ async def test_two_fabrics_do_not_share_a_log(stores):
     assert "store.etcd.prefix" in refused.value.remedy
 
 
-async def test_a_log_of_an_earlier_version_gets_its_owner(stores):
+async def test_log_of_an_earlier_version_gets_an_owner_record(stores):
     old = await stores("c1", shared_etcd(), fabric="")
     await put(old, "alice")
     await old.close()
@@ -132,7 +132,7 @@ async def test_a_log_of_an_earlier_version_gets_its_owner(stores):
         await stores("other", shared_etcd(), begun=False, fabric="theirs")
 
 
-async def test_a_coordinator_with_its_log_on_the_disk_does_not_begin_anew_in_etcd(tmp_path, request):
+async def test_coordinator_with_a_local_log_does_not_reinitialize_in_etcd(tmp_path, request):
     cluster = Cluster(tmp_path)
     try:
         first = await cluster.start("c1")

@@ -94,7 +94,7 @@ async def test_a_renewed_certificate_is_taken_up_without_a_restart(tmp_path):
             await client.close()
 
 
-async def test_a_watch_leaves_a_member_that_does_not_answer_another_call(tmp_path):
+async def test_watch_leaves_a_member_that_fails_another_call(tmp_path):
     with running_etcd(tmp_path) as (etcd,):
         client = EtcdClient(EtcdConfig(endpoints=(etcd.endpoint, etcd.endpoint)))
         try:
@@ -118,7 +118,7 @@ async def test_a_watch_leaves_a_member_that_does_not_answer_another_call(tmp_pat
             await client.close()
 
 
-async def test_a_watch_ends_whose_member_is_left_while_it_connects():
+async def test_connecting_watch_ends_when_its_endpoint_is_abandoned():
     """Otherwise this coordinator would follow nobody any more."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
         endpoint = f"127.0.0.1:{silent.getsockname()[1]}"

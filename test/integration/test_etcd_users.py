@@ -93,7 +93,7 @@ async def test_a_coordinator_works_while_authentication_begins_and_etcd_forgets_
         await store.close()
 
 
-async def test_a_wrong_password_is_told_and_the_file_read_again(etcd, config, tmp_path, monkeypatch):
+async def test_wrong_password_is_reported_and_the_file_reloaded(etcd, config, tmp_path, monkeypatch):
     monkeypatch.setattr("cloudless.coordinator.etcd.auth._PAUSE_S", 0.1)
     await asyncio.to_thread(etcdctl, etcd, "auth", "enable")
     (tmp_path / "password").write_text("mistaken")
@@ -113,14 +113,14 @@ async def test_a_wrong_password_is_told_and_the_file_read_again(etcd, config, tm
         await client.close()
 
 
-def test_a_user_without_a_password_is_a_mistake(tmp_path):
+def test_user_without_a_password_is_rejected(tmp_path):
     for mistaken in ({"username": "cloudless"}, {"username": "cloudless", "password_file": tmp_path / "missing"}):
         with pytest.raises(InvalidArgument) as refused:
             EtcdClient(EtcdConfig(**mistaken))
         assert refused.value.reason == "BadSetting"
 
 
-async def test_an_etcd_where_only_root_may_compact_is_not_left_for_that():
+async def test_denied_compaction_does_not_switch_the_etcd_endpoint():
     """As newer releases do with authentication on; Debian's is an older one."""
 
     class Newer(rpc_pb2_grpc.KVServicer):

@@ -75,7 +75,7 @@ def place(event: Any) -> tuple[int, int, str]:
     return event.index, event.sequence, event.type
 
 
-async def test_old_events_leave_and_whoever_missed_them_is_told(small: Path) -> None:
+async def test_old_events_are_dropped_and_lagging_watchers_are_notified(small: Path) -> None:
     async with running_coordinator(small, store__engine="single") as c:
         early = c.store.snapshot.index
         await happen(c, KEPT + 10)
@@ -122,7 +122,7 @@ async def test_a_watch_is_resumed_within_an_entry(tmp_path: Path) -> None:
         assert await events.after(entry, count=1) == seen[3:], "without a sequence: behind the whole entry"
 
 
-async def test_an_entry_of_which_a_part_was_dropped_cannot_be_resumed_before_it(small: Path) -> None:
+async def test_watch_cannot_resume_before_a_partly_dropped_entry(small: Path) -> None:
     async with running_coordinator(small, store__engine="single") as c, Stub(c) as events:
         await c.store.propose(CreateToken(JoinToken("t", "*", max_uses=1, expires_at_ms=2**60)), actor="user/test")
         await c.store.propose(EnrollNode("t", "n1", "key", "serial", 2**60), actor="node/n1")
@@ -135,7 +135,7 @@ async def test_an_entry_of_which_a_part_was_dropped_cannot_be_resumed_before_it(
         assert (await events.after(entry, count=1))[0][0] == entry + 1
 
 
-async def test_another_coordinator_goes_on_where_one_ended(tmp_path: Path) -> None:
+async def test_event_watch_resumes_on_another_coordinator(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 3) as cluster:
         first = cluster.members["c2"]
         start = (await cluster.leader()).store.snapshot.index

@@ -92,7 +92,7 @@ def test_three_replicas_on_three_nodes_serve_pages_and_explain_themselves(fabric
         assert word.lower() in described.lower(), described
 
 
-def test_a_workload_that_fits_nowhere_says_why(fabric, apply):
+def test_unschedulable_workload_reports_the_reason(fabric, apply):
     apply(
         "huge",
         wait=False,
@@ -113,7 +113,7 @@ def test_a_workload_that_fits_nowhere_says_why(fabric, apply):
         ("shelled", "runtimeClassName: firecracker", "no runtime class firecracker: containerd-shim-aws-firecracker"),
     ],
 )
-def test_who_requires_what_no_device_has_is_placed_nowhere_and_told_why(fabric, apply, name, context, reason):
+def test_workload_requiring_a_missing_feature_is_unschedulable_with_a_reason(fabric, apply, name, context, reason):
     apply(name, wait=False, extra=f"securityContext: {{{context}}}")
     fabric.wait_for(lambda: replicas_of(fabric, name), what="a pending replica", timeout_s=60)
     described = fabric.ctl("describe", "workload", name).stdout
@@ -121,7 +121,7 @@ def test_who_requires_what_no_device_has_is_placed_nowhere_and_told_why(fabric, 
     assert reason in described
 
 
-def test_a_device_says_what_it_has_and_why_not_more(fabric):
+def test_node_reports_its_features_and_reasons_for_missing_ones(fabric):
     described = fabric.ctl("describe", "node", "n1").stdout
     for name in ("seccomp", "apparmor", "selinux", "runtime-class-runc", "runtime-class-gvisor", "storage-limit"):
         assert name in described
@@ -176,7 +176,7 @@ def forwarded(fabric, target, port):
             process.terminate()
 
 
-def test_the_host_itself_where_policy_and_the_owner_of_the_device_allow_it(fabric, apply, unused_tcp_port):
+def test_host_access_needs_policy_and_owner_consent(fabric, apply, unused_tcp_port):
     """Refused by the default policy, then nowhere for want of an owner's consent, then there; and gone without it."""
     port = unused_tcp_port
     wanted = {
@@ -276,7 +276,7 @@ def test_logs_tail_and_exec_with_stdin_and_exit_code(fabric, apply):
     assert "NoNewPrivs:\t1" in denied.stdout
 
 
-def test_a_killed_agent_adopts_what_runs(fabric, apply):
+def test_killed_agent_adopts_running_containers(fabric, apply):
     script = "i=0; while true; do i=$((i+1)); echo tick $i; sleep 0.05; done"
     extra = "placement: {nodeSelector: {node: n2}}\n  disruption: {offlineGrace: 2m}"  # `auto` waits only 1.5 s
     apply("ticker", command=["/bin/sh", "-c", script], extra=extra)
@@ -336,7 +336,7 @@ def test_memory_exceeded_is_reported_as_oomkilled(fabric, apply):
     assert "OOMKilled" in fabric.ctl("describe", "replica", one_replica(fabric, "hungry")["id"]).stdout
 
 
-def test_drain_moves_the_work_and_uncordon_opens_the_node(fabric, apply):
+def test_drain_moves_replicas_and_uncordon_reopens_the_node(fabric, apply):
     apply(
         "mover", command=["/bin/sh", "-c", "sleep 1000"], extra="placement: {spread: [{topologyKey: node, maxSkew: 1}]}"
     )
@@ -372,7 +372,7 @@ def test_scale_update_and_delete_leave_nothing(fabric, apply):
     assert replicas_of(fabric, "app") == []
 
 
-def test_files_of_the_manifest_and_of_a_secret_that_comes_late(fabric, apply):
+def test_manifest_files_and_a_late_secret_are_mounted(fabric, apply):
     """The replica waits for the secret, and keeps the version that it began with; no disk has it in clear."""
     fabric.ctl(
         "apply",
@@ -421,7 +421,7 @@ spec:
         fabric.ctl("delete", "secret", "db", check=False)
 
 
-def test_a_thousand_workloads_then_nothing_changes(fabric, tmp_path):
+def test_thousand_workloads_reach_a_steady_state(fabric, tmp_path):
     folder = tmp_path / "many"
     folder.mkdir()
     for i in range(1000):
@@ -442,7 +442,7 @@ def test_a_thousand_workloads_then_nothing_changes(fabric, tmp_path):
     fabric.wait_for(lambda: not fabric.get("workloads", "-n", "many"), what="all gone", timeout_s=60)
 
 
-def test_nothing_is_left_on_the_machine(fabric, apply):
+def test_teardown_leaves_no_resources_on_the_host(fabric, apply):
     """After deletion no container's cgroup, network namespace or log of it remains."""
     apply("brief", command=["/bin/sh", "-c", "sleep 1000"])
     replica = one_replica(fabric, "brief")["id"]

@@ -1,4 +1,4 @@
-"""Three coordinators and an agent as real processes: how they form, move over, stop, and end when they are removed."""
+"""Three coordinators and an agent as real processes: cluster formation, failover, shutdown and removal."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def _ready(fabric: LocalFabric) -> bool:
     return fabric.ready_nodes() == ["n1"]
 
 
-def test_they_form_move_over_and_end(fabric: LocalFabric) -> None:
+def test_coordinators_form_a_cluster_fail_over_and_shut_down(fabric: LocalFabric) -> None:
     assert {view.coordinator.id for view in fabric.status().coordinators} == {"c1", "c2", "c3"}
     fabric.start_agent(AGENT)
     fabric.wait_for(lambda: _ready(fabric), what="the agent", timeout_s=60)

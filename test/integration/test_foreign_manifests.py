@@ -1,4 +1,4 @@
-"""Manifests that people bring along, applied as they are: of Kubernetes, and Compose files."""
+"""Kubernetes manifests and Compose files, applied unchanged."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ networks: {{default: {{internal: true}}}}
 """
 
 
-def test_what_ran_on_kubernetes_and_on_docker_runs_here(container_fabric: LocalFabric) -> None:
+def test_kubernetes_and_compose_manifests_run_unchanged(container_fabric: LocalFabric) -> None:
     fabric = container_fabric
     for text in (KUBERNETES, COMPOSE):
         fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=text)

@@ -1,4 +1,4 @@
-"""An agent whose disk takes nothing any more must start: only then can it end what fills the disk."""
+"""An agent must start on a full disk, so that it can stop the replica that fills it."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def start(data: Path, *, until: str, full: bool) -> tuple[int, Sequence[str]]:
 
 
 @pytest.mark.parametrize("first", [True, False], ids=["first", "again"])
-def test_an_agent_starts_and_ends_on_a_full_disk(tmp_path: Path, first: bool) -> None:
+def test_agent_starts_and_stops_on_a_full_disk(tmp_path: Path, first: bool) -> None:
     data = tmp_path / "agent"
     Fabric(tmp_path / "ca").member(NODE, "n1").save(data / "identity")
     if not first:
@@ -54,7 +54,7 @@ def test_an_agent_starts_and_ends_on_a_full_disk(tmp_path: Path, first: bool) ->
     assert "Traceback" not in text
 
 
-def test_a_data_folder_that_cannot_be_used_is_said_in_words(tmp_path: Path) -> None:
+def test_unusable_data_directory_gives_a_clear_error(tmp_path: Path) -> None:
     data = tmp_path / "agent"
     Fabric(tmp_path / "ca").member(NODE, "n1").save(data / "identity")
     (data / "journal").touch()

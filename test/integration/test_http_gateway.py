@@ -1,4 +1,4 @@
-"""The API over HTTP: the same calls for the same people, on a real coordinator with real certificates."""
+"""The HTTP API on a real coordinator with real certificates: the same calls and permissions as gRPC."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ spec:
         assert refused["message"] == "body:1: only workloads are accepted here"
 
 
-async def test_many_are_listed_while_everything_else_goes_on(coordinator):
+async def test_large_list_does_not_block_other_requests(coordinator):
     many = {
         "workloads": [{**WEB, "metadata": {"name": f"web-{n}", "annotations": {"a": "x" * 900}}} for n in range(60)]
     }
@@ -112,7 +112,7 @@ async def test_a_repeated_write_has_one_effect(coordinator):
         assert [t["id"] for t in (await answer_of(http.get("/v1/tokens")))["tokens"]] == [made["token"]["id"]]
 
 
-async def test_what_is_watched_comes_line_by_line_and_ends_with_who_watches(coordinator):
+async def test_watch_streams_lines_and_ends_on_client_disconnect(coordinator):
     async with coordinator.http() as http:
         async with http.get("/v1/workloads:watch?name=web") as answer:
             assert answer.content_type == "application/x-ndjson"
@@ -127,7 +127,7 @@ async def test_what_is_watched_comes_line_by_line_and_ends_with_who_watches(coor
         await eventually(lambda: not authorization._streams, what="the watch to end")
 
 
-async def test_a_stream_that_is_ended_says_why_in_its_last_line(coordinator):
+async def test_terminated_stream_reports_the_reason_in_its_last_line(coordinator):
     ann = await coordinator.user("ann", (Role.VIEWER, "default"))
     async with coordinator.http(ann) as http, http.get("/v1/events:watch") as answer:
         assert answer.status == 200  # before there is anything to say
@@ -137,7 +137,7 @@ async def test_a_stream_that_is_ended_says_why_in_its_last_line(coordinator):
         assert json.loads(last)["error"]["reason"] == "UserRevoked"
 
 
-async def test_events_go_on_behind_the_last_one_that_was_seen(coordinator):
+async def test_events_resume_after_the_last_seen_event(coordinator):
     async with coordinator.http() as http:
         for name in ("a", "b"):
             await answer_of(http.post("/v1/tokens", json={"nodePattern": name}))
@@ -147,14 +147,14 @@ async def test_events_go_on_behind_the_last_one_that_was_seen(coordinator):
             assert json.loads(await answer.content.readline())["event"] == following
 
 
-async def test_a_backup_comes_as_it_is(coordinator, tmp_path):
+async def test_backup_is_served_as_raw_bytes(coordinator, tmp_path):
     async with coordinator.http() as http, http.get("/v1/backup") as answer:
         assert answer.content_type == "application/octet-stream"
         (file := tmp_path / "fabric.backup").write_bytes(await answer.read())
     assert backup.verify(file).trust_domain == coordinator.trust_domain
 
 
-async def test_roles_are_those_of_the_other_listener(coordinator):
+async def test_http_roles_match_grpc_roles(coordinator):
     ann = await coordinator.user("ann", (Role.VIEWER, "shop"))
     async with coordinator.http(ann) as http:
         assert (await answer_of(http.get("/v1/workloads?namespace=shop")))["workloads"] == []
@@ -169,7 +169,7 @@ async def test_roles_are_those_of_the_other_listener(coordinator):
             assert (await refusal_of(http.get(path), 401))["reason"] == "UserRevoked"
 
 
-async def test_who_may_not_call_is_refused_before_the_body_is_read(coordinator):
+async def test_unauthorized_caller_is_refused_before_the_body_is_read(coordinator):
     """As often as somebody likes, with any certificate that the fabric has ever given: it must cost nothing."""
     vera = await coordinator.user("vera", (Role.VIEWER, "default"))
     gone = await coordinator.user("gone", (Role.ADMIN, "*"))
@@ -192,7 +192,7 @@ async def test_who_may_not_call_is_refused_before_the_body_is_read(coordinator):
             assert refused["reason"] == reason
 
 
-async def test_who_asks_first_whether_a_body_is_wanted_is_told(coordinator):
+async def test_expect_100_continue_is_answered(coordinator):
     """`Expect: 100-continue`, as curl says it with large ones."""
     vera = await coordinator.user("vera", (Role.VIEWER, "default"))
     async with asyncio.timeout(60), coordinator.http() as http:
@@ -202,7 +202,7 @@ async def test_who_asks_first_whether_a_body_is_wanted_is_told(coordinator):
         assert (await refusal_of(http.post("/v1/workloads", json=WEB, expect100=True), 403))["reason"] == "RoleRequired"
 
 
-async def test_what_is_no_request_is_a_line_of_the_log_and_no_traceback(coordinator, caplog):
+async def test_malformed_request_is_logged_without_a_traceback(coordinator, caplog):
     tls = MutualTls.of(coordinator.admin).dialling
     port = coordinator.coordinator.rpc.http_address.rpartition(":")[2]
     with capture_logs() as lines:
@@ -214,7 +214,7 @@ async def test_what_is_no_request_is_a_line_of_the_log_and_no_traceback(coordina
     assert caplog.records == []  # a library's own, which go to stderr as they are
 
 
-async def test_without_a_certificate_of_the_fabric_there_is_no_answer(coordinator, tmp_path):
+async def test_request_without_a_fabric_certificate_gets_no_response(coordinator, tmp_path):
     bare, stranger = ssl.create_default_context(), ssl.create_default_context()
     for context in (bare, stranger):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -242,7 +242,7 @@ async def test_without_a_certificate_of_the_fabric_there_is_no_answer(coordinato
         "/v1/events:watch",
     ],
 )
-async def test_a_head_is_that_of_get(coordinator, path):
+async def test_head_matches_get(coordinator, path):
     async with asyncio.timeout(60), coordinator.http() as http:
         async with http.get(path) as wanted, http.head(path) as answer:
             assert (answer.status, answer.content_type) == (wanted.status, wanted.content_type)
@@ -254,7 +254,7 @@ async def test_a_head_is_that_of_get(coordinator, path):
     await eventually(lambda: not authorization._streams, what="the streams to end")
 
 
-async def test_each_path_says_which_methods_it_takes(coordinator):
+async def test_each_path_reports_its_allowed_methods(coordinator):
     async with coordinator.http() as http:
         async with http.options("/v1/workloads") as answer:
             assert (answer.status, answer.headers["Allow"]) == (204, "GET, POST, HEAD, OPTIONS")
@@ -263,7 +263,7 @@ async def test_each_path_says_which_methods_it_takes(coordinator):
         assert (await refusal_of(http.options("/v1/pods"), 404))["reason"] == "RouteUnknown"
 
 
-async def test_what_is_wrong_with_a_request_is_said(coordinator):
+async def test_invalid_requests_get_descriptive_errors(coordinator):
     async with coordinator.http() as http:
         unknown = await refusal_of(http.get("/v1/pods"), 404)
         assert unknown["message"] == "there is no GET /v1/pods"
@@ -282,13 +282,13 @@ async def test_what_is_wrong_with_a_request_is_said(coordinator):
 
 
 @pytest.mark.parametrize("headers", [{"Origin": "https://example.org"}, {"Sec-Fetch-Site": "cross-site"}])
-async def test_a_browser_does_nothing_for_a_page(coordinator, headers):
+async def test_cross_site_browser_requests_are_refused(coordinator, headers):
     async with coordinator.http() as http:
         refused = await refusal_of(http.post("/v1/workloads/web:restart", headers=headers), 403)
         assert refused["reason"] == "WebPage"
 
 
-async def test_requests_under_way_end_before_the_coordinator_does(tmp_path):
+async def test_in_flight_requests_finish_before_shutdown(tmp_path):
     running = running_coordinator(tmp_path, listen__http="127.0.0.1:0")
     async with running as coordinator, coordinator.http() as http, http.get("/v1/nodes:watch") as watch:
         await watch.content.readline()

@@ -1,5 +1,5 @@
-"""Mutual TLS on real sockets, with both of our gRPC servers: who gets in, what the others are told, and renewal without
-a failed call."""
+"""Mutual TLS on real sockets with both gRPC servers: authentication, refusal messages, and renewal without a failed
+call."""
 
 import asyncio
 import contextlib
@@ -93,12 +93,12 @@ async def call(address, credentials, request=b""):
             raise error_from_rpc(error, credentials=credentials, now_ms=SystemClock().now_ms()) from None
 
 
-async def test_members_get_in_as_who_they_are(fabric, address):
+async def test_members_authenticate_with_their_identity(fabric, address):
     assert (await call(address, fabric.member("node", "n1"))).startswith("spiffe://fabric.example/node/n1 ")
     assert (await call(address, fabric.member("user", "bob"))).startswith("spiffe://fabric.example/user/bob ")
 
 
-async def test_the_system_gives_up_no_session_that_heartbeats_would_not(fabric, address):
+async def test_session_channel_sets_no_tcp_user_timeout(fabric, address):
     """On a link that loses packets it would, while they arrive. Options that are given twice count as gRPC likes."""
     names = [name for name, _ in module.channel_options("home.example", SESSION_OPTIONS)]
     assert len(names) == len(set(names))
@@ -117,7 +117,7 @@ def patience_ms(port):
     return found
 
 
-async def test_programs_without_a_loop(fabric, address):
+async def test_blocking_clients_connect_without_an_event_loop(fabric, address):
     def blocking():
         with open_sync_channel(address, fabric.member("user", "bob")) as channel:
             return channel.unary_unary(METHOD)(b"", timeout=60)
@@ -150,7 +150,7 @@ async def test_each_refusal_is_explained(fabric, address, tmp_path):
         assert caught.value.reason == reason
 
 
-async def test_nobody_gets_in_without_a_certificate(fabric, address):
+async def test_client_without_a_certificate_is_refused(fabric, address):
     anonymous = grpc.ssl_channel_credentials(root_certificates=fabric.ca.trust_bundle_pem)
     options = module.channel_options("fabric.example")
     async with grpc.aio.secure_channel(address, anonymous, options=options) as channel:
@@ -159,7 +159,7 @@ async def test_nobody_gets_in_without_a_certificate(fabric, address):
     assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
 
 
-async def test_strangers_are_no_news(fabric, address, caplog, capfd):
+async def test_unauthenticated_connections_log_only_at_debug_level(fabric, address, caplog, capfd):
     """Whoever finds the port can make a log as long as they like."""
     host, port = address.split(":")
     for said in (b"", b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x00", bytes(100)):
@@ -170,14 +170,14 @@ async def test_strangers_are_no_news(fabric, address, caplog, capfd):
             with contextlib.suppress(OSError):
                 await asyncio.wait_for(reader.read(), 10)
         writer.close()
-    await test_nobody_gets_in_without_a_certificate(fabric, address)
+    await test_client_without_a_certificate_is_refused(fabric, address)
     await call(address, fabric.member("node", "n1"))
     assert [record for record in caplog.records if record.levelno > logging.DEBUG] == []
     assert "Traceback" not in "".join(capfd.readouterr())
 
 
 @pytest.mark.parametrize("kind", ["http2"])  # gRPC's own waits for them
-async def test_who_does_not_hang_up_holds_nobody_up(fabric, kind):
+async def test_client_that_does_not_disconnect_blocks_no_others(fabric, kind):
     handlers = grpc.method_handlers_generic_handler("test.Echo", {"Call": WHO_AM_I})
     server, port = bound(kind, handlers, certificate=ServerCertificate(fabric.member("coordinator", "c1")))
     await server.start()
@@ -206,7 +206,7 @@ async def test_a_node_cannot_pose_as_a_coordinator(fabric, serving):
             assert caught.value.reason == "CoordinatorNotTrusted"
 
 
-async def test_a_coordinator_that_is_away_or_expired(fabric, serving):
+async def test_unreachable_or_expired_coordinator(fabric, serving):
     old = fabric.member("coordinator", "c1", ttl_ms=60_000, issued_ago_ms=120_000)
     async with serving(ServerCertificate(old)) as address:
         with pytest.raises(Unavailable) as caught:
@@ -320,7 +320,7 @@ async def write_for_ever(call):
         await write_to(call, Empty())
 
 
-async def test_who_writes_to_a_call_that_was_refused_learns_why(serving):
+async def test_writer_to_a_refused_call_gets_the_status(serving):
     """A hundred times, for the refusal may arrive before, in, and after a write."""
 
     async def refuse(requests, context):
@@ -336,7 +336,7 @@ async def test_who_writes_to_a_call_that_was_refused_learns_why(serving):
             assert await call.code() is grpc.StatusCode.PERMISSION_DENIED
 
 
-async def test_who_writes_but_does_not_read_waits_for_no_status(serving):
+async def test_writer_that_does_not_read_does_not_wait_for_a_status(serving):
     async def answer(requests, context):
         for _ in range(10):
             await context.write(b"more than is read")

@@ -101,7 +101,7 @@ def dead_address():
         yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
-async def test_one_string_is_enough(fabric, servicer, address):
+async def test_join_string_is_enough_to_enrol(fabric, servicer, address):
     result = await enroll(token(servicer, fabric, [address]), "n1")
     assert result.coordinators == ("192.0.2.1:8443",)
     assert str(result.credentials.spiffe_id) == "spiffe://fabric.example/node/n1"
@@ -129,14 +129,14 @@ async def test_the_next_address_is_tried(fabric, servicer, address, dead_address
     assert refused.value.reason == "NoEndpoints"
 
 
-async def test_an_address_that_nobody_can_look_up_is_passed_over(fabric, servicer, address):
+async def test_unresolvable_address_is_skipped(fabric, servicer, address):
     jwt = token(servicer, fabric, ["c2..lan:8442", address])
     assert (await enroll(jwt, "n1")).credentials.trust_domain == "fabric.example"
     with pytest.raises(Unavailable, match=r"at c2\.\.lan:8442: invalid host name"):
         await enroll(jwt, "n1", endpoints=["c2..lan:8442"])
 
 
-async def test_a_stranger_never_sees_the_token(fabric, servicer, tmp_path, dead_address):
+async def test_untrusted_server_never_receives_the_token(fabric, servicer, tmp_path, dead_address):
     stranger = Fabric(tmp_path / "stranger")
     theirs = Enroller(stranger, servicer.signer)
     async with listener(stranger, theirs) as address:
@@ -147,7 +147,7 @@ async def test_a_stranger_never_sees_the_token(fabric, servicer, tmp_path, dead_
     assert theirs.requests == []
 
 
-async def test_a_node_of_the_fabric_cannot_take_the_token(fabric, servicer):
+async def test_node_cannot_intercept_a_join_token(fabric, servicer):
     """It can present the true root, but holds no certificate with a coordinator's name."""
     posing = Fabric.__new__(Fabric)
     posing.__dict__.update(fabric.__dict__)
@@ -166,7 +166,7 @@ async def test_the_coordinators_refusal_comes_through(fabric, servicer, address)
     assert len(servicer.requests) == 1  # its word is final
 
 
-async def test_a_certificate_for_another_is_not_taken(fabric, servicer, address):
+async def test_certificate_for_another_identity_is_rejected(fabric, servicer, address):
     for answer_as in ("n1", "n2"):  # of another key; of another key and name
         servicer.answer_as = answer_as
         with pytest.raises(Unauthenticated) as caught:
@@ -183,7 +183,7 @@ async def test_bad_names_fail_before_anything_is_sent(fabric, servicer, address)
     assert servicer.requests == []
 
 
-async def test_what_is_no_tls_is_unreachable(fabric, servicer):
+async def test_non_tls_endpoint_is_unreachable(fabric, servicer):
     with socket.create_server(("127.0.0.1", 0)) as plain:
         address = f"127.0.0.1:{plain.getsockname()[1]}"
         import threading
@@ -208,7 +208,7 @@ def test_bad_addresses(text):
     assert caught.value.reason == "BadAddress"
 
 
-def test_addresses():
+def test_address_parsing():
     assert split_address("[::1]:8442") == ("::1", 8442)
     assert split_address("host.example:1") == ("host.example", 1)
 

@@ -1,5 +1,5 @@
-"""Images from a registry through a whole fabric: a replica that waits for its image, the same after the registry came
-back, nodes that pull, list and prune when told to, and one that gets from its neighbour what no registry gives."""
+"""Registry images in a whole fabric: waiting through a registry outage, pull, list and prune, and fetching from a
+peer."""
 
 import contextlib
 import json
@@ -268,7 +268,7 @@ def blob_file(fabric, digest):
     return fabric.directory / "containerd/root/io.containerd.content.v1.content/blobs/sha256" / digest[7:]
 
 
-def test_a_node_gets_from_another_one_what_no_registry_gives(fabric, registry, newcomer):
+def test_node_fetches_an_image_from_a_peer_without_a_registry(fabric, registry, newcomer):
     good = app("shared", extra=random.Random(1).randbytes(9 * 2**20))
     bad = app("damaged", extra=random.Random(2).randbytes(2**20))
     with running(registry):

@@ -272,7 +272,7 @@ async def test_a_download_resumes_after_a_dropped_connection(node, registry):
         proxy.close()
 
 
-async def test_an_attempt_that_failed_is_continued_by_the_next_agent(node, registry):
+async def test_failed_pull_is_resumed_by_the_next_agent(node, registry):
     image = says("continued", extra=random.Random(2).randbytes(6 * 2**20))
     name = registry.push("team/continued", "1", image)
     proxy = CuttingProxy(("127.0.0.1", registry.port), stall_after=4 * 2**20)
@@ -493,7 +493,7 @@ async def test_zstd_and_uncompressed_layers_are_pulled(node, registry, compressi
     assert await node.output(registry.push("team/packed", compression, image)) == compression
 
 
-async def test_wrong_bytes_of_an_earlier_attempt_are_fetched_again(node, registry):
+async def test_corrupt_partial_download_is_fetched_again(node, registry):
     image = says("again", extra=random.Random(6).randbytes(6 * 2**20))
     name = registry.push("team/again", "1", image)
     registry.damage(image.layers[-1])  # in its middle, at 3 MiB

@@ -1,5 +1,5 @@
-"""Images pulled onto a small disk: what does not fit says so and goes, and what others remove or a clock ends meanwhile
-costs nothing. Real registry (Debian's docker-registry), real containerd."""
+"""Image pulls onto a small disk: an image that does not fit is reported and removed, and concurrent removals and expiry
+do no harm. Real registry (Debian's docker-registry), real containerd."""
 
 import asyncio
 import os
@@ -110,7 +110,7 @@ def free(disk):
     return status.f_bavail * status.f_frsize
 
 
-async def test_an_image_that_does_not_fit_is_not_called_damaged_and_goes(node, registry, disk, tmp_path):
+async def test_image_too_large_for_the_disk_is_removed_and_not_reported_as_damaged(node, registry, disk, tmp_path):
     before = free(disk)
     small_packed = make_image([make_layer({"zeros": bytes(2 * DISK_MIB * MIB)})])
     refused = await node.refusal(registry.push("team/zeros", "1", small_packed))
@@ -129,7 +129,7 @@ async def test_an_image_that_does_not_fit_is_not_called_damaged_and_goes(node, r
     assert free(disk) > before - 2 * MIB
 
 
-async def test_in_need_of_disk_a_pull_ends_before_anything_that_runs(node, registry, proxy):
+async def test_disk_pressure_cancels_pulls_before_evicting_replicas(node, registry, proxy):
     image = slow(1)
     name = registry.push("team/need", "1", image).replace(registry.address, proxy.address)
     pulling = asyncio.ensure_future(node.refusal(name))
@@ -150,7 +150,7 @@ async def test_in_need_of_disk_a_pull_ends_before_anything_that_runs(node, regis
     assert proxy.passed - before < MIB
 
 
-async def test_a_shared_layer_that_goes_with_another_image_comes_back(node, registry, proxy):
+async def test_shared_layer_removed_with_another_image_is_fetched_again(node, registry, proxy):
     base = make_layer({"etc/base": random.Random(2).randbytes(MIB)})
     await node.pull(registry.push("team/other", "1", make_image([base])))
     image = slow(3, base)

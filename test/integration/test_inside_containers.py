@@ -98,7 +98,7 @@ def tree(tmp_path: Path) -> Path:
     return top
 
 
-def test_there_and_back_without_tar_in_the_image(
+def test_copy_round_trips_without_tar_in_the_image(
     fabric: LocalFabric, inside: Callable[..., str], tree: Path, tmp_path: Path
 ) -> None:
     here(fabric, "cp", str(tree), "box:/srv")
@@ -116,7 +116,7 @@ def test_there_and_back_without_tar_in_the_image(
     assert inside("box", "cat /etc/hosts") == "127.0.0.1 written\n"
 
 
-def test_with_the_containers_user_and_no_more(
+def test_copy_has_only_the_container_user_permissions(
     fabric: LocalFabric, inside: Callable[..., str], tree: Path, tmp_path: Path
 ) -> None:
     done = here(fabric, "cp", str(tree / "program"), "user:/etc/program", check=False)
@@ -132,7 +132,7 @@ def test_with_the_containers_user_and_no_more(
     assert (done.returncode, "does not report its size" in done.stderr) == (1, True), done.stderr
 
 
-def test_what_a_container_prepares_reaches_nothing_outside(
+def test_paths_prepared_by_a_container_cannot_escape_its_root(
     fabric: LocalFabric, inside: Callable[..., str], tmp_path: Path
 ) -> None:
     marker = fabric.directory / "marker"
@@ -213,7 +213,7 @@ def test_the_copier_is_in_the_containers_cgroups_and_has_only_its_rights(
     fabric.wait_for(lambda: "half" not in inside("user", "ls -a /tmp"), what="its end", timeout_s=60)
 
 
-def test_a_container_that_ends_ends_the_copy(fabric: LocalFabric, inside: Callable[..., str]) -> None:
+def test_container_exit_aborts_the_copy(fabric: LocalFabric, inside: Callable[..., str]) -> None:
     uploading = Uploading(fabric, "fixed:/dev/shm")
     fabric.wait_for(lambda: "half" in inside("fixed", "ls -a /dev/shm"), what="the copy", timeout_s=60)
     threading.Thread(target=fabric.ctl, args=("delete", "workload", "fixed", "--wait")).start()
@@ -265,7 +265,7 @@ def test_ctrl_c_interrupts_the_program_inside(fabric: LocalFabric) -> None:
     assert running.stdout.read() == "interrupted\n"
 
 
-def test_what_containers_use(fabric: LocalFabric, inside: Callable[..., str]) -> None:
+def test_container_usage_is_reported(fabric: LocalFabric, inside: Callable[..., str]) -> None:
     burn = "rm -f /tmp/enough; while [ ! -e /tmp/enough ]; do :; done"
     burning = threading.Thread(target=fabric.ctl, args=("exec", "box", "--", "sh", "-c", burn))
     burning.start()
@@ -286,7 +286,7 @@ def test_what_containers_use(fabric: LocalFabric, inside: Callable[..., str]) ->
     burning.join()
 
 
-def test_in_a_user_namespace_its_own_ids_count(tmp_path: Path) -> None:
+def test_user_namespace_ids_apply_inside_the_container(tmp_path: Path) -> None:
     """The copier beside a process whose user 0 is the machine's user 100000, as in such a container."""
     own, others = tmp_path / "own", tmp_path / "others"
     for folder, owner in ((own, 100_000), (others, 0)):

@@ -1,4 +1,4 @@
-"""What a container may not do, tried in real ones: refused where it shall be, and allowed where somebody allowed it.
+"""Forbidden operations in real containers: refused by default, and allowed when granted.
 
 Few containers, many attempts in each (`test/support/containers/intruder.py`). The rows are those of the table in
 `docs/security.md`: `test/support/containers/isolation_table.py`.
@@ -312,7 +312,7 @@ async def share_a_volume(tries):
 
 
 @pytest.mark.parametrize("row", expected.ROWS, ids=lambda row: row.attempt)
-def test_it_is_refused_and_the_same_is_allowed_where_somebody_allowed_it(measured, row):
+def test_forbidden_operation_succeeds_only_when_granted(measured, row):
     assert measured.outcomes[row.refused_in][row.attempt] in row.refused
     outcome = measured.outcomes[row.allowed_in][row.attempt]
     if row.capability and f"CAP_{row.capability}" not in measured.host:
@@ -321,7 +321,7 @@ def test_it_is_refused_and_the_same_is_allowed_where_somebody_allowed_it(measure
         assert outcome in row.allowed
 
 
-def test_an_exec_may_do_what_the_container_may_and_nothing_more(measured):
+def test_exec_has_the_same_privileges_as_its_container(measured):
     for name in ("default", "own users"):
         assert measured.by_exec[name] == measured.outcomes[name]
     assert set(measured.by_exec["default"].values()) >= {"EPERM", "ok"}
@@ -343,17 +343,17 @@ def test_memory_ends_at_the_limit(measured):
     assert measured.limits["memory-256"] == (False, "ok")
 
 
-def test_a_full_disk_is_the_containers_own_problem(measured):
+def test_full_disk_affects_only_the_container(measured):
     assert measured.limits["layer-32"] == (False, "ENOSPC")
     assert measured.limits["layer-64"] == (False, "ok")
 
 
-def test_a_volume_holds_what_it_may_hold(measured):
+def test_volume_size_limit_is_enforced(measured):
     assert measured.limits["volume-32"] == (False, "ENOSPC")
     assert measured.limits["volume-64"] == measured.limits["volume-0"] == (False, "ok")
 
 
-def test_without_loop_devices_storage_is_measured(measured):
+def test_storage_is_measured_without_loop_devices(measured):
     assert measured.measured_storage == {
         "layer-of-32": "the root file system of container main uses 48.0Mi, and its limit is 32.0Mi",
         "volume-of-32": "the volume data uses 48.0Mi, and its limit is 32.0Mi",
@@ -361,7 +361,7 @@ def test_without_loop_devices_storage_is_measured(measured):
     }
 
 
-def test_a_replica_sends_as_fast_as_it_may(measured):
+def test_egress_bandwidth_limit_is_enforced(measured):
     assert 0.9 * LIMIT_BPS < measured.speeds["slow"] < 1.1 * LIMIT_BPS
     assert measured.speeds["fast"] > 2 * LIMIT_BPS
 
@@ -375,5 +375,5 @@ def test_a_volume_belongs_to_one_replica_and_is_shared_by_its_containers(measure
         assert reader["write-volume"] == "EROFS"
 
 
-def test_nobody_becomes_root_through_a_file_in_a_volume(measured):
+def test_file_in_a_volume_cannot_escalate_to_root(measured):
     assert measured.shared["shared-1", "main"]["setuid-from-volume"] == "no gain"

@@ -1,4 +1,4 @@
-"""The root key is kept elsewhere, and comes back to one of the coordinators for a moment."""
+"""Renewal of the issuing certificate when an offline root key is briefly given to one coordinator."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class _Ago(SystemClock):
         return super().now_ms() - ISSUING_TTL_MS * 3 // 4
 
 
-async def test_one_coordinator_with_the_root_key_is_enough_for_all(
+async def test_root_key_on_one_coordinator_renews_all_issuing_certificates(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ca_renewal, "LOOK_INTERVAL_S", 0.05)

@@ -68,7 +68,7 @@ def test_a_job_is_completed_and_its_logs_are_kept(fabric: LocalFabric) -> None:
 
 
 @pytest.mark.parametrize("policy", ["Never", "OnFailure"])
-def test_a_job_that_fails_is_tried_as_often_as_it_says(fabric: LocalFabric, policy: str) -> None:
+def test_failing_job_is_retried_up_to_its_limit(fabric: LocalFabric, policy: str) -> None:
     name = f"fails-{policy.lower()}"
     apply(fabric, name, "echo tried; exit 3", policy=policy)
     run = finished(fabric, name)
@@ -76,7 +76,7 @@ def test_a_job_that_fails_is_tried_as_often_as_it_says(fabric: LocalFabric, poli
     assert shown(fabric, name).status.phase is WorkloadPhase.FAILED
 
 
-def test_a_cron_is_run_by_hand_and_waits_for_its_time(fabric: LocalFabric) -> None:
+def test_cron_runs_manually_and_waits_for_its_schedule(fabric: LocalFabric) -> None:
     schedule = "schedule: {cron: '30 2 29 2 *', timeZone: Europe/Berlin}"
     apply(fabric, "rare", "echo now", schedule, kind="cron")
     before = shown(fabric, "rare")
@@ -90,7 +90,7 @@ def test_a_cron_is_run_by_hand_and_waits_for_its_time(fabric: LocalFabric) -> No
     assert finished(fabric, "rare", 2).manual
 
 
-def test_a_job_goes_away_after_its_time(fabric: LocalFabric) -> None:
+def test_job_is_deleted_after_its_ttl(fabric: LocalFabric) -> None:
     apply(fabric, "brief", "exit 0", "completion: {ttlAfterFinished: 200ms}")
 
     def gone() -> bool:

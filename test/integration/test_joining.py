@@ -1,4 +1,4 @@
-"""How a coordinator obtains a fabric's identity: the token, each step repeated, and everybody who must not get it."""
+"""How a joining coordinator obtains the fabric's identity: the token, idempotent steps, and refusals."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def _refusal(first: RunningCoordinator, config: Any) -> CloudlessError:
     return caught.value
 
 
-async def test_a_join_brings_the_whole_identity(first: RunningCoordinator, tmp_path: Path) -> None:
+async def test_join_transfers_the_whole_identity(first: RunningCoordinator, tmp_path: Path) -> None:
     config = _config(tmp_path, await _token(first, tmp_path))
     assert await _join(first, config)
     identity_files = join.read_identity(first.config.data_dir)
@@ -97,7 +97,7 @@ async def test_a_join_brings_the_whole_identity(first: RunningCoordinator, tmp_p
 @pytest.mark.parametrize(
     "left", ["key", "admitted", "half an authority", "authority", "another authority", "token key", "mark"]
 )
-async def test_each_step_may_be_repeated(first: RunningCoordinator, tmp_path: Path, left: str) -> None:
+async def test_each_join_step_is_idempotent(first: RunningCoordinator, tmp_path: Path, left: str) -> None:
     """What a crash behind each step leaves behind."""
     config = _config(tmp_path, await _token(first, tmp_path))
     assert await _join(first, config)
@@ -140,14 +140,14 @@ async def test_an_interrupted_join_never_becomes_a_fabric_of_its_own(first: Runn
     assert await _join(first, config)
 
 
-async def test_a_fabric_of_its_own_does_not_join_another(first: RunningCoordinator, tmp_path: Path) -> None:
+async def test_initialized_coordinator_does_not_join_another_fabric(first: RunningCoordinator, tmp_path: Path) -> None:
     config = _config(tmp_path, await _token(first, tmp_path))
     (config.data_dir / "ca").mkdir(parents=True)
     (config.data_dir / "ca" / "root.pem").write_text("its own")
     assert (await _refusal(first, config)).reason == "DataDirNotEmpty"
 
 
-async def test_a_lost_disk_is_named(first: RunningCoordinator, tmp_path: Path) -> None:
+async def test_lost_disk_is_reported(first: RunningCoordinator, tmp_path: Path) -> None:
     config = _config(tmp_path, await _token(first, tmp_path))
     assert await _join(first, config)
     shutil.rmtree(config.data_dir)
@@ -208,7 +208,7 @@ async def test_a_missing_token_may_be_a_lost_disk(first: RunningCoordinator, tmp
     assert "`cloudlessctl cluster remove`" in refusal.remedy
 
 
-async def test_a_data_folder_keeps_its_id(first: RunningCoordinator, tmp_path: Path) -> None:
+async def test_data_directory_keeps_its_id(first: RunningCoordinator, tmp_path: Path) -> None:
     await first.coordinator.stop()
     with pytest.raises(InvalidArgument) as caught:
         async with running_coordinator(tmp_path / "first", store__engine="single", id="c9"):
@@ -246,7 +246,7 @@ async def test_the_identity_is_for_admitted_coordinators_alone(first: RunningCoo
     assert fetched == ["coordinator/c2"]
 
 
-async def test_only_the_enrolment_listener_admits(first: RunningCoordinator, tmp_path: Path) -> None:
+async def test_only_the_enrolment_listener_admits_coordinators(first: RunningCoordinator, tmp_path: Path) -> None:
     """The API listener has no enrolment, the enrolment listener no identity."""
     request = control_pb2.JoinCoordinatorRequest()
     async with first.channel() as channel:

@@ -98,7 +98,7 @@ class Running:
         return self.process.stderr.read()
 
 
-def test_lines_of_all_replicas_come_in_the_order_of_their_times(fabric: LocalFabric) -> None:
+def test_logs_of_all_replicas_are_ordered_by_timestamp(fabric: LocalFabric) -> None:
     ids = [each["id"] for each in replicas(fabric)]
     fabric.wait_for(
         lambda: all(here(fabric, "logs", each).stdout.count("\n") >= 15 for each in ids),
@@ -129,7 +129,7 @@ def test_top_of_nodes_and_replicas(fabric: LocalFabric) -> None:
     assert here(fabric, "top", "node", check=False).returncode == 2
 
 
-def test_what_the_run_before_printed_and_what_is_kept_when_it_is_gone(fabric: LocalFabric) -> None:
+def test_logs_of_previous_attempts_and_deleted_replicas(fabric: LocalFabric) -> None:
     here(fabric, "apply", "-f", str(fabric.directory / "again.yaml"))
     restarted = fabric.wait_for(
         lambda: next((r for r in replicas(fabric, "again") if r["status"].get("restartCount")), None),
@@ -153,7 +153,7 @@ def test_what_the_run_before_printed_and_what_is_kept_when_it_is_gone(fabric: Lo
     assert (other.returncode, other.stdout) == (3, ""), "a log of another namespace is nobody's business"
 
 
-def test_attach_shows_what_comes_from_now_on(fabric: LocalFabric) -> None:
+def test_attach_shows_only_new_output(fabric: LocalFabric) -> None:
     before = len(here(fabric, "logs", replicas(fabric)[0]["id"]).stdout.splitlines())
     attached = Running(fabric, "attach", replicas(fabric)[0]["id"])
     try:
@@ -221,7 +221,7 @@ def test_following_goes_on_over_a_failover_without_a_gap(fabric: LocalFabric) ->
     assert said == ""
 
 
-def test_a_node_that_is_away_is_named_and_the_rest_is_shown(fabric: LocalFabric) -> None:
+def test_unreachable_node_is_named_and_other_logs_are_shown(fabric: LocalFabric) -> None:
     there, away = sorted(replicas(fabric), key=lambda each: each["nodeId"])
     assert (there["nodeId"], away["nodeId"]) == ("n1", "n2")
     fabric.kill("agent-n2")

@@ -1,5 +1,5 @@
-"""A change whose answer was lost is repeated under its request id, and said to be done, also where its object is gone
-since. And nothing that was deleted comes back by a change of it."""
+"""A write whose response was lost succeeds when retried under its request id, even if its object was since deleted. An
+update never recreates a deleted object."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_a_repeated_change_of_a_workload_that_is_gone(channel: grpc.aio.Ch
     assert missing.code == "not_found", "the repeat changed nothing"
 
 
-async def test_a_repeated_undo_and_a_repeated_run_of_what_is_gone(channel: grpc.aio.Channel) -> None:
+async def test_retried_undo_and_run_of_a_deleted_workload(channel: grpc.aio.Channel) -> None:
     workloads = control_pb2_grpc.WorkloadServiceStub(channel)
     await workloads.CreateWorkload(CHANGES["CreateWorkload"])
     pause = control_pb2.ControlRolloutRequest(name="web", action=types_pb2.ROLLOUT_ACTION_PAUSE)
@@ -87,7 +87,7 @@ async def test_a_repeated_undo_and_a_repeated_run_of_what_is_gone(channel: grpc.
     assert (await workloads.StartRun(run, metadata=twice)).run.number == first.run.number
 
 
-async def test_a_repeated_deletion_is_done(c: RunningCoordinator, channel: grpc.aio.Channel) -> None:
+async def test_retried_deletion_succeeds(c: RunningCoordinator, channel: grpc.aio.Channel) -> None:
     """As cloudlessctl does it by itself when the coordinator that did it has gone before it said so."""
     services = discovery_pb2_grpc.DiscoveryServiceStub(channel)
     policies = policy_pb2_grpc.PolicyServiceStub(channel)
@@ -115,7 +115,7 @@ async def test_a_repeated_deletion_is_done(c: RunningCoordinator, channel: grpc.
         assert (await failure_of(delete(request))).code == "not_found"
 
 
-async def test_a_workload_that_cannot_be_made_does_not_exist(channel: grpc.aio.Channel) -> None:
+async def test_create_with_a_host_port_conflict_reports_the_conflict(channel: grpc.aio.Channel) -> None:
     service = discovery_pb2.PutServiceRequest()
     service.metadata.name = "door"
     service.spec.selector["app"] = "web"
@@ -138,7 +138,7 @@ async def test_a_refused_update_stays_refused(channel: grpc.aio.Channel) -> None
         )
 
 
-async def test_an_update_beside_a_deletion_brings_nothing_back(channel: grpc.aio.Channel) -> None:
+async def test_update_racing_a_deletion_does_not_recreate_the_workload(channel: grpc.aio.Channel) -> None:
     workloads = control_pb2_grpc.WorkloadServiceStub(channel)
     for _ in range(10):
         await workloads.CreateWorkload(CHANGES["CreateWorkload"])
@@ -151,7 +151,7 @@ async def test_an_update_beside_a_deletion_brings_nothing_back(channel: grpc.aio
         assert missing.code == "not_found"
 
 
-async def test_updates_at_once_are_all_done(channel: grpc.aio.Channel) -> None:
+async def test_concurrent_updates_all_apply(channel: grpc.aio.Channel) -> None:
     workloads = control_pb2_grpc.WorkloadServiceStub(channel)
     await workloads.CreateWorkload(CHANGES["CreateWorkload"])
     updates = [_web(control_pb2.UpdateWorkloadRequest(), image=f"web:{number}") for number in range(2, 10)]
@@ -160,7 +160,7 @@ async def test_updates_at_once_are_all_done(channel: grpc.aio.Channel) -> None:
     assert found.workload.generation == 9
 
 
-async def test_a_batch_that_is_in_doubt_is_repeated_as_a_whole(
+async def test_batch_with_unknown_outcome_is_retried_as_a_whole(
     c: RunningCoordinator, channel: grpc.aio.Channel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An answer that says so of one workload would be final: nobody could repeat it under the same id."""

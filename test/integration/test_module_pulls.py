@@ -130,7 +130,7 @@ async def test_a_module_is_pulled_runs_and_is_there_without_its_registry(device,
     assert await device.once(moving) == 5
 
 
-async def test_of_an_imported_and_a_pulled_module_the_newest_counts_however_it_is_spelled(device, registry, tmp_path):
+async def test_newest_of_an_imported_and_a_pulled_module_wins_under_any_spelling(device, registry, tmp_path):
     await device.open(registry.address)
     name = registry.push("team/spelled", "latest", make_module(program(2)))
     short, file = name.removesuffix(":latest"), tmp_path / "imported.wasm"
@@ -168,7 +168,7 @@ async def test_only_a_signed_module_starts(device, tmp_path):
     assert await device.once("hello:1") == 6
 
 
-async def test_images_that_hold_a_module_and_what_is_none(device, registry):
+async def test_images_with_a_module_and_non_module_images(device, registry):
     await device.open(registry.address)
     layer = make_layer({"app.wasm": program(7), "README": b"x"})
     image = make_image([layer], architecture="wasm")
@@ -194,7 +194,7 @@ async def test_images_that_hold_a_module_and_what_is_none(device, registry):
     assert "exports no _start" in device.runtime.log_path("r1", "main").read_text()
 
 
-async def test_told_to_pull_a_node_takes_modules_too(device, registry):
+async def test_node_pull_command_fetches_modules(device, registry):
     await device.open(registry.address)
     artifact = make_module(program(9))
     name = registry.push("team/told", "1", artifact)
@@ -215,7 +215,7 @@ async def test_told_to_pull_a_node_takes_modules_too(device, registry):
     assert (await refusal(both.pull_image(name, tell=device.tell))).reason == "ImageNotFound"
 
 
-async def test_a_pull_goes_on_where_it_was_and_wrong_bytes_are_refused(device, registry):
+async def test_pull_resumes_and_corrupt_bytes_are_refused(device, registry):
     data = program(8, padding=6 * 2**20)
     artifact = make_module(data)
     name = registry.push("team/long", "1", artifact)

@@ -123,7 +123,7 @@ def test_every_process_answers_and_its_metrics_are_well_formed(fabric, prometheu
         assert (checked.returncode, checked.stdout + checked.stderr) == (0, b"")
 
 
-def test_every_panel_has_something_to_show(prometheus):
+def test_every_panel_has_data(prometheus):
     asked = [each for each in panels() if each[0] != "workflows" and INGRESS not in each[2]]
     assert "Ingress certificates" not in without_data(prometheus, [each for each in panels() if INGRESS in each[2]])
     # This fabric runs no workflow, so those queries are only checked for errors.

@@ -32,7 +32,7 @@ spec: {rules: [{name: few, effect: deny, message: ask us, resources: {maxReplica
 """
 
 
-async def test_deleting_a_namespace_deletes_nothing_that_is_not_named(tmp_path: Path) -> None:
+async def test_namespace_deletion_removes_only_named_resources(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as running:
 
         async def ctl(*arguments: str) -> tuple[int, str, str]:

@@ -1,4 +1,4 @@
-"""What else goes on on a machine: other firewalls, a line with strangers on it, a kernel that is busy.
+"""Replica networking with other firewalls, an untrusted underlay and a busy kernel.
 
 Each test has a machine of its own, which is a network namespace, so that it may change all of it.
 """
@@ -129,7 +129,7 @@ def hears(listening):
 
 @pytest.mark.parametrize("agent", ["there", "away"])
 @pytest.mark.parametrize("version", [4, 6])
-def test_the_line_neither_sees_nor_sends_what_is_between_replicas(on_machine, agent, version):
+def test_underlay_cannot_read_or_inject_replica_traffic(on_machine, agent, version):
     if version == 6 and (cause := why_no_ipv6()):
         missing(cause)
     every, written = ("0.0.0.0", str) if version == 4 else ("::", IPV6.of)
@@ -155,7 +155,7 @@ def test_the_line_neither_sees_nor_sends_what_is_between_replicas(on_machine, ag
 
 
 @pytest.mark.parametrize("failures", [0, 1])
-def test_tables_that_somebody_removes_come_back(on_machine, monkeypatch, failures):
+def test_deleted_nftables_tables_are_restored(on_machine, monkeypatch, failures):
     monkeypatch.setattr(bridge, "_TABLES_RETRY_S", 0.01)
     real, left = nft.run, []
 
@@ -177,7 +177,7 @@ def test_tables_that_somebody_removes_come_back(on_machine, monkeypatch, failure
     on_machine(body)
 
 
-def test_the_tables_of_services_come_back_as_well(on_machine, tmp_path):
+def test_deleted_service_tables_are_restored(on_machine, tmp_path):
     async def body(machine):
         services = ServiceNetwork(bridge=BRIDGE, node_id="a", path=tmp_path / "catalogue", fabric="f")
         services.catalogue.take([Catalogue(full=True, network="10.192.0.0/16", isolated=True)])
@@ -194,7 +194,7 @@ def test_the_tables_of_services_come_back_as_well(on_machine, tmp_path):
     on_machine(body)
 
 
-def test_where_iptables_drops_what_is_forwarded_replicas_are_let_through(on_machine):
+def test_replica_traffic_passes_an_iptables_forward_drop_policy(on_machine):
     async def body(machine):
         for name in ("one", "two"):
             await machine.networks.ensure(name, UDP if name == "one" else [], owner="shop/web")
@@ -221,7 +221,7 @@ def test_where_iptables_drops_what_is_forwarded_replicas_are_let_through(on_mach
     on_machine(body)
 
 
-def test_so_they_are_where_that_is_the_older_filter_which_nftables_does_not_show(on_machine):
+def test_replica_traffic_passes_a_legacy_iptables_drop_policy(on_machine):
     if subprocess.run("unshare --net iptables-legacy -S", shell=True, capture_output=True).returncode:
         missing("iptables-legacy, and a kernel that has its filter")
 
@@ -246,7 +246,7 @@ def test_so_they_are_where_that_is_the_older_filter_which_nftables_does_not_show
     on_machine(body)
 
 
-def test_a_client_that_never_pauses_reaches_who_comes_later(on_machine):
+def test_continuous_client_reaches_a_later_replica(on_machine):
     """Of a UDP host port that nobody has served for a while."""
 
     async def body(machine):
@@ -262,7 +262,7 @@ def test_a_client_that_never_pauses_reaches_who_comes_later(on_machine):
     on_machine(body)
 
 
-def test_a_flow_does_not_go_on_with_the_next_replica_at_its_address(on_machine):
+def test_flow_does_not_carry_over_to_a_replica_that_reuses_the_address(on_machine):
     async def body(machine):
         networks = machine.networks
         await networks.ensure("client", [], owner="shop/web")
@@ -283,7 +283,7 @@ def test_a_flow_does_not_go_on_with_the_next_replica_at_its_address(on_machine):
     on_machine(body)
 
 
-def test_what_could_not_be_written_once_is_written_with_the_next_call(on_machine, monkeypatch):
+def test_failed_write_is_retried_on_the_next_call(on_machine, monkeypatch):
     real, failures = nft.run, []
 
     def run(script):
@@ -320,7 +320,7 @@ def fabric(tmp_path_factory):
 
 
 @pytest.mark.parametrize("fast", [True, False])
-def test_packets_of_the_full_size_pass_a_narrow_line(on_machine, fabric, fast):
+def test_full_size_packets_cross_a_low_mtu_link(on_machine, fabric, fast):
     """Many at a time, which the kernel refuses to cut where one of them alone would go in parts."""
 
     async def body(machine):
@@ -340,9 +340,7 @@ def test_packets_of_the_full_size_pass_a_narrow_line(on_machine, fabric, fast):
 
 
 @pytest.mark.parametrize("fast", [True, False])
-def test_a_device_that_somebody_deletes_and_routes_that_are_flushed_come_back(
-    on_machine, fabric, tmp_path, monkeypatch, fast
-):
+def test_deleted_interface_and_flushed_routes_are_restored(on_machine, fabric, tmp_path, monkeypatch, fast):
     monkeypatch.setattr(service, "_RETRY_DELAY_S", 0.1)
     monkeypatch.setattr(service, "_ROUTES_S", 0.1)
 

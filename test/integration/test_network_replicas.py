@@ -238,7 +238,7 @@ async def test_replicas_reach_each_other_by_ipv6_and_other_namespaces_do_not(dua
             assert ask_from(dual, "friend", dual.ipv6(web), 80) == f"web to {dual.ipv6(friend)}"
 
 
-async def test_a_service_has_an_address_of_ipv6_that_leads_to_all_its_replicas(dual):
+async def test_service_ipv6_address_reaches_all_replicas(dual):
     names = ("one", "two", "client")
     one, two, _ = [str(await dual.ensure(name, [], owner="shop/web")) for name in names]
     endpoints = (ServiceEndpoint("one", "n", "", one, (80,)), ServiceEndpoint("two", "n", "", two, (80,)))
@@ -257,7 +257,7 @@ async def test_a_service_has_an_address_of_ipv6_that_leads_to_all_its_replicas(d
             ask_from(dual, "client", virtual, 81)
 
 
-async def test_who_is_held_to_an_egress_is_held_to_it_in_ipv6(dual):
+async def test_egress_rules_apply_to_ipv6(dual):
     gateway = dual.ipv6(dual.gateway)
     with (
         socket.create_server(("::", 0), family=socket.AF_INET6) as open_,
@@ -344,7 +344,7 @@ async def test_a_udp_host_port(network, unused_udp_port):
         assert client.recv(100) == b"dns"
 
 
-async def test_a_client_of_a_udp_host_port_goes_over_to_the_next_replica(network, unused_udp_port):
+async def test_udp_host_port_client_moves_to_the_next_replica(network, unused_udp_port):
     """It has one socket and never pauses: the kernel would follow its first decision for ever."""
     binding = [PortBinding("dns", 5353, unused_udp_port, Protocol.UDP)]
     await network.ensure("old", binding, owner="d/dns")
@@ -367,7 +367,7 @@ async def test_a_client_of_a_udp_host_port_goes_over_to_the_next_replica(network
             assert asked() == b"new"
 
 
-async def test_replicas_do_not_reach_what_listens_on_the_hosts_loopback(network):
+async def test_replicas_cannot_reach_the_host_loopback(network):
     """route_localnet on the bridge, without the guard, would let a replica's raw packets reach 127.0.0.1."""
     await network.ensure("one", [])
 
@@ -401,7 +401,7 @@ def connect_from(network, replica, port):
     return namespaces.inside(network.namespace_path(replica), connect)
 
 
-async def test_who_does_not_answer_gets_no_connections_and_who_waits_for_it_goes_to_another(network, monkeypatch):
+async def test_unresponsive_endpoint_is_skipped_and_pending_connections_move(network, monkeypatch):
     """A replica that its node takes for ready, and that this node does not reach."""
     monkeypatch.setattr(silence, "_PAUSE_FACTOR", 0.0)  # it looks often, however long a look takes on a busy machine
     monkeypatch.setattr(silence, "_FAST_PAUSE_FACTOR", 0.0)
@@ -488,7 +488,7 @@ def connect_as(network, replica, host, port, source):
     return namespaces.inside(network.namespace_path(replica), connect)
 
 
-async def test_other_namespaces_are_kept_out_unless_a_service_lets_them_in(network, unused_tcp_port):
+async def test_other_namespaces_are_blocked_unless_a_service_allows_them(network, unused_tcp_port):
     web = await network.ensure("web", [PortBinding("http", 80, unused_tcp_port)], owner="shop/web")
     friend = await network.ensure("friend", [], owner="shop/jobs")
     await network.ensure("stranger", [], owner="games/any")
@@ -516,7 +516,7 @@ async def test_other_namespaces_are_kept_out_unless_a_service_lets_them_in(netwo
             ask_from(network, "stranger", web, 81)
 
 
-async def test_replicas_of_other_nodes_are_let_in_once_it_is_known_whose_they_are(network, clean, tmp_path):
+async def test_remote_replicas_are_admitted_once_their_namespace_is_known(network, clean, tmp_path):
     web = await network.ensure("web", [], owner="shop/web")
     other = ReplicaNetworks(bridge=clean("b"), subnet=spare_subnet(), directory=tmp_path / "other")
     await other.start({})
@@ -533,7 +533,7 @@ async def test_replicas_of_other_nodes_are_let_in_once_it_is_known_whose_they_ar
         await other.close()
 
 
-async def test_a_replica_goes_outside_only_where_its_workload_says(network):
+async def test_replica_egress_is_limited_to_the_workload_rules(network):
     with socket.create_server(("0.0.0.0", 0)) as open_, socket.create_server(("0.0.0.0", 0)) as closed:
         allowed, refused = (server.getsockname()[1] for server in (open_, closed))
         only = Egress((EgressRule(f"{network.gateway}/32", (allowed,)),))
@@ -566,7 +566,7 @@ async def world(clean, tmp_path):
         await world.close()
 
 
-async def test_what_is_outside_follows_from_the_fabrics_networks(network, world):
+async def test_external_ranges_derive_from_the_fabric_networks(network, world):
     site = await world.ensure("site", [])
     only = Egress((EgressRule(str(site), (80,), Protocol.TCP), EgressRule(str(site), (53,), Protocol.UDP)))
     for replica, egress in (("held", only), ("nowhere", Egress())):
@@ -591,7 +591,7 @@ async def test_what_is_outside_follows_from_the_fabrics_networks(network, world)
         assert ask_from(network, "nowhere", site, 81).startswith("site")
 
 
-async def test_a_name_is_open_once_a_replica_was_told_where_it_leads(network, world):
+async def test_egress_to_a_name_opens_after_the_replica_resolves_it(network, world):
     site = await world.ensure("site", [])
     only = Egress((EgressRule(host="*.example.com", ports=(80,)),))
     held = await network.ensure("held", [], owner="shop/web", egress=only)
@@ -613,7 +613,7 @@ async def test_a_name_is_open_once_a_replica_was_told_where_it_leads(network, wo
         assert ask_from(network, "held", site, 80).startswith("site")
 
 
-async def test_a_service_leads_outside_and_no_further_than_the_egress_of_who_asks(network, world):
+async def test_external_service_obeys_the_caller_egress_rules(network, world):
     site = str(await world.ensure("site", []))
     virtual, addresses = "10.199.0.1", IPv4Network("10.199.0.0/24")
     endpoints = (ServiceEndpoint(address=site, ports=(80,)),)
@@ -661,7 +661,7 @@ async def test_two_agents_coexist_and_removing_one_leaves_the_other(network, cle
         assert ask("127.0.0.1", ports[0]).startswith("same")
 
 
-async def test_a_restarted_agent_keeps_what_it_knows_and_removes_the_rest(network, tmp_path, unused_tcp_port):
+async def test_restarted_agent_keeps_known_networks_and_removes_others(network, tmp_path, unused_tcp_port):
     binding = [PortBinding("http", 80, unused_tcp_port, Protocol.TCP)]
     kept = await network.ensure("kept", binding)
     await network.ensure("forgotten", [])
@@ -677,7 +677,7 @@ async def test_a_restarted_agent_keeps_what_it_knows_and_removes_the_rest(networ
         await again.close()
 
 
-async def test_what_is_closed_has_no_table_under_way(clean, tmp_path, monkeypatch):
+async def test_close_leaves_no_table_update_in_flight(clean, tmp_path, monkeypatch):
     """One that came later would be left on the machine when everything is removed meanwhile."""
     real, began, may_end, ended = run_nft, threading.Event(), threading.Event(), threading.Event()
 
@@ -708,7 +708,7 @@ def shapers():
         return {link.name for link in kernel.links() if link.kind == "ifb" and link.name.startswith("ce")}
 
 
-async def test_what_limits_a_replica_comes_and_goes_with_it(network, tmp_path):
+async def test_replica_limits_are_added_and_removed_with_the_replica(network, tmp_path):
     def mine():
         outer = {network._shaper_name(name) for name in ("one", "two", "gone")}
         return outer & shapers()
@@ -730,7 +730,7 @@ async def test_what_limits_a_replica_comes_and_goes_with_it(network, tmp_path):
     assert mine() == set()
 
 
-async def test_what_a_reboot_took_is_made_again_with_the_same_address(network):
+async def test_network_is_recreated_with_the_same_address_after_a_reboot(network):
     address = await network.ensure("one", [])
     namespaces.remove(network.namespace_path("one"))
     assert await network.ensure("one", []) == address
@@ -743,7 +743,7 @@ async def test_what_a_reboot_took_is_made_again_with_the_same_address(network):
         assert ask(address, 80).startswith("one")
 
 
-async def test_a_network_that_was_only_half_made_is_completed(network, monkeypatch):
+async def test_partly_created_network_is_completed(network, monkeypatch):
     """The agent is killed at each step of making it."""
     for number, step in enumerate(("_connect", "_configure")):
         name = f"half{number}"
@@ -760,7 +760,7 @@ async def test_a_network_that_was_only_half_made_is_completed(network, monkeypat
             assert ask(address, 80).startswith(name)
 
 
-async def test_what_runs_keeps_its_namespace_when_bridge_or_link_are_lost(network):
+async def test_running_replica_keeps_its_namespace_when_bridge_or_link_is_lost(network):
     address = await network.ensure("one", [])
     other = await network.ensure("two", [])
     with serving(network, "one", 80):
@@ -791,7 +791,7 @@ async def test_a_bridges_name_that_is_taken_by_another_link_is_refused(clean, tm
         subprocess.run(["ip", "link", "del", name], check=True)
 
 
-async def test_only_the_own_table_is_written(network, clean, unused_tcp_port):
+async def test_only_the_agent_nftables_table_is_written(network, clean, unused_tcp_port):
     foreign = clean("x")
     subprocess.run(["nft", "add", "table", "ip", foreign], check=True)
     try:
@@ -821,7 +821,7 @@ def test_a_namespace_is_made_kept_and_removed(tmp_path):
     assert mounts.mounted_below(tmp_path) == []
 
 
-async def test_a_new_subnet_cuts_nobody_and_the_old_one_goes_with_its_last_replica(network, tmp_path):
+async def test_subnet_change_keeps_connectivity_and_removes_the_old_subnet_last(network, tmp_path):
     old = network.network
     address = await network.ensure("one", [])
     new, fabric = IPv4Network(spare_subnet()), IPv4Network("10.160.0.0/11")

@@ -88,7 +88,7 @@ def log_of(fabric: LocalFabric) -> str:
     return fabric.log_file("agent-n1").read_text()
 
 
-def test_it_starts_what_it_may_stops_what_it_no_longer_may_and_trusts_no_forged_journal(fabric: LocalFabric) -> None:
+def test_offline_node_obeys_its_leases_and_rejects_a_forged_journal(fabric: LocalFabric) -> None:
     device = Device(fabric)
     for name, lease in (("day", "24h"), ("short", f"{LEASE_S}s")):
         text = MANIFEST.format(name=name, lease=lease, mark=device.marks[name])

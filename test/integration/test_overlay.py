@@ -221,7 +221,7 @@ def test_replicas_on_different_nodes_reach_each_other(fabric, pair):
         assert fast in [" ".join(line.split()) for line in lines]
 
 
-def test_who_sits_on_the_line_reads_nothing_of_what_replicas_say(fabric, pair):
+def test_overlay_traffic_is_encrypted_on_the_underlay(fabric, pair):
     """Between the nodes there is QUIC alone. The same words are there where the replicas' own packets pass."""
     one, two = pair
     ends = {socket.inet_aton(fabric.net.address(name)) for name in ("n1", "n2")}
@@ -252,7 +252,7 @@ def test_replicas_and_services_have_ipv6_as_well(fabric, pair):
     assert "3 packets received" in within("ping", "-6", "-c", "3", "-s", "20000", two.ipv6)
 
 
-def test_a_service_leads_to_replicas_on_other_nodes(fabric, pair):
+def test_service_routes_to_replicas_on_other_nodes(fabric, pair):
     one, two = pair
     answers = {fabric.ctl("exec", one.id, "--", "wget", "-qO-", "http://pair").stdout.strip() for _ in range(4)}
     assert answers == {one.id, two.id}
@@ -270,7 +270,7 @@ def test_a_process_reaches_replicas_on_other_nodes(fabric, pair):
         fabric.ctl("delete", "workload/caller", "--wait", "--timeout", "60s")
 
 
-def test_a_port_of_any_node_leads_from_outside_to_replicas_on_all_of_them(fabric, pair):
+def test_node_port_routes_external_traffic_to_replicas_on_all_nodes(fabric, pair):
     asks = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1], timeout=20).read().decode().strip())"
     for name in ("n1", "n2"):
         command = [*fabric.net.enter("c1"), sys.executable, "-c", asks, f"http://{fabric.net.address(name)}:3080"]
@@ -278,7 +278,7 @@ def test_a_port_of_any_node_leads_from_outside_to_replicas_on_all_of_them(fabric
         assert answers == {replica.id for replica in pair}
 
 
-def test_the_other_node_itself_is_out_of_reach(fabric, pair):
+def test_remote_host_is_unreachable_from_replicas(fabric, pair):
     one, two = pair
     gateway = f"{two.address.rpartition('.')[0]}.1"
     host = subprocess.Popen(
@@ -309,7 +309,7 @@ def doctor(fabric, *node):
     return done.returncode, {each["check"]: (each["level"], each["text"]) for each in found}
 
 
-def test_an_operator_sees_whether_nodes_reach_each_other_and_why_not(fabric, pair):
+def test_node_connectivity_and_failure_reasons_are_reported(fabric, pair):
     quickly = ("-c", "2", "--interval", "100ms")
     for target, way in (("n2", "directly at"), ("default/pair", "ms"), (f"replica/{pair[1].id}", "ms")):
         shown = fabric.ctl("network", "ping", "n1", target, *quickly).stdout
@@ -353,7 +353,7 @@ def test_a_connection_survives_another_address_and_a_killed_agent(fabric, pair):
     assert len([link for link in json.loads(links.stdout) if link["ifname"].endswith("-m")]) == 1
 
 
-def test_a_connection_survives_a_cut_between_two_nodes_and_a_bad_line(fabric, pair):
+def test_connection_survives_a_partition_and_a_lossy_link(fabric, pair):
     """Nodes that do not reach each other go through the coordinator; one whose cable is out is waited for."""
     one, two = pair
     with Conversation("tcp", one, two, times=500) as tcp:
@@ -385,7 +385,7 @@ def test_a_connection_survives_a_cut_between_two_nodes_and_a_bad_line(fabric, pa
     )
 
 
-def test_without_any_coordinator_connections_and_names_go_on(fabric, pair):
+def test_connections_and_dns_work_without_coordinators(fabric, pair):
     """For `OFFLINE_S` (120 in `make chaos`). An agent is killed meanwhile, and finds its peers by what it has kept."""
     one, two = pair
     offline_s = float(os.environ.get("OFFLINE_S", "5"))
@@ -415,7 +415,7 @@ def test_without_any_coordinator_connections_and_names_go_on(fabric, pair):
     fabric.wait_for(lambda: len(fabric.ready_nodes()) == 2, what="both nodes", timeout_s=60)
 
 
-def test_a_node_that_lets_nobody_in_is_reached_all_the_same(fabric, pair):
+def test_node_that_blocks_inbound_traffic_is_still_reachable(fabric, pair):
     """As behind a home router: it may begin connections, and gets answers to them."""
     one, two = pair
     rules = "ct state established,related accept; udp dport 1024-65535 drop"

@@ -1,4 +1,4 @@
-"""The owner of a device decides, on real agents: what is paused moves away, and what a node is short of goes first."""
+"""Owner terms on real agents: replicas leave a paused node, and resource pressure evicts by priority."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def apply(fabric: LocalFabric, name: str, priority: int = 50) -> None:
     fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=MANIFEST.format(name=name, priority=priority))
 
 
-def test_terms_are_told_and_lower_the_capacity_at_once(fabric: LocalFabric) -> None:
+def test_owner_terms_are_reported_and_lower_capacity_at_once(fabric: LocalFabric) -> None:
     before = told(fabric).capacity.cpu_millis
     assert "50%" in owner(fabric, "set", "--share", "0.5", "--battery-floor-percent", "20")
     fabric.wait_for(lambda: told(fabric).capacity.cpu_millis == before // 2, what="half the capacity", timeout_s=60)
@@ -108,7 +108,7 @@ def test_terms_are_told_and_lower_the_capacity_at_once(fabric: LocalFabric) -> N
     fabric.wait_for(lambda: told(fabric).capacity.cpu_millis == before, what="the old capacity", timeout_s=60)
 
 
-def test_a_bad_file_keeps_the_terms_and_says_why(fabric: LocalFabric) -> None:
+def test_invalid_owner_file_keeps_the_terms_and_reports_the_error(fabric: LocalFabric) -> None:
     path = fabric.directory / "agents" / "one" / "owner.yaml"
     good = path.read_text()
     path.write_text("share: most of it\n")
@@ -121,7 +121,7 @@ def test_a_bad_file_keeps_the_terms_and_says_why(fabric: LocalFabric) -> None:
     fabric.wait_for(lambda: not json.loads(state.read_text())["problem"], what="good terms", timeout_s=60)
 
 
-def test_what_the_owner_does_not_want_runs_elsewhere(fabric: LocalFabric, supplies: Path) -> None:
+def test_workloads_the_owner_rejects_are_rescheduled(fabric: LocalFabric, supplies: Path) -> None:
     pause(fabric, "two")
     apply(fabric, "web")
     assert runs_on(fabric, "web", "one")
@@ -152,7 +152,7 @@ def test_what_the_owner_does_not_want_runs_elsewhere(fabric: LocalFabric, suppli
     fabric.ctl("delete", "workload", "web", "--wait")
 
 
-def test_a_node_that_is_short_of_memory_lets_the_lowest_priority_go(fabric: LocalFabric) -> None:
+def test_memory_pressure_evicts_the_lowest_priority_replica(fabric: LocalFabric) -> None:
     pause(fabric, "one")
     apply(fabric, "low", priority=10)
     apply(fabric, "high", priority=90)

@@ -105,7 +105,7 @@ async def fabric(tmp_path: Path) -> AsyncIterator[Fabric]:
             agent.close()
 
 
-async def test_what_fits_nowhere_is_explained_and_the_change_that_is_named_makes_it_fit(fabric: Fabric) -> None:
+async def test_unschedulable_workload_is_explained_and_the_suggested_change_works(fabric: Fabric) -> None:
     await fabric.apply("big", cpu="3", more="placement: {regions: [home], required: true}")
     shown = await fabric.ctl("explain", "placement", "big")
     assert "insufficient cpu" in shown
@@ -130,7 +130,7 @@ async def test_what_fits_nowhere_is_explained_and_the_change_that_is_named_makes
         await fabric.apply("big", cpu="3", more="placement: {regions: [home], required: true}")
 
 
-async def test_a_placed_replica_is_explained_as_it_was_decided_and_as_it_would_be_now(fabric: Fabric) -> None:
+async def test_placed_replica_is_explained_as_decided_and_as_of_now(fabric: Fabric) -> None:
     await fabric.apply("web", replicas=2)
     await fabric.placed("web", 2)
     replica = fabric.running.state.replicas_of("default", "web")[0].id
@@ -143,7 +143,7 @@ async def test_a_placed_replica_is_explained_as_it_was_decided_and_as_it_would_b
     assert "not of the form" in await fabric.ctl("explain", "placement", "web/", code=2)
 
 
-async def test_a_plan_says_what_an_apply_then_does(fabric: Fabric) -> None:
+async def test_plan_matches_the_subsequent_apply(fabric: Fabric) -> None:
     manifest = WORKLOAD % ("web", 3, "placement: {spread: [{topologyKey: node}]}", "100m")
     planned = json.loads(await fabric.ctl("plan", "-f", "-", "-o", "json", stdin=manifest))
     assert not fabric.running.state.workloads, "a plan changes nothing"
@@ -163,7 +163,7 @@ async def test_a_plan_says_what_an_apply_then_does(fabric: Fabric) -> None:
     assert "spec.replicas: expected" in wrong
 
 
-async def test_a_simulation_says_what_would_move_and_what_would_no_longer_fit(fabric: Fabric) -> None:
+async def test_simulation_reports_moved_and_unschedulable_replicas(fabric: Fabric) -> None:
     await fabric.apply("web", replicas=3, more="placement: {spread: [{topologyKey: node}]}")
     await fabric.apply("big", cpu="3")
     await fabric.placed("web", 3)

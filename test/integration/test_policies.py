@@ -114,7 +114,7 @@ async def test_a_new_fabric_has_the_default_policies_and_an_ordinary_workload_pa
     assert ("default", "bpf") not in c.state.workloads
 
 
-async def test_a_restart_of_the_coordinator_leaves_the_policies_as_an_administrator_wants_them(tmp_path: Path) -> None:
+async def test_coordinator_restart_keeps_administrator_policy_changes(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as c, c.channel() as channel:
         stub = policy_pb2_grpc.PolicyServiceStub(channel)
         await stub.DeletePolicy(policy_pb2.DeletePolicyRequest(name="require-limits"))
@@ -172,13 +172,13 @@ async def test_create_read_update_delete_with_revisions_and_events(
         (put("p", rule(effect="UNSPECIFIED", **images("*"))), "spec.rules[0].effect"),
     ],
 )
-async def test_what_is_no_policy_is_refused_with_its_place(policies: Any, request_: Any, path: str) -> None:
+async def test_invalid_policy_is_refused_with_its_location(policies: Any, request_: Any, path: str) -> None:
     error = await failure_of(policies.PutPolicy(request_))
     assert (error.code, error.reason) == ("invalid_argument", "InvalidSpec")
     assert path in error.message
 
 
-async def test_what_this_version_does_not_know_is_refused_and_not_dropped(policies: Any) -> None:
+async def test_unknown_policy_fields_are_refused_and_not_dropped(policies: Any) -> None:
     request = put("p", rule(**images("*")))
     data = request.spec.rules[0].SerializeToString() + b"\xf2\x3f\x02\x08\x01"  # a condition of a later version
     request.spec.rules[0].ParseFromString(data)
@@ -186,7 +186,7 @@ async def test_what_this_version_does_not_know_is_refused_and_not_dropped(polici
     assert "does not support" in error.message
 
 
-async def test_every_kind_of_write_is_asked_about(
+async def test_every_kind_of_write_goes_through_admission(
     c: RunningCoordinator, channel: grpc.aio.Channel, workloads: Any, policies: Any
 ) -> None:
     await workloads.CreateWorkload(create(image="ghcr.io/acme/web:1"))
@@ -224,7 +224,7 @@ async def test_every_kind_of_write_is_asked_about(
     assert refused >= {"workload/default/two", "workload/default/web", "workload/default/bad"}
 
 
-async def test_audits_are_told_and_let_pass(channel: grpc.aio.Channel, workloads: Any, policies: Any) -> None:
+async def test_audit_policies_report_and_admit(channel: grpc.aio.Channel, workloads: Any, policies: Any) -> None:
     pinned = policy_pb2.ImageCondition(require_digest=True)
     await policies.PutPolicy(put("pin", rule("pinned", "AUDIT", images=pinned)))
     await workloads.CreateWorkload(create())
@@ -233,7 +233,7 @@ async def test_audits_are_told_and_let_pass(channel: grpc.aio.Channel, workloads
     assert dict(event.metadata) == {"policy": "pin", "rule": "pinned", "field": "spec.containers[0].image"}
 
 
-async def test_a_denied_workload_runs_on_and_gets_nothing_new(
+async def test_denied_workload_keeps_running_without_new_replicas(
     c: RunningCoordinator, workloads: Any, policies: Any
 ) -> None:
     await workloads.CreateWorkload(create(replicas=2))
@@ -258,7 +258,7 @@ async def test_a_denied_workload_runs_on_and_gets_nothing_new(
     await explained("no node fits")
 
 
-async def test_a_policy_put_between_decision_and_write_holds(c: RunningCoordinator) -> None:
+async def test_policy_added_between_decision_and_write_is_enforced(c: RunningCoordinator) -> None:
     before = c.state.epoch(Policy)
     deny = PolicySpec(rules=(PolicyRule("r", PolicyEffect.DENY, images=ImageCondition(("*",))),))
     await c.store.propose(PutPolicy(Metadata("late"), deny), actor="user/admin")
@@ -268,9 +268,7 @@ async def test_a_policy_put_between_decision_and_write_holds(c: RunningCoordinat
     assert refusal.value.reason == "DecidedBefore"
 
 
-async def test_writes_race_with_policies_and_none_slips_through(
-    c: RunningCoordinator, workloads: Any, policies: Any
-) -> None:
+async def test_no_write_racing_a_policy_bypasses_it(c: RunningCoordinator, workloads: Any, policies: Any) -> None:
     async def policy() -> int:
         return int((await policies.PutPolicy(put("late", rule(**images("*"))))).policy.revision)
 
@@ -296,7 +294,7 @@ async def test_a_repeat_gets_the_first_answer_though_policies_changed(
     denied(await failure_of(workloads.CreateWorkload(create("other"))))
 
 
-async def test_who_may_write_and_see_policies(c: RunningCoordinator) -> None:
+async def test_policy_read_and_write_permissions(c: RunningCoordinator) -> None:
     operator = await c.user("olga", (Role.OPERATOR, "shop"))
     local = await c.user("anna", (Role.ADMIN, "shop"))
     async with c.channel(operator) as of_operator, c.channel(local) as of_admin:
@@ -329,7 +327,7 @@ async def test_a_namespace_narrows_what_the_fabric_allows_and_never_widens_it(
     await workloads.CreateWorkload(create("c", image="corp.example/x:1", namespace="other"))
 
 
-async def test_policies_can_be_tried_out_before_they_are_put(c: RunningCoordinator, policies: Any) -> None:
+async def test_policies_can_be_dry_run(c: RunningCoordinator, policies: Any) -> None:
     spec = spec_pb2.WorkloadSpec(replicas=9)
     spec.containers.add(name="main", image=IMAGE)
     spec.containers[0].security_context.privileged = True  # what validation refuses today is judged all the same

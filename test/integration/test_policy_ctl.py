@@ -90,7 +90,7 @@ async def test_policies_from_manifest_to_refusal(ctl: Run) -> None:
     await ctl("apply", "-f", "-", stdin=BAD)
 
 
-async def test_a_policy_is_tried_before_it_is_put(ctl: Run, tmp_path: Path) -> None:
+async def test_policy_dry_run_through_the_cli(ctl: Run, tmp_path: Path) -> None:
     (tmp_path / "bad.yaml").write_text(BAD)
     given = ("--policy", str(EXAMPLES / "policies" / "trusted-registries.yaml"))
     out, _ = await ctl("policy", "test", "-f", str(tmp_path / "bad.yaml"))

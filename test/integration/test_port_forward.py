@@ -144,7 +144,7 @@ def summary(data: bytes) -> bytes:
     return b"%d %s" % (len(data), hashlib.sha256(data).hexdigest().encode())
 
 
-def test_bytes_go_both_ways_and_each_side_ends_its_own(forwarding: Forwarding) -> None:
+def test_forwarding_is_bidirectional_with_half_close(forwarding: Forwarding) -> None:
     with forwarding.connect() as connection:
         data = b"x" + os.urandom(3_000_000)
         connection.sendall(data)
@@ -181,9 +181,7 @@ def test_fifty_connections_at_once_leave_nothing_behind(fabric: LocalFabric, for
     )
 
 
-def test_a_reader_that_does_not_read_holds_the_sender_back(
-    fabric: LocalFabric, work: Path, forwarding: Forwarding
-) -> None:
+def test_slow_reader_applies_backpressure(fabric: LocalFabric, work: Path, forwarding: Forwarding) -> None:
     sent = work / "sent"
     sent.unlink(missing_ok=True)
     with forwarding.connect() as connection:
@@ -198,7 +196,7 @@ def test_a_reader_that_does_not_read_holds_the_sender_back(
     assert forwarding.rss_bytes() < 160 * 2**20
 
 
-def test_nobody_listens_and_a_reset_are_told(fabric: LocalFabric) -> None:
+def test_connection_refusal_and_reset_are_reported(fabric: LocalFabric) -> None:
     running = Forwarding(fabric, "web", ":18081", ":18080", count=2)
     try:
         with running.connect() as connection, contextlib.suppress(ConnectionResetError):
@@ -225,7 +223,9 @@ def test_nobody_listens_and_a_reset_are_told(fabric: LocalFabric) -> None:
         (("workload/none", "80"), 3, "none"),
     ],
 )
-def test_what_makes_no_sense_is_refused(fabric: LocalFabric, arguments: tuple[str, ...], code: int, said: str) -> None:
+def test_invalid_forward_requests_are_refused(
+    fabric: LocalFabric, arguments: tuple[str, ...], code: int, said: str
+) -> None:
     done = here(fabric, "port-forward", *arguments, check=False)
     assert (done.returncode, said in done.stderr) == (code, True), done.stderr
 
@@ -269,7 +269,7 @@ def listening(pid: int) -> list[str]:
     return found
 
 
-def test_nobody_can_dial_the_node(fabric: LocalFabric) -> None:
+def test_node_accepts_no_inbound_connections(fabric: LocalFabric) -> None:
     """All of this works although it listens for programs of its own device only: for who reads its metrics, and for
     processes that ask its proxy."""
     proxy = json.loads((fabric.directory / "agents/n1/proxy").read_text())["port"]
@@ -278,7 +278,7 @@ def test_nobody_can_dial_the_node(fabric: LocalFabric) -> None:
     assert sorted(listening(fabric.pid("agent-n1"))) == sorted(f"0100007F:{port:04X}" for port in ports)
 
 
-def test_a_program_and_a_copy_that_are_cut_say_so(fabric: LocalFabric, work: Path) -> None:
+def test_interrupted_exec_and_copy_report_an_error(fabric: LocalFabric, work: Path) -> None:
     program = str(Path(sys.executable).parent / "cloudlessctl")
     environment = {**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file)}
     pipes: dict[str, Any] = {"env": environment, "stdin": subprocess.PIPE, "stderr": subprocess.PIPE}

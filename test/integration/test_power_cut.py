@@ -1,4 +1,4 @@
-"""What a power cut leaves of files that a replica gets once, for all its life."""
+"""Files that are written once for a replica survive a power cut."""
 
 import os
 import shutil
@@ -78,7 +78,7 @@ def disk(tmp_path):
     return Disk(tmp_path)
 
 
-def test_a_process_runtime_knows_its_sandbox(disk):
+def test_process_sandbox_record_survives_a_power_cut(disk):
     port = ContainerPort(name="http", container_port=80)
     spec = WorkloadSpec(containers=(Container(name="main", process=("x",), ports=(port,)),))
     with disk.until_a_power_cut() as folder:
@@ -90,7 +90,7 @@ def test_a_process_runtime_knows_its_sandbox(disk):
         assert (before.namespace, after.user) == ("default", 1234)
 
 
-def test_a_module_is_whole(disk, tmp_path):
+def test_module_survives_a_power_cut(disk, tmp_path):
     (tmp_path / "module").write_bytes(MAGIC + bytes(4096))
     with disk.until_a_power_cut() as folder:
         shutil.copyfile(tmp_path / "module", folder / "pulled")
@@ -100,7 +100,7 @@ def test_a_module_is_whole(disk, tmp_path):
         assert path.read_bytes() == (tmp_path / "module").read_bytes()
 
 
-def test_the_log_has_what_it_acknowledged(disk):
+def test_acknowledged_log_entries_survive_a_power_cut(disk):
     """Its records go into a hole of the file: their blocks have to be on the disk with them."""
     written = [LogEntry(index, 1, b"%d" % index * 300) for index in range(1, 601)]
 
@@ -123,7 +123,7 @@ def test_the_log_has_what_it_acknowledged(disk):
 
 @pytest.mark.containerd
 @pytest.mark.xdist_group("containerd-recovery")
-async def test_the_layers_of_an_image_are_whole(disk, tmp_path):
+async def test_image_layers_survive_a_power_cut(disk, tmp_path):
     require_containerd()
     with disk.mounted() as folder:
         machine = ContainerdMachine(folder)

@@ -1,4 +1,5 @@
-"""Containers outlive their agent: killed at any moment, a new one finds what runs and how what ended has ended."""
+"""Containers outlive their agent: after a kill at any moment, a new agent finds running containers and exit
+statuses."""
 
 import asyncio
 import json
@@ -112,7 +113,7 @@ async def exited(runtime):
     return view
 
 
-async def test_what_runs_outlives_a_killed_agent_and_its_log_goes_on(device):
+async def test_container_outlives_a_killed_agent_and_its_log_continues(device):
     script = f"trap 'exit 3' TERM; i=0; while :; do echo line-$i; i=$((i+1)); sleep 0.02; done; : {device.mark}"
     agent = device.agent(script)
     assert agent.stdout.readline() == "starting\n"
@@ -135,7 +136,7 @@ async def test_what_runs_outlives_a_killed_agent_and_its_log_goes_on(device):
     await runtime.close()
 
 
-async def test_what_ended_while_no_agent_was_there_is_known(device):
+async def test_exit_while_the_agent_is_down_is_recorded(device):
     agent = device.agent(f"sleep 0.4; echo bye; exit 9; : {device.mark}")
     assert agent.stdout.readline() == "starting\n"
     assert agent.stdout.readline() == "started\n"
@@ -215,7 +216,7 @@ async def test_a_killed_supervisor_takes_its_container_with_it(device):
     await runtime.close()
 
 
-async def test_after_a_reboot_nothing_runs_and_no_stranger_is_touched(device):
+async def test_after_a_reboot_nothing_runs_and_unrelated_processes_are_untouched(device):
     """The pids in the files belong to others now: here, to a process of ours with the very pid and start time."""
     runtime = await device.open()
     container = Container(name="main", process=(*SHELL, f"sleep 1000; : {device.mark}"))
@@ -241,7 +242,7 @@ async def test_after_a_reboot_nothing_runs_and_no_stranger_is_touched(device):
             stranger.kill()
 
 
-async def test_a_record_cut_short_is_no_record(tmp_path):
+async def test_truncated_record_is_ignored(tmp_path):
     records.write(tmp_path / "r", {"pid": 7, "env": ["A=b=c", "D="]})
     whole = (tmp_path / "r").read_bytes()
     assert records.read(tmp_path / "r") == {"pid": ["7"], "env": ["A=b=c", "D="]}

@@ -1,4 +1,4 @@
-"""The process runtime on a full disk: what ended is known, and what filled it can be removed."""
+"""The process runtime on a full disk: exits are recorded, and the container that filled it can be removed."""
 
 import asyncio
 import errno
@@ -65,7 +65,7 @@ async def ended(runtime, replica):
             await asyncio.sleep(0.01)
 
 
-async def test_how_a_container_ended_is_known_and_who_filled_the_disk_can_go(disk, runtime):
+async def test_exit_is_recorded_and_the_container_is_removable_on_a_full_disk(disk, runtime):
     await start(runtime, "job", "trap 'exit 3' TERM; while :; do sleep 0.01; done")
     await start(runtime, "hog", "exec sleep 1000")
     fill(disk)
@@ -78,7 +78,7 @@ async def test_how_a_container_ended_is_known_and_who_filled_the_disk_can_go(dis
     assert [view.replica_id for view in await runtime.list()] == ["job"]
 
 
-async def test_an_end_that_cannot_be_written_is_kept_in_memory(disk, runtime, monkeypatch):
+async def test_unwritable_exit_status_is_kept_in_memory(disk, runtime, monkeypatch):
     """Of a container whose supervisor was killed, so that the agent writes down its end."""
     await start(runtime, "hog", "exec sleep 1000")
     attempt = state.ReplicaDirectory(disk / "process", "hog").attempt("main")

@@ -52,7 +52,7 @@ async def ended(runtime):
     return view
 
 
-async def test_who_watches_over_memory_outlives_an_error(runtime, monkeypatch):
+async def test_memory_watcher_survives_an_error(runtime, monkeypatch):
     whole, failed = processes.tree_usage, []
 
     def fail_once(pid):
@@ -68,7 +68,7 @@ async def test_who_watches_over_memory_outlives_an_error(runtime, monkeypatch):
     assert (view.exit_code, view.oom_killed) == (137, True)
 
 
-def test_processes_that_may_not_be_looked_at_are_not_there(monkeypatch):
+def test_unreadable_processes_are_skipped(monkeypatch):
     """/proc with hidepid=1 lists those of other users and lets nobody read them."""
 
     def hidden(path, mode):
@@ -88,7 +88,7 @@ def test_processes_that_may_not_be_looked_at_are_not_there(monkeypatch):
             child.kill()
 
 
-async def test_an_exec_that_is_given_up_while_it_starts_does_not_go_on(runtime, monkeypatch):
+async def test_exec_cancelled_during_start_is_terminated(runtime, monkeypatch):
     await start(runtime, "exec sleep 1000")
     sessions = []
 
@@ -109,7 +109,7 @@ async def test_an_exec_that_is_given_up_while_it_starts_does_not_go_on(runtime, 
 
 
 @pytest.mark.parametrize("own", [0, 15])
-def test_a_container_never_goes_before_its_agent(own):
+def test_container_nice_value_is_never_below_that_of_the_agent(own):
     """Without root it may not, and would not start."""
     script = f"import os, launch; print(os.nice({own})); launch._limit({{'nice': ['10']}}); print(os.nice(0))"
     path = {"PYTHONPATH": str(process_exec.LAUNCHER.parent)}
@@ -118,7 +118,7 @@ def test_a_container_never_goes_before_its_agent(own):
     assert container == max(10, agent)
 
 
-async def test_a_job_that_ends_well_because_the_device_goes_down_is_not_done(runtime):
+async def test_job_that_exits_zero_during_shutdown_is_not_completed(runtime):
     """Everything gets SIGTERM then, the container's supervisor too."""
     await start(runtime, "trap 'exit 0' TERM; echo ready; while :; do sleep 0.01; done")
     log = runtime.log_path("r1", "main")

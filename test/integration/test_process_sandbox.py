@@ -92,7 +92,7 @@ async def bare(tmp_path):
     await bench.remove()
 
 
-async def test_files_outside_its_folder_cannot_be_written_or_read(bench, tmp_path):
+async def test_files_outside_the_sandbox_directory_are_inaccessible(bench, tmp_path):
     """Landlock denies them even where the file's own mode would allow everybody."""
     outside = Path("/var/tmp") / f"cloudless-{uuid.uuid4().hex}"
     outside.mkdir()
@@ -126,7 +126,7 @@ async def test_files_outside_its_folder_cannot_be_written_or_read(bench, tmp_pat
         outside.rmdir()
 
 
-async def test_its_own_folder_is_all_its_own(bench):
+async def test_sandbox_has_full_access_to_its_own_directory(bench):
     script = (
         "set -e; echo one > file; mkdir -p a/b; mv file a/b/; cat a/b/file; echo two > $HOME/home; cat home;"
         "echo three > $TMPDIR/t; cat t; cp /bin/busybox ./echo; ./echo four; echo five > /dev/null"
@@ -134,7 +134,7 @@ async def test_its_own_folder_is_all_its_own(bench):
     assert await bench.run(script) == (0, "one\ntwo\nthree\nfour\n")
 
 
-async def test_the_folder_is_kept_over_attempts_and_shared_by_its_containers(bench):
+async def test_sandbox_directory_persists_across_attempts_and_is_shared_by_containers(bench):
     first, second = (Container(name=n, process=(*SHELL, f"echo {n} >> shared; cat shared")) for n in ("one", "two"))
     sandbox = Sandbox("shared", "default", "web", 1, WorkloadSpec(containers=(first, second)))
     await bench.runtime.ensure_sandbox(sandbox)
@@ -150,7 +150,7 @@ async def test_the_folder_is_kept_over_attempts_and_shared_by_its_containers(ben
 
 
 @pytest.mark.skipif(not ROOT, reason="another user needs root")
-async def test_it_is_another_user_without_capabilities(bench):
+async def test_sandbox_runs_as_another_user_without_capabilities(bench):
     code, output = await bench.run("id -u; id -g; id -G; grep -E 'Cap(Inh|Prm|Eff|Bnd|Amb)' /proc/self/status")
     assert code == 0
     lines = output.split("\n")
@@ -171,7 +171,7 @@ async def test_the_one_capability_that_may_be_kept(bench):
     assert int(user) in ids.PROCESSES
 
 
-async def test_other_processes_are_out_of_reach(bench):
+async def test_other_processes_are_inaccessible(bench):
     """The agent's environment and memory cannot be read, nor its processes signalled."""
     me = os.getpid()
     script = f"cat /proc/{me}/environ; cat /proc/{me}/maps; ls /proc/{me}/fd; kill -0 {me}; ls /proc/{me}/cwd/; true"
@@ -180,7 +180,7 @@ async def test_other_processes_are_out_of_reach(bench):
 
 
 @pytest.mark.skipif(not ROOT, reason="a mount namespace needs root")
-async def test_the_devices_shared_folders_are_hidden(bench):
+async def test_shared_host_directories_are_hidden(bench):
     mark = Path("/tmp") / f"cloudless-{uuid.uuid4().hex}"
     mark.write_text("")
     try:
@@ -249,7 +249,7 @@ def readable(path):
         (SecurityContext(se_linux_options=SELinuxOptions(type="a_t")), FailedPrecondition),
     ],
 )
-async def test_what_cannot_be_honoured_is_refused(bare, context, error):
+async def test_unsupported_options_are_refused(bare, context, error):
     with pytest.raises(error):
         await bare.start("true", context=context)
 
@@ -273,7 +273,7 @@ async def test_an_image_is_refused(bare):
 
 
 @pytest.mark.parametrize("name", ["../escape", "a/b", "", ".hidden", "x" * 200])
-async def test_names_cannot_leave_the_folder(bare, name):
+async def test_names_cannot_escape_the_sandbox_directory(bare, name):
     sandbox = Sandbox(name, "default", "web", 1, WorkloadSpec())
     with pytest.raises(InvalidArgument):
         await bare.runtime.ensure_sandbox(sandbox)
@@ -334,7 +334,7 @@ async def test_a_fork_bomb_without_cgroups_is_bounded(bare):
     assert "all" not in output
 
 
-async def test_describe_is_honest(bench):
+async def test_describe_reports_actual_features(bench):
     info, features = await bench.runtime.describe()
     assert info.available
     found = {f.name: f for f in features}

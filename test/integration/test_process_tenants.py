@@ -1,4 +1,4 @@
-"""What the process replica of one tenant may do to that of another, on the same device: nothing."""
+"""Process replicas of different tenants on one device are isolated from each other."""
 
 import asyncio
 import os
@@ -89,7 +89,7 @@ async def test_a_replica_cannot_signal_another(device, monkeypatch):
 
 @pytest.mark.parametrize("mounts", [True, False], ids=["mounts", "no mounts"])
 @pytest.mark.parametrize("context", [None, SecurityContext(run_as_user=54_321)], ids=["own users", "one user"])
-async def test_a_terminal_into_a_replica_is_nobody_elses(device, monkeypatch, context, mounts):
+async def test_replica_terminal_is_inaccessible_to_other_replicas(device, monkeypatch, context, mounts):
     """Not even that of a replica whose workload asks for the same user."""
     if not mounts:
         monkeypatch.setattr(confine.Confinement, "private_tmp", False)
@@ -126,7 +126,7 @@ async def test_a_program_opens_terminals_of_its_own(device):
     assert (await device.run("ours", script, tty=True)).split() == ["0", "ptmx"]
 
 
-async def test_a_user_stays_with_its_replica_and_goes_with_it(device):
+async def test_replica_user_id_is_stable_and_released_on_removal(device):
     await device.start("one")
     await device.start("two")
     users = {name: device.folder(name).user for name in ("one", "two")}

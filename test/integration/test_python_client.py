@@ -342,7 +342,7 @@ def test_a_secret_is_read_once(fabric: LocalFabric, connect: Callable[..., Any],
         assert (raised.value.reason, uses()) == ("OutcomeUnknown", 2)
 
 
-def test_closing_ends_what_waits(connect: Callable[..., Any]) -> None:
+def test_close_ends_pending_calls(connect: Callable[..., Any]) -> None:
     client = connect()
     with ThreadPoolExecutor(8) as pool, contextlib.closing(client):
         assert len(list(pool.map(lambda number: client.apply(workload(f"t-{number}")), range(8)))) == 8

@@ -188,7 +188,7 @@ async def test_messages_go_both_ways_in_order(members):
     assert b.refused.empty()
 
 
-async def test_what_cannot_be_sent_is_dropped(members):
+async def test_unsendable_messages_are_dropped(members):
     a, b = members("a"), members("b")
     a.start(b)
     assert not a.transport.send("b", TimeoutNow(1))
@@ -204,7 +204,7 @@ async def test_what_cannot_be_sent_is_dropped(members):
         await received(b, big)
 
 
-async def test_one_that_joins_may_dial_before_it_is_known(members):
+async def test_joining_member_may_dial_before_it_is_known(members):
     leader, learner = members("leader"), members("learner", cluster="")
     learner.start()
     leader.start(learner)
@@ -246,7 +246,7 @@ async def test_a_member_that_moved_is_dialled_at_its_new_address(members):
     assert await moved.next_lost() == "a"
 
 
-async def test_nothing_is_said_before_start_and_after_close(members):
+async def test_nothing_is_sent_before_start_or_after_close(members):
     a, b = members("a"), members("b")
     a.connect(b)
     assert not a.transport.send("b", TimeoutNow(1))
@@ -259,7 +259,7 @@ async def test_nothing_is_said_before_start_and_after_close(members):
     assert not a.transport.send("b", TimeoutNow(2))
 
 
-async def test_what_was_sent_before_close_arrives(members):
+async def test_messages_sent_before_close_arrive(members):
     a, b = members("a"), members("b")
     a.start(b)
     b.start(a)
@@ -272,7 +272,7 @@ async def test_what_was_sent_before_close_arrives(members):
     await received(b, TimeoutNow(2))
 
 
-async def test_a_port_in_use_and_a_bad_address_are_said_at_once(members, fabric):
+async def test_port_in_use_and_invalid_address_fail_at_once(members, fabric):
     a = members("a").start()
     with pytest.raises(FailedPrecondition, match="in use") as error:
         Member(fabric, "b", listen=a.address)
@@ -309,7 +309,7 @@ async def refused_caller(member, credentials, said):
         (COORDINATOR, "b", {"name": "b", "protocol": 9, "protocol_oldest": 2}, "UnknownProtocol"),
     ],
 )
-async def test_a_caller_with_a_certificate_of_the_fabric_is_refused(members, fabric, kind, name, said, reason):
+async def test_unauthorized_caller_with_a_fabric_certificate_is_refused(members, fabric, kind, name, said, reason):
     a = members("a").start()
     a.transport.refuse(frozenset({"gone"}))
     found, welcome = await refused_caller(a, fabric.member(kind, name), hello(**{"to": "a", **said}))
@@ -323,7 +323,7 @@ async def test_a_caller_with_a_certificate_of_the_fabric_is_refused(members, fab
     assert a.lost.empty()
 
 
-async def test_a_newer_protocol_is_spoken_down_to(members, fabric):
+async def test_newer_peer_negotiates_the_older_protocol(members, fabric):
     a = members("a").start()
     async with caller(a, fabric.member(COORDINATOR, "b")) as (reader, writer):
         writer.write(hello("b", "a", protocol=9))
@@ -333,7 +333,7 @@ async def test_a_newer_protocol_is_spoken_down_to(members, fabric):
         assert await received(a) == ("b", TimeoutNow(4))
 
 
-async def test_strangers_fail_in_the_handshake(members, fabric, stranger):
+async def test_untrusted_clients_fail_the_handshake(members, fabric, stranger):
     a = members("a").start()
     cases = [
         (stranger.member(COORDINATOR, "b"), "NotTrusted"),
@@ -384,7 +384,7 @@ async def test_a_bad_hello_is_refused(members, fabric, said, reason):
     [(wire.MESSAGE_BYTES_MAX + 1).to_bytes(4, "big"), frame(b""), frame(b"garbage")],
     ids=["large", "none", "bad"],
 )
-async def test_a_frame_that_is_no_message_ends_the_connection(members, fabric, said):
+async def test_malformed_frame_closes_the_connection(members, fabric, said):
     a = members("a").start()
     async with caller(a, fabric.member(COORDINATOR, "b")) as (reader, writer):
         writer.write(hello("b", "a"))
@@ -398,7 +398,7 @@ async def test_a_frame_that_is_no_message_ends_the_connection(members, fabric, s
     assert a.got.empty()
 
 
-async def test_slow_callers_do_not_keep_members_out(members, fabric):
+async def test_slow_callers_do_not_block_members(members, fabric):
     slow = TransportTiming(hello_s=5.0, retry_s_min=0.01, retry_s_max=0.05, pending_max=8)
     a, b = members("a", timing=slow), members("b", timing=slow)
     a.start()
@@ -457,7 +457,7 @@ async def answering(credentials, welcome=None, *, verify=True):
         (COORDINATOR, "b", {"protocol": 2, "member_id": "b"}, "BadHello"),
     ],
 )
-async def test_who_is_not_whom_was_dialled_hears_no_message(members, fabric, kind, name, welcome, reason):
+async def test_peer_with_the_wrong_identity_gets_no_messages(members, fabric, kind, name, welcome, reason):
     a = members("a")
     async with answering(fabric.member(kind, name), welcome) as (address, told):
         a.start()
@@ -469,7 +469,7 @@ async def test_who_is_not_whom_was_dialled_hears_no_message(members, fabric, kin
         await a.transport.close()
 
 
-async def test_a_stranger_at_a_members_address_is_reported(members, fabric, stranger):
+async def test_untrusted_peer_at_a_member_address_is_reported(members, fabric, stranger):
     a = members("a")
     expired = fabric.member(COORDINATOR, "b", ttl_ms=60_000, issued_ago_ms=120_000)
     for credentials, reason in ((stranger.member(COORDINATOR, "b"), "NotTrusted"), (expired, "CertificateExpired")):
@@ -495,7 +495,7 @@ async def test_being_refused_is_not_reported_as_a_refusal(members, fabric):
     assert a.refused.empty()
 
 
-async def test_a_member_that_speaks_where_it_was_dialled_is_hung_up_on(members, fabric):
+async def test_dialled_member_that_sends_messages_is_disconnected(members, fabric):
     a = members("a")
     welcome = {"protocol": 1, "member_id": "b"}
     async with answering(fabric.member(COORDINATOR, "b"), welcome) as (address, told):
@@ -551,7 +551,7 @@ async def test_a_connection_ends_with_the_certificate_and_the_renewed_one_follow
     await received(a, TimeoutNow(2))
 
 
-async def test_connections_that_broke_leave_nothing_to_the_garbage_collector(members):
+async def test_broken_connections_leave_no_reference_cycles(members):
     """Each has the buffers of its TLS, and a coordinator hardly ever looks through its old objects."""
 
     def held():
@@ -576,7 +576,7 @@ async def test_connections_that_broke_leave_nothing_to_the_garbage_collector(mem
         gc.enable()
 
 
-async def test_the_newest_connection_of_a_member_stands(members, fabric):
+async def test_newest_connection_of_a_member_wins(members, fabric):
     a = members("a").start()
     credentials = fabric.member(COORDINATOR, "b")
     async with caller(a, credentials) as (old_reader, old_writer):
@@ -593,7 +593,7 @@ async def test_the_newest_connection_of_a_member_stands(members, fabric):
     assert a.refused.empty()
 
 
-async def test_a_silent_cut_is_noticed_by_the_side_that_sends(members):
+async def test_sender_detects_a_silent_partition(members):
     """Packets vanish without a word: the other side's kernel still has the connection, but nobody reads from it, as
     behind a cut. (A real cut needs a namespace; TCP's user timeout treats both alike.)"""
     timing = TransportTiming(hello_s=1.0, retry_s_min=0.01, retry_s_max=0.05, silence_s=0.5)
@@ -610,7 +610,7 @@ async def test_a_silent_cut_is_noticed_by_the_side_that_sends(members):
     assert await a.next_lost() == "b"
 
 
-def test_the_key_never_lies_in_a_file(fabric, monkeypatch):
+def test_private_key_is_never_written_to_a_file(fabric, monkeypatch):
     opened = []
     load = ssl.SSLContext.load_cert_chain
     monkeypatch.setattr(ssl.SSLContext, "load_cert_chain", lambda self, path: opened.append(path) or load(self, path))
@@ -627,7 +627,7 @@ def test_the_key_never_lies_in_a_file(fabric, monkeypatch):
     assert not any(os.path.exists(path) for path in opened)
 
 
-async def test_a_connection_that_was_given_up_has_no_backlog(fabric):
+async def test_abandoned_connection_has_no_backlog(fabric):
     """Its owner may ask until it hears that it has ended."""
     server, client = (MutualTls.of(fabric.member(COORDINATOR, name)) for name in ("c1", "c2"))
     loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""A write that is repeated when its first answer is forgotten: refused, and not done twice."""
+"""A write retried after its first result was forgotten is refused, not applied twice."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def _others(c: RunningCoordinator) -> None:
         await c.put_workload(f"other-{number}", replicas=0)
 
 
-async def test_through_grpc(c: RunningCoordinator) -> None:
+async def test_forgotten_retry_is_refused_over_grpc(c: RunningCoordinator) -> None:
     first = (("cloudless-request-id", "once"),)
     repeat = (*first, ("cloudless-request-age", "10000"))
     restart = control_pb2.RestartWorkloadRequest(name="web")
@@ -60,7 +60,7 @@ async def test_through_grpc(c: RunningCoordinator) -> None:
         assert (wrong.code, wrong.reason) == ("invalid_argument", "BadRequestAge")
 
 
-async def test_through_http(c: RunningCoordinator) -> None:
+async def test_forgotten_retry_is_refused_over_http(c: RunningCoordinator) -> None:
     async with c.http() as http:
 
         async def restart(**headers: str) -> tuple[int, str]:
@@ -79,7 +79,7 @@ class AMinuteLater(SystemClock):
         return super().now_ms() + 60_000
 
 
-async def test_what_was_sent_while_the_coordinator_was_down_is_done(tmp_path: Path) -> None:
+async def test_write_sent_during_coordinator_downtime_is_applied(tmp_path: Path) -> None:
     """Though it has forgotten answers, and saw nothing of the time before its start."""
     async with running_coordinator(tmp_path) as before:
         await before.put_workload("web", replicas=0)
@@ -98,7 +98,7 @@ async def test_what_was_sent_while_the_coordinator_was_down_is_done(tmp_path: Pa
         assert _generation(c) == 2
 
 
-async def test_what_the_leader_plans_takes_nobodys_place(c: RunningCoordinator) -> None:
+async def test_leader_plans_store_no_request_results(c: RunningCoordinator) -> None:
     """Its plans are never repeated."""
 
     def planned() -> list[str]:

@@ -270,7 +270,7 @@ async def test_a_containerd_killed_under_checked_replicas_stops_none_of_them(mac
 
 
 @pytest.mark.parametrize("is_answered", [True, False])
-async def test_a_check_that_containerd_leaves_alone_is_no_verdict_and_ends_once_it_is_back(machine, node, is_answered):
+async def test_check_unanswered_by_containerd_gives_no_verdict_and_ends_on_recovery(machine, node, is_answered):
     """containerd is killed after it said that the check had begun, or just before: then the check's streams stay until
     it can be ended, since a shim waits for somebody at their other end."""
     script = "echo begun > /proc/1/fd/1; exec sleep 100000"
@@ -316,7 +316,7 @@ async def alone(node) -> bool:
     return False
 
 
-async def test_the_hook_ends_before_the_request_to_stop(node):
+async def test_pre_stop_hook_finishes_before_the_stop_signal(node):
     hook = PreStop(exec=ExecProbe(("/bin/sh", "-c", "sleep 0.3; echo hook > /tmp/hook")))
     wanted = assignment(POLITE, pre_stop=hook, policy=RestartPolicyKind.NEVER)
     async with node.agent():
@@ -330,7 +330,7 @@ async def test_the_hook_ends_before_the_request_to_stop(node):
         await node.until(lambda: node.gone(wanted))
 
 
-async def test_a_hook_that_hangs_is_killed_when_the_grace_is_over_and_two_seconds_follow(node):
+async def test_hanging_hook_is_killed_after_the_grace_period_plus_two_seconds(node):
     wanted = assignment(
         "trap '' TERM; echo ready; while :; do sleep 100; done",
         grace_ms=1_000,
@@ -344,7 +344,7 @@ async def test_a_hook_that_hangs_is_killed_when_the_grace_is_over_and_two_second
         await node.until(lambda: node.gone(wanted))
 
 
-async def test_an_agent_that_is_killed_in_the_pause_goes_on_with_the_rest(node):
+async def test_agent_restarted_during_the_pre_stop_sleep_waits_the_remainder(node):
     wanted = assignment("echo ready; touch /tmp/hook; " + POLITE, pre_stop=PreStop(sleep_ms=15_000), grace_ms=60_000)
     stopping = replace(wanted, stopping=True, stop_reason="ScaledDown")
     async with node.agent():
@@ -369,7 +369,7 @@ def until_written(path: Path, text: bytes) -> None:
         time.sleep(0.01)
 
 
-async def test_out_of_memory_says_so_with_the_limit_and_becomes_a_crash_loop(node):
+async def test_oom_reports_the_limit_and_becomes_a_crash_loop(node):
     limits = Resources(limits=ResourceAmounts(memory_bytes=32 * 2**20))
     wanted = assignment("exec busybox dd if=/dev/zero of=/dev/null bs=200000000 count=1", resources=limits)
     async with node.agent():

@@ -96,7 +96,7 @@ def _generations(member: RunningCoordinator) -> set[int]:
     return {member.state.workloads["default", "web"].generation}
 
 
-async def test_one_after_the_other(upgrading: Upgrading) -> None:
+async def test_coordinators_upgrade_one_at_a_time(upgrading: Upgrading) -> None:
     cluster = upgrading.cluster
     await _form(upgrading, OLD)
     await cluster.members["c1"].put_workload("web", replicas=0)
@@ -129,7 +129,7 @@ async def test_one_after_the_other(upgrading: Upgrading) -> None:
     assert [_generations(member) for member in cluster.members.values()] == [{4}, {4}, {4}]
 
 
-async def test_until_all_are_new_an_upgraded_one_can_go_back(upgrading: Upgrading) -> None:
+async def test_downgrade_is_possible_until_all_members_are_upgraded(upgrading: Upgrading) -> None:
     cluster = upgrading.cluster
     await _form(upgrading, OLD)
     name = next(name for name in cluster.members if name != "c1")
@@ -143,7 +143,7 @@ async def test_until_all_are_new_an_upgraded_one_can_go_back(upgrading: Upgradin
         await upgrading.agree()
 
 
-async def test_one_alone_cannot_go_back_once_it_has_started(upgrading: Upgrading) -> None:
+async def test_single_coordinator_cannot_downgrade_after_starting(upgrading: Upgrading) -> None:
     """Nothing that only the newer version knows was written yet: it may be at any moment."""
     cluster = upgrading.cluster
     upgrading.version(OLD)
@@ -159,7 +159,7 @@ async def test_one_alone_cannot_go_back_once_it_has_started(upgrading: Upgrading
     await again.put_workload("web", replicas=0)
 
 
-async def test_there_is_no_way_back(upgrading: Upgrading) -> None:
+async def test_downgrade_is_refused_after_the_upgrade_completes(upgrading: Upgrading) -> None:
     """What an older version does not understand it must not skip: its state would be another one for good."""
     cluster = upgrading.cluster
     await _form(upgrading, NEW)

@@ -152,7 +152,7 @@ async def test_logs_flow_from_the_node_to_the_client(c: RunningCoordinator) -> N
         assert asked[0].timestamps
 
 
-async def test_a_client_that_leaves_ends_the_work_on_the_node(c: RunningCoordinator) -> None:
+async def test_client_disconnect_cancels_the_work_on_the_node(c: RunningCoordinator) -> None:
     async def play(channel: AgentChannel, opening: session_pb2.OpenChannel) -> None:
         await channel.send(log=session_pb2.LogChunk(data=b"first\n"))
         await channel.receive()
@@ -165,7 +165,7 @@ async def test_a_client_that_leaves_ends_the_work_on_the_node(c: RunningCoordina
         await asyncio.wait_for(agent.channels[0].ended.wait(), 60)
 
 
-async def test_logs_over_http_are_the_text_itself(c: RunningCoordinator) -> None:
+async def test_http_logs_are_plain_text(c: RunningCoordinator) -> None:
     async def play(channel: AgentChannel, opening: session_pb2.OpenChannel) -> None:
         assert opening.logs.tail_lines == -1
         await channel.send(log=session_pb2.LogChunk(data=b"first\nsecond\n"))
@@ -285,7 +285,7 @@ async def test_exec_both_ways_to_the_exit_code(c: RunningCoordinator, says_so: b
         assert await call.code() is grpc.StatusCode.OK
 
 
-async def test_exec_refuses_what_makes_no_sense(c: RunningCoordinator) -> None:
+async def test_invalid_exec_requests_are_refused(c: RunningCoordinator) -> None:
     async with Agent(c, await c.node("n1"), _shell), c.channel() as channel:
         replica = await _replica(c)
         for message, reason in [
@@ -325,7 +325,7 @@ async def test_an_exec_whose_node_goes_away_is_unavailable(c: RunningCoordinator
         assert (error.code, error.reason) == ("unavailable", "ChannelBroken")
 
 
-async def test_a_node_that_is_not_connected_is_said_so(c: RunningCoordinator) -> None:
+async def test_disconnected_node_is_reported(c: RunningCoordinator) -> None:
     credentials = await c.node("n1")
     async with Agent(c, credentials, _shell), c.channel() as channel:
         replica = await _replica(c)
@@ -338,7 +338,7 @@ async def test_a_node_that_is_not_connected_is_said_so(c: RunningCoordinator) ->
         assert error.reason == "NodeNotConnected"
 
 
-async def test_logs_of_a_replica_that_is_nowhere(c: RunningCoordinator) -> None:
+async def test_logs_of_an_unplaced_replica(c: RunningCoordinator) -> None:
     await c.put_workload("web")
     replica = await _until(c, lambda state: next(iter(state.replicas.values()), None))
     async with c.channel() as channel:
@@ -435,7 +435,7 @@ async def test_an_archive_that_breaks_off_is_not_imported(c: RunningCoordinator)
         assert not registry.complete
 
 
-async def test_a_blob_goes_on_from_another_node_when_the_first_one_goes(c: RunningCoordinator) -> None:
+async def test_blob_transfer_fails_over_to_another_node(c: RunningCoordinator) -> None:
     """Over the wire: a call that breaks while both sides write must not hold up who reads."""
     layer = hashlib.sha256(b"layer").digest() * (9 * 2**20 // 32)
     digest = "sha256:" + hashlib.sha256(layer).hexdigest()

@@ -52,7 +52,9 @@ def _apply(*names: str, image: str = "web:1", dry_run: bool = False) -> control_
     return request
 
 
-async def test_where_our_own_server_is_missing_grpcs_serves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_grpcio_server_is_the_fallback_without_the_native_server(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("cloudless.coordinator.rpc.http2.session.why_not", lambda: "there is no libnghttp2")
     async with running_coordinator(tmp_path) as c:
         assert isinstance(c.coordinator.rpc._api, ProxiedServer)
@@ -106,7 +108,7 @@ async def test_every_violation_is_listed_at_once(c: RunningCoordinator, workload
     assert not c.state.workloads
 
 
-async def test_apply_says_of_each_what_changed(c: RunningCoordinator, workloads: Any) -> None:
+async def test_apply_reports_the_change_for_each_workload(c: RunningCoordinator, workloads: Any) -> None:
     async def apply(request: control_pb2.ApplyWorkloadsRequest) -> list[str]:
         return [outcome.changed for outcome in (await workloads.ApplyWorkloads(request)).outcomes]
 
@@ -124,7 +126,7 @@ async def test_apply_says_of_each_what_changed(c: RunningCoordinator, workloads:
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
-async def test_apply_says_why_one_was_refused_and_what_to_do(
+async def test_apply_reports_the_refusal_reason_and_a_hint(
     c: RunningCoordinator, workloads: Any, dry_run: bool
 ) -> None:
     await c.node("n1")
@@ -162,7 +164,7 @@ async def test_one_bad_workload_refuses_the_batch_before_anything_is_written(
     assert too_many.reason == "BatchTooLarge"
 
 
-async def test_a_workload_has_a_size_that_its_nodes_can_be_told(c: RunningCoordinator, workloads: Any) -> None:
+async def test_workload_size_is_limited_to_what_nodes_can_receive(c: RunningCoordinator, workloads: Any) -> None:
     create = _put(control_pb2.CreateWorkloadRequest(), "web")
     for number in range(3):
         create.spec.containers[0].env.add(name=f"V{number}", value="x" * 100_000)
@@ -173,7 +175,7 @@ async def test_a_workload_has_a_size_that_its_nodes_can_be_told(c: RunningCoordi
     await workloads.CreateWorkload(create)
 
 
-async def test_a_text_that_is_no_name_does_not_get_into_the_log(c: RunningCoordinator, workloads: Any) -> None:
+async def test_invalid_name_never_reaches_the_log(c: RunningCoordinator, workloads: Any) -> None:
     index = c.store.snapshot.index
     for request in (
         control_pb2.DeleteWorkloadRequest(name="x" * 100_000),
@@ -233,7 +235,7 @@ async def test_lists_have_pages_and_watches_go_on_from_them(c: RunningCoordinato
     watch.cancel()
 
 
-async def test_a_watch_shows_the_present_then_changes(c: RunningCoordinator, workloads: Any) -> None:
+async def test_watch_sends_current_state_then_changes(c: RunningCoordinator, workloads: Any) -> None:
     await c.put_workload("web", replicas=0, app="web")
     await c.put_workload("db", replicas=0, app="db")
     options = control_pb2.ListOptions(label_selector="app=web")
@@ -328,7 +330,7 @@ async def test_nodes_are_shown_changed_and_removed(c: RunningCoordinator, channe
     watch.cancel()
 
 
-async def test_the_beginning_of_a_name_changes_nothing(c: RunningCoordinator, channel: grpc.aio.Channel) -> None:
+async def test_name_prefix_is_not_accepted_for_writes(c: RunningCoordinator, channel: grpc.aio.Channel) -> None:
     await c.node("pi-10")
     nodes: Any = control_pb2_grpc.NodeServiceStub(channel)
     images: Any = control_pb2_grpc.ImageServiceStub(channel)
@@ -382,7 +384,7 @@ async def test_events_are_listed_filtered_watched_and_resumed(c: RunningCoordina
         assert {event.namespace for event in answer.events} == {"other"}, "only what she may see"
 
 
-async def test_status_counts_what_there_is(c: RunningCoordinator, channel: grpc.aio.Channel) -> None:
+async def test_status_counts_resources(c: RunningCoordinator, channel: grpc.aio.Channel) -> None:
     await c.node("n1")
     await c.put_workload("web", replicas=2)
     stub = control_pb2_grpc.ClusterServiceStub(channel)

@@ -1,4 +1,4 @@
-"""Coordinators that run make backups by themselves, each its own, and tell of them."""
+"""Each running coordinator makes and reports its own scheduled backups."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def status_of(member: RunningCoordinator) -> Any:
         return await control_pb2_grpc.ClusterServiceStub(channel).GetStatus(control_pb2.GetStatusRequest())
 
 
-async def test_each_of_three_makes_its_own_and_tells_of_it(tmp_path: Path) -> None:
+async def test_each_coordinator_makes_and_reports_its_own_backup(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 3) as cluster:
         for name, member in cluster.members.items():
             (made,) = await eventually(lambda member=member: files(member), what=f"a backup of {name}")
@@ -65,7 +65,7 @@ async def test_a_survivor_makes_one_without_a_leader(tmp_path: Path, monkeypatch
         assert backup.verify(made).state_hash == state_hash(survivor.state)
 
 
-async def test_where_they_are_off_there_is_none(tmp_path: Path) -> None:
+async def test_disabled_schedule_makes_no_backup(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path, backup__interval_ms=0) as c:
         await asyncio.sleep(0)
         assert (await status_of(c)).backup_interval_ms == 0

@@ -1,4 +1,4 @@
-"""`/metrics` over mutual TLS: for people who may read everything, as long as they may."""
+"""`/metrics` over mutual TLS, for users who currently have cluster-wide read access."""
 
 import asyncio
 import ssl
@@ -31,7 +31,7 @@ async def scrape(coordinator, context):
     return answer, shown
 
 
-async def test_viewers_of_everything_may_read_and_nobody_else(coordinator):
+async def test_only_cluster_wide_viewers_may_read_metrics(coordinator):
     who = {
         "prometheus": await coordinator.user("prometheus", (Role.VIEWER, "*")),
         "alice": await coordinator.user("alice", (Role.ADMIN, "shop")),
@@ -51,7 +51,7 @@ async def test_viewers_of_everything_may_read_and_nobody_else(coordinator):
     assert answer.startswith("HTTP/1.1 403"), "the same certificate, without the right"
 
 
-async def test_strangers_fail_in_the_handshake(coordinator):
+async def test_untrusted_clients_fail_the_handshake(coordinator):
     stranger = ssl.create_default_context()
     stranger.check_hostname, stranger.verify_mode = False, ssl.CERT_NONE
     try:

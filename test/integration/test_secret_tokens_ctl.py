@@ -228,7 +228,7 @@ immutable: true
 """
 
 
-async def test_the_commands(tmp_path):
+async def test_secret_token_cli_commands(tmp_path):
     async with running_coordinator(tmp_path, listen__http="127.0.0.1:0") as c:
 
         async def ctl(line, *, stdin="", fails=False):

@@ -1,4 +1,4 @@
-"""Secrets through real coordinators: any of them seals and opens, nobody is shown a value, no file has one."""
+"""Secrets on real coordinators: any of them encrypts and decrypts, and no output or file contains a value."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def put(password: str = PASSWORD, **fields: Any) -> Any:
     return request
 
 
-async def test_any_coordinator_opens_what_another_sealed(tmp_path: Path) -> None:
+async def test_any_coordinator_decrypts_a_secret_that_another_encrypted(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 3) as cluster, contextlib.AsyncExitStack() as stack:
         leader = await cluster.leader()
         members = [cluster.members[name] for name in sorted(cluster.members)]
@@ -81,7 +81,7 @@ async def test_any_coordinator_opens_what_another_sealed(tmp_path: Path) -> None
         assert holding(tmp_path) == []
 
 
-async def test_from_the_command_line(tmp_path: Path) -> None:
+async def test_secret_cli_commands(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as running:
 
         async def ctl(*arguments: str, stdin: str = "", code: int = 0) -> str:

@@ -18,7 +18,7 @@ spec: {backends: [{addresses: [192.168.1.20]}], ports: [{port: 445}]}
 """
 
 
-async def test_a_service_from_manifest_to_its_end(tmp_path: Path) -> None:
+async def test_service_lifecycle_through_the_cli(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as running:
 
         async def ctl(*arguments: str, code: int = 0) -> str:

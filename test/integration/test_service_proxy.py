@@ -1,5 +1,4 @@
-"""Processes that reach the services of containers by name: on a node of the network between nodes, and on a device that
-is not in it."""
+"""Processes reach container services by name, from nodes inside and outside the overlay."""
 
 from __future__ import annotations
 
@@ -107,7 +106,7 @@ def test_a_process_reaches_a_service_by_name_wherever_it_runs(fabric: LocalFabri
     assert "502" in ask(fabric, workload, "nobody.default.svc.cloudless")
 
 
-def test_a_service_that_moves_is_found_again(fabric: LocalFabric) -> None:
+def test_moved_service_is_resolved_again(fabric: LocalFabric) -> None:
     fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=SERVER.format(node="pc", image=BOX))
     fabric.wait_for(lambda: server(fabric)["node"] == "pc", what="its move", timeout_s=60, retry=(ValueError,))
     for workload in ("on-pc", "on-phone"):
@@ -115,7 +114,7 @@ def test_a_service_that_moves_is_found_again(fabric: LocalFabric) -> None:
         fabric.wait_for(lambda answers=answers: answers() == server(fabric)["id"], what=workload, timeout_s=60)
 
 
-def test_another_namespace_gets_in_only_where_it_is_let_in(fabric: LocalFabric) -> None:
+def test_other_namespace_is_admitted_only_when_allowed(fabric: LocalFabric) -> None:
     assert "403" in ask(fabric, "guest", "web.default", namespace="games")
     fabric.ctl("apply", "-f", "-", stdin=OPENED)
     fabric.wait_for(
@@ -125,7 +124,7 @@ def test_another_namespace_gets_in_only_where_it_is_let_in(fabric: LocalFabric) 
     )
 
 
-def test_nobody_else_of_the_device_gets_through(fabric: LocalFabric) -> None:
+def test_other_local_processes_cannot_use_the_proxy(fabric: LocalFabric) -> None:
     place = json.loads((fabric.directory / "agents/phone/proxy").read_text())
     for shown in ("", f"Proxy-Authorization: Basic {'Z3Vlc3Q6eA=='}\r\n"):
         with socket.create_connection(("127.0.0.1", place["port"]), timeout=60) as asking:
@@ -133,7 +132,7 @@ def test_nobody_else_of_the_device_gets_through(fabric: LocalFabric) -> None:
             assert b" 407 " in asking.recv(4096)
 
 
-def test_what_a_process_was_told_holds_after_its_agent_is_restarted(fabric: LocalFabric) -> None:
+def test_service_addresses_given_to_a_process_survive_an_agent_restart(fabric: LocalFabric) -> None:
     assert ask(fabric, "on-phone", "web") == server(fabric)["id"]
     fabric.stop("agent-phone")
     fabric.start_agent(NODES[2])

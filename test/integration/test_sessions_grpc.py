@@ -152,7 +152,7 @@ async def test_a_killed_agent_is_noticed_by_its_streams(tmp_path):
         assert caught.value.reason == "NodeNotConnected"
 
 
-async def test_a_node_is_told_of_more_than_a_request_may_hold(coordinator):
+async def test_assignments_may_exceed_the_request_size_limit(coordinator):
     async with connected(coordinator) as node:
         large = tuple(EnvVar(f"V{number}", "x" * 100_000) for number in range(2))
         limits = Resources(limits=ResourceAmounts(memory_bytes=2**20, pids=8))  # without requests: all fit
@@ -178,7 +178,7 @@ async def test_another_node_cannot_take_a_channel(coordinator):
         assert error.reason == "ChannelUnknown"
 
 
-async def test_a_refused_a_replaced_and_a_removed_session_are_told_why(coordinator):
+async def test_refused_replaced_and_removed_sessions_get_a_reason(coordinator):
     async with connected(coordinator) as node:
         first = node.call
         second = node.stub.Connect()
@@ -200,7 +200,7 @@ async def test_a_refused_a_replaced_and_a_removed_session_are_told_why(coordinat
         assert dict(await second.trailing_metadata())["cloudless-reason"] == "NodeRemoved"
 
 
-async def test_a_channel_that_ended_leaves_nothing_to_the_garbage_collector(coordinator):
+async def test_ended_channel_leaves_no_reference_cycles(coordinator):
     """gRPC counts a call as an open stream while anything refers to it, and refuses new ones beyond a limit."""
 
     def channels():
@@ -235,7 +235,7 @@ async def test_a_channel_that_ended_leaves_nothing_to_the_garbage_collector(coor
             gc.enable()
 
 
-async def test_a_session_that_ended_leaves_nothing_to_the_garbage_collector(coordinator):
+async def test_ended_session_leaves_no_reference_cycles(coordinator):
     """A coordinator hardly ever looks through its old objects: what a session leaves would stay for weeks."""
 
     def sessions():

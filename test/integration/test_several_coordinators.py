@@ -188,7 +188,7 @@ async def _images(member: RunningCoordinator) -> Any:
         return await _stub(channel, "ImageService").ListImages(control_pb2.ListImagesRequest(node_id="n1"))
 
 
-async def test_what_one_coordinator_acknowledged_the_next_one_knows(cluster: Cluster) -> None:
+async def test_acknowledged_write_is_visible_on_other_coordinators(cluster: Cluster) -> None:
     """Reads, and the checks before writes: on every other coordinator, at once."""
     members = list(cluster.members.values())
     channels = [member.channel() for member in members]
@@ -260,7 +260,7 @@ def _create(client: Client, name: str) -> None:
     client.call("Workload", "CreateWorkload", request, write=True)
 
 
-async def test_writes_go_on_when_the_leader_falls(cluster: Cluster) -> None:
+async def test_writes_continue_after_leader_failure(cluster: Cluster) -> None:
     client = _client(cluster)
     written: list[str] = []
     stop = asyncio.Event()

@@ -1,4 +1,4 @@
-"""Three real coordinators in one event loop: how they come together, lose one another, and whom they keep out."""
+"""Three real coordinators in one event loop: cluster formation, member loss and refusal of non-members."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def _agree(cluster: Cluster) -> None:
     )
 
 
-async def test_what_one_accepts_all_have(cluster: Cluster) -> None:
+async def test_write_accepted_by_one_coordinator_replicates_to_all(cluster: Cluster) -> None:
     for name, member in cluster.members.items():
         await member.put_workload(f"through-{name}", replicas=0)
     await _agree(cluster)
@@ -64,7 +64,7 @@ async def test_what_one_accepts_all_have(cluster: Cluster) -> None:
     assert len({m.coordinator.engine.cluster_id() for m in cluster.members.values()}) == 1
 
 
-async def test_any_of_them_admits_nodes_and_tells_all_addresses(cluster: Cluster) -> None:
+async def test_any_coordinator_enrols_nodes_and_returns_all_addresses(cluster: Cluster) -> None:
     await _agree(cluster)
     follower = next(m for m in cluster.members.values() if not m.store.leading)
     jwt = await follower.token(node_pattern="n*", max_uses=3)
@@ -74,7 +74,7 @@ async def test_any_of_them_admits_nodes_and_tells_all_addresses(cluster: Cluster
     assert await enroll(jwt, "n2"), "the token names the others too"
 
 
-async def test_the_death_of_the_leader(cluster: Cluster) -> None:
+async def test_leader_failover(cluster: Cluster) -> None:
     await (await cluster.leader()).put_workload("before", replicas=0)
     dead = (await cluster.leader()).config.id
     await cluster.kill(dead)
@@ -98,7 +98,7 @@ async def test_a_graceful_stop_of_the_leader_hands_over(cluster: Cluster) -> Non
     assert (await cluster.leader()).store.term == term + 1, "one election, not several"
 
 
-async def test_all_at_once_and_back(cluster: Cluster) -> None:
+async def test_all_coordinators_restart_at_once(cluster: Cluster) -> None:
     await (await cluster.leader()).put_workload("kept", replicas=0)
     await _agree(cluster)
     ids = list(cluster.members)
@@ -141,7 +141,7 @@ async def test_a_removed_coordinator_ends_and_stays_out(cluster: Cluster) -> Non
 
 
 @pytest.mark.parametrize("leads", [True, False])
-async def test_who_is_needed_for_a_majority_is_not_removed_though_it_is_asked_itself(
+async def test_member_needed_for_quorum_refuses_its_own_removal(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *, leads: bool
 ) -> None:
     monkeypatch.setattr(membership_changes, "BUSY_S", 0.3)  # how long a refused removal is retried
@@ -184,7 +184,7 @@ async def failure_of_add(cluster: Cluster, name: str) -> CloudlessError:
         return await failure_of(stub.AddCoordinator(control_pb2.AddCoordinatorRequest(id=name)))
 
 
-async def test_a_member_that_lost_its_log_is_not_let_begin_anew(cluster: Cluster) -> None:
+async def test_member_that_lost_its_log_cannot_start_empty(cluster: Cluster) -> None:
     await cluster.stop("c3")
     shutil.rmtree(cluster.config("c3").data_dir / "log")
     with pytest.raises(CloudlessError) as caught:
@@ -193,7 +193,7 @@ async def test_a_member_that_lost_its_log_is_not_let_begin_anew(cluster: Cluster
     assert "under a new id" in caught.value.remedy
 
 
-async def test_one_of_several_is_not_made_the_only_one(cluster: Cluster) -> None:
+async def test_cluster_member_cannot_be_made_standalone(cluster: Cluster) -> None:
     for name in ("c1", "c2"):
         await cluster.stop(name)
         with pytest.raises(CloudlessError) as caught:
@@ -272,7 +272,7 @@ async def _knock(address: str, credentials: Credentials, hello: bytes, tmp_path:
         return  # hung up on even earlier
 
 
-async def test_whoever_is_refused_at_the_member_listener_is_a_security_event(cluster: Cluster, tmp_path: Path) -> None:
+async def test_member_listener_refusal_is_a_security_event(cluster: Cluster, tmp_path: Path) -> None:
     from cloudless.api.v1 import raft_pb2
 
     target = cluster.members["c1"]
@@ -302,7 +302,7 @@ async def test_whoever_is_refused_at_the_member_listener_is_a_security_event(clu
     assert by_reason["NotACoordinator"].endswith("/node/n1")
 
 
-async def test_a_join_that_was_cut_off_behind_the_identity_is_completed(tmp_path: Path) -> None:
+async def test_join_interrupted_after_the_identity_step_is_completed(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 1) as cluster:
         config = cluster.config("c2", join_token_file=await cluster.token("c2"))
         config.data_dir.mkdir(mode=0o700)
@@ -322,7 +322,7 @@ async def test_a_join_that_was_cut_off_behind_the_identity_is_completed(tmp_path
         ]
 
 
-async def test_nobody_is_let_in_before_the_cluster_is_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cluster_id_is_known_before_the_transport_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Survivors of a lost cluster have the same authority, and dial the address that a restored one may take over:
     only the cluster's id keeps them out."""
     known: list[str] = []
@@ -344,7 +344,7 @@ async def test_nobody_is_let_in_before_the_cluster_is_known(tmp_path: Path, monk
     assert known == [known[0]] * 2
 
 
-async def test_a_folder_of_the_single_engine_becomes_a_cluster(tmp_path: Path) -> None:
+async def test_single_engine_data_directory_converts_to_a_cluster(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     try:
         first = await cluster.start("c1", store__engine="single", store__snapshot_entries=10)

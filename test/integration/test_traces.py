@@ -125,7 +125,7 @@ def test_lines_of_the_log_name_the_trace_and_spans_hold_no_secrets(fabric: Local
     assert SECRET not in str(collector.spans)
 
 
-def test_metrics_lead_to_traces(fabric: LocalFabric, collector: Collector) -> None:
+def test_metrics_link_to_traces(fabric: LocalFabric, collector: Collector) -> None:
     """As Prometheus asks for them, which keeps exemplars where it is told to."""
     fabric.ctl("apply", "-f", "-", "--wait", stdin=MANIFEST % "measured")
     started = found(fabric, collector, "replica.start", replica=replica_of(fabric, "measured"))
@@ -141,7 +141,7 @@ def test_metrics_lead_to_traces(fabric: LocalFabric, collector: Collector) -> No
     assert started.trace_id in led["cloudless_container_operation_duration_seconds"]
 
 
-def test_a_replica_that_is_removed_is_in_the_trace_of_who_asked(fabric: LocalFabric, collector: Collector) -> None:
+def test_replica_removal_is_in_the_trace_of_the_request(fabric: LocalFabric, collector: Collector) -> None:
     fabric.ctl("apply", "-f", "-", "--wait", stdin=MANIFEST % "removed")
     replica = replica_of(fabric, "removed")
     fabric.ctl("delete", "workload/removed", "--wait")
@@ -154,7 +154,7 @@ def test_a_replica_that_is_removed_is_in_the_trace_of_who_asked(fabric: LocalFab
     assert stopped.attributes["outcome"] == "Gone"
 
 
-def test_without_a_collector_all_goes_on_and_it_is_said_once(fabric: LocalFabric, collector: Collector) -> None:
+def test_missing_collector_is_logged_once_and_blocks_nothing(fabric: LocalFabric, collector: Collector) -> None:
     def said(event: str) -> int:
         return [line["event"] for line in lines(fabric, "coordinator")].count(event)
 

@@ -1,4 +1,4 @@
-"""Nodes that nobody can reach from outside reach each other: agents that are real processes behind real NATs."""
+"""NAT traversal between real agent processes behind real NATs."""
 
 import json
 import re
@@ -24,7 +24,7 @@ def nat(fabric, name):
     return re.search(r"none|cone|symmetric|unknown|$", text)[0]
 
 
-def test_every_pair_finds_the_best_way(tmp_path):
+def test_every_node_pair_finds_the_best_path(tmp_path):
     require_containerd()  # as much as namespaces and a TUN device need
     with fabric_behind_nats(tmp_path, KINDS, tag="trav") as fabric:
         for one, other in combinations(KINDS, 2):
@@ -47,7 +47,7 @@ def test_every_pair_finds_the_best_way(tmp_path):
             )
 
 
-def test_a_node_that_everybody_reaches_relays_where_no_coordinator_does(tmp_path):
+def test_publicly_reachable_node_relays_when_no_coordinator_does(tmp_path):
     require_containerd()
     kinds = {"n1": CONE, "n2": RESTRICTED, "n3": SYMMETRIC}
     with fabric_behind_nats(tmp_path, kinds, tag="rela", relay="n1") as fabric:
@@ -67,7 +67,7 @@ def test_a_node_that_everybody_reaches_relays_where_no_coordinator_does(tmp_path
 @pytest.mark.xdist_group("opening-router")  # both have the one public network that such a router believes in
 @pytest.mark.skipif(not server_program("miniupnpd"), reason="miniupnpd is not installed")
 @pytest.mark.parametrize("upnp", [False, True], ids=["NAT-PMP", "UPnP"])
-def test_a_router_that_opens_ports_on_request_lets_others_in(tmp_path, upnp):
+def test_router_port_mapping_allows_inbound_connections(tmp_path, upnp):
     require_containerd()
     with fabric_behind_nats(tmp_path, {"n1": RESTRICTED, "n2": SYMMETRIC}, tag="open", opens="n2", upnp=upnp) as fabric:
         fabric.wait_for(

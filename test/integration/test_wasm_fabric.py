@@ -50,7 +50,7 @@ def replicas(fabric: LocalFabric, name: str):
     return fabric.call("WorkloadService", "ListReplicas", pb.ListReplicasRequest(workload=name)).replicas
 
 
-def test_one_manifest_runs_as_what_each_device_can(fabric: LocalFabric, tmp_path: Path) -> None:
+def test_one_manifest_uses_the_runtime_available_on_each_device(fabric: LocalFabric, tmp_path: Path) -> None:
     module = tmp_path / "hello.wasm"
     module.write_bytes(wasmtime.wat2wasm(MODULE))
     assert "set one with --reference" in fabric.ctl("image", "import", str(module), check=False).stderr

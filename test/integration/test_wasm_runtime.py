@@ -143,20 +143,20 @@ async def test_a_module_runs_writes_its_log_and_ends_with_its_own_code(device, t
     assert list(await runtime.list()) == []
 
 
-async def test_a_module_sees_its_own_environment_and_nothing_of_the_devices(device, tmp_path):
+async def test_module_sees_only_its_own_environment(device, tmp_path):
     runtime = await device()
     sandbox = await launch(runtime, tmp_path, "environment", env=(EnvVar("MODE", "prod"), EnvVar("EMPTY", "")))
     assert (await ended(runtime, sandbox)).exit_code == 0
     assert runtime.log_path(sandbox.replica_id, "main").read_bytes() == b"MODE=prod\0EMPTY=\0"
 
 
-async def test_a_module_opens_nothing_outside_of_its_folder(device, tmp_path):
+async def test_module_cannot_open_files_outside_its_directory(device, tmp_path):
     runtime = await device()
     sandbox = await launch(runtime, tmp_path, "escape")
     assert (await ended(runtime, sandbox)).exit_code == 0
 
 
-async def test_a_module_that_loops_is_held_to_its_share_and_stopped_at_once(device, tmp_path):
+async def test_looping_module_is_cpu_limited_and_stops_at_once(device, tmp_path):
     runtime = await device()
     sandbox = await launch(runtime, tmp_path, "loop", cpu_millis=200)
     await ready(runtime, sandbox)
@@ -171,7 +171,7 @@ async def test_a_module_that_loops_is_held_to_its_share_and_stopped_at_once(devi
     assert (await view_of(runtime, sandbox)).exit_code == 143
 
 
-async def test_a_module_that_eats_memory_gets_no_more_and_traps(device, tmp_path):
+async def test_module_over_its_memory_limit_traps(device, tmp_path):
     runtime = await device()
     sandbox = await launch(runtime, tmp_path, "eat", memory_bytes=16 * MIB)
     assert (await ended(runtime, sandbox)).exit_code == 134
@@ -191,7 +191,7 @@ async def test_a_restarted_agent_adopts_a_module_that_runs(device, tmp_path):
     await again.remove_sandbox(sandbox.replica_id)
 
 
-async def test_what_cannot_run_is_not_imported(device, tmp_path):
+async def test_unrunnable_module_is_not_imported(device, tmp_path):
     runtime = await device()
     library = tmp_path / "library.wasm"
     library.write_bytes(wasmtime.wat2wasm("(module)"))
@@ -212,7 +212,7 @@ async def test_what_cannot_run_is_not_imported(device, tmp_path):
     assert missing.value.reason == "ImageMissing"
 
 
-async def test_nothing_else_is_run_inside_of_a_module(device, tmp_path):
+async def test_exec_in_a_module_is_refused(device, tmp_path):
     runtime = await device()
     sandbox = await launch(runtime, tmp_path, "loop")
     with pytest.raises(FailedPrecondition, match="cannot exec in a WebAssembly module"):

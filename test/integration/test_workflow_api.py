@@ -250,7 +250,7 @@ async def test_an_operator_repairs_moves_cancels_and_reruns(c, api):
     assert not [record for record in records if record["action"] in ("PollTasks", "CompleteTask")]
 
 
-async def test_only_the_named_people_answer_and_the_server_says_who_did(c, api):
+async def test_only_assignees_answer_a_task_and_the_responder_is_recorded(c, api):
     await api.apply("w", REVIEW)
     run = await api.start("w")
     viewer = (RoleBinding(Role.VIEWER, "default"),)
@@ -350,7 +350,7 @@ async def test_a_page_of_tasks_reads_a_masked_run_once_and_only_so_many_runs(api
     assert not second["nextPageToken"]
 
 
-async def test_a_run_cannot_begin_at_a_step_that_needs_orders(api):
+async def test_run_cannot_start_at_a_step_ordered_by_needs(api):
     """A step that needs it and another would never start, and the run would succeed without that step."""
     await api.apply("w", CHAIN)
     assert (await api.ask("POST", "/v1/executions", {"workflow": "w", "at": ["b"]})).refusal == (400, "NotMovable")
@@ -358,7 +358,7 @@ async def test_a_run_cannot_begin_at_a_step_that_needs_orders(api):
     assert await api.states(await api.start("w", at=["b"])) == {"a": "pending", "b": "queued"}
 
 
-async def test_too_much_is_refused_with_its_cause(c, api, monkeypatch):
+async def test_requests_over_a_limit_are_refused_with_the_cause(c, api, monkeypatch):
     await api.apply("w", "steps: [{name: a, worker: {type: t}, outputSchema: {type: string}}]")
     large, deep = "x" * limits.VALUE_BYTES_MAX, json.loads("[" * 65 + "]" * 65)
     for fields, reason in (

@@ -1,4 +1,4 @@
-"""What the simulation's checks of services ask for, and what they let pass."""
+"""What the simulator's service checks detect and tolerate."""
 
 import dataclasses
 from collections import Counter
@@ -70,7 +70,7 @@ def test_a_node_may_come_back_before_or_after_the_plan_that_replaces_it():
 
 
 @pytest.mark.parametrize("returns", [True, False])
-def test_more_than_the_surge_is_found_whether_or_not_a_node_came_back(returns):
+def test_surge_violation_is_detected_with_or_without_a_returned_node(returns):
     race = Race()
     race.more()
     if returns:
@@ -79,7 +79,7 @@ def test_more_than_the_surge_is_found_whether_or_not_a_node_came_back(returns):
         race.enters()
 
 
-def test_a_plan_that_was_made_after_the_return_has_no_excuse():
+def test_plan_made_after_a_node_returns_is_not_exempt():
     race = Race()
     race.returns()
     with pytest.raises(AssertionError, match="6 replicas stay, of 3 wanted and 1 more"):
@@ -87,7 +87,7 @@ def test_a_plan_that_was_made_after_the_return_has_no_excuse():
 
 
 @pytest.mark.parametrize("unavailable", [0, 1])
-def test_what_finds_no_place_leaves_the_version_before_serving_as_far_as_it_may_not_be_missed(unavailable):
+def test_unschedulable_update_keeps_the_minimum_of_old_replicas_serving(unavailable):
     """Three replicas of which a new version wants each on another node, and two nodes."""
     fabric = Fabric()
     for name in "ab":
@@ -112,7 +112,7 @@ def test_what_finds_no_place_leaves_the_version_before_serving_as_far_as_it_may_
 
 
 @pytest.mark.parametrize("removed", [True, False])
-def test_a_plan_answers_for_the_last_one_also_where_another_went_with_its_node(removed):
+def test_availability_check_flags_a_plan_even_after_a_node_removal(removed):
     fabric = Fabric()
     for name in "ab":
         fabric.join(name)

@@ -1,5 +1,4 @@
-"""The simulation finds mistakes in the rules of the lifecycle: each of these is put in, and caught by the check that is
-about it; the same seed holds without the mistake."""
+"""Mutation tests of the lifecycle rules: each mutant is caught by its check, and the same seed passes without it."""
 
 from __future__ import annotations
 
@@ -15,7 +14,7 @@ run_unchanged = functools.cache(run_seed)  # many mutants share their seed and p
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
-def test_a_mistake_is_caught(mutant: Mutant) -> None:
+def test_lifecycle_mutant_is_caught(mutant: Mutant) -> None:
     seed, text = hunt(mutant, seeds_max=SEEDS_MAX)
     assert mutant.found in text, f"not caught within {SEEDS_MAX} seeds: {text}"
     run_unchanged(seed, profile=mutant.profile)

@@ -1,4 +1,4 @@
-"""The simulation finds mistakes: each of these is put into the core, the engine or the log, and caught.
+"""Mutation tests: the simulator catches each bug injected into the core, the engine or the log.
 
 The same seed passes without the mistake. `python -m cloudless.testing.sim_raft.mutants` says how many seeds each took.
 """
@@ -14,7 +14,7 @@ SEEDS_MAX = 200
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_a_mistake_is_caught(mutant: Mutant) -> None:
+def test_mutant_is_caught(mutant: Mutant) -> None:
     took, outcome = hunt(mutant, seeds_max=SEEDS_MAX)
     assert outcome is not None, f"not caught within {SEEDS_MAX} seeds"
     print(f"caught by seed {outcome.seed} after {took} seeds: {outcome.violation[:200]}")

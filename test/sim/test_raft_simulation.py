@@ -36,7 +36,7 @@ def test_nothing_acknowledged_is_lost_under_any_fault(first: int) -> None:
 
 
 @pytest.mark.parametrize("first", range(1, 241, 60))
-def test_the_power_may_go_in_every_write(first: int) -> None:
+def test_power_cut_at_any_write_is_survived(first: int) -> None:
     """Each operation of one member's disk is the last one once: entries, votes, segments, snapshots, compaction.
     Without SOAK=1, every fifth operation is."""
     cuts = 0
@@ -57,7 +57,7 @@ def test_on_disk_tables_follow_the_log_under_any_fault() -> None:
     assert all(counts[name] for name in ("installs", "restarts", "reads", "tables compared")), counts
 
 
-def test_seeds_that_found_something_once() -> None:
+def test_regression_seeds() -> None:
     hold(FOUND)
 
 

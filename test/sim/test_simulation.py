@@ -1,5 +1,5 @@
-"""Seeds of the whole control plane under faults; `make sim SEEDS=n` runs more of them. What the checks are worth is
-shown by mistakes that they find."""
+"""Seeded simulations of the control plane under faults; `make sim SEEDS=n` runs more. Injected bugs show that the
+checks can fail."""
 
 import dataclasses
 import os
@@ -25,7 +25,7 @@ _HAPPENED = ("ApplyPlan", "ControlRollout", "StartRun", "UpdateNode", "preempted
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
-def test_the_fabric_keeps_its_promises_and_comes_right(first):
+def test_invariants_hold_and_the_fabric_converges(first):
     counts: Counter[str] = Counter()
     for seed in range(first, min(first + CHUNK, SEEDS)):
         outcome = run_seed(seed)
@@ -42,7 +42,7 @@ def test_volumes_have_one_writer_and_are_not_lost(seed):
     assert counts["writers started"] > counts["volumes created"] > 0
 
 
-def test_moves_lose_nothing_and_failovers_only_what_followed_their_snapshot():
+def test_moves_lose_no_data_and_failovers_only_writes_after_the_snapshot():
     counts = Counter(dict(run_seed(3, volumes=True).counts)) + Counter(dict(run_seed(1, profile=FAILOVERS).counts))
     happened = ("moves", "automatic failovers", "writes lost by failovers", "snapshots pruned", "transfers failed")
     assert not [name for name in happened if not counts[name]], counts
@@ -54,7 +54,7 @@ def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_co
     assert counts["snapshots that a restored backup did not know"] > 0
 
 
-def test_dependents_wait_and_what_has_finished_stays():
+def test_dependents_wait_and_finished_workloads_stay_finished():
     assert dict(run_seed(6, volumes=True).counts)["dependents released"] > 0
 
 
@@ -73,7 +73,7 @@ def _history(seed: int, hash_seed: str) -> str:
     return done.stdout
 
 
-def test_a_seed_is_a_history_whatever_the_hash_seed():
+def test_seed_is_deterministic_across_hash_seeds():
     assert _history(1001, "1") == _history(1001, "4242")
 
 
@@ -107,7 +107,7 @@ def _found(seeds, profile=None):
     return "nothing"
 
 
-def test_plans_that_do_not_name_their_term_are_found(monkeypatch):
+def test_plans_without_a_term_are_detected(monkeypatch):
     begin = runner._WorkQueue.__init__
 
     def forgetful(queue, owner):
@@ -118,7 +118,7 @@ def test_plans_that_do_not_name_their_term_are_found(monkeypatch):
     assert "without a term" in _found(range(3))
 
 
-def test_assignments_of_a_coordinator_that_lags_behind_are_found(monkeypatch):
+def test_assignments_from_a_lagging_coordinator_are_detected(monkeypatch):
     async def at_once(session):
         session._current.set()
         session._write_due.set()
@@ -127,7 +127,7 @@ def test_assignments_of_a_coordinator_that_lags_behind_are_found(monkeypatch):
     assert "went back from revision" in _found(range(6, 40), LAGGING)
 
 
-def test_nodes_that_are_given_up_at_the_first_break_are_found(monkeypatch):
+def test_premature_node_loss_is_detected(monkeypatch):
     terms = failure_detector.FailureDetector._terms
 
     def impatient(*arguments, **named):

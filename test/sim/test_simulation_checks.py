@@ -1,4 +1,4 @@
-"""Checks of the simulation find what they are about, and nothing else."""
+"""The simulator's checks detect their violations and nothing else."""
 
 from collections import Counter
 
@@ -28,14 +28,14 @@ TWINS = Profile(
 )
 
 
-def test_a_second_device_that_is_let_in_is_found(monkeypatch):
+def test_admitted_duplicate_device_is_detected(monkeypatch):
     run_seed(0, profile=TWINS)
     monkeypatch.setattr(duplicate_identity, "ask", lambda *_, **__: Resolution.ADMITTED)
     with pytest.raises(SimulationFailed, match="took the identity of"):
         run_seed(0, profile=TWINS)
 
 
-def test_a_second_device_that_came_unheard_and_is_never_refused_is_found(monkeypatch):
+def test_unnoticed_duplicate_device_that_is_never_refused_is_detected(monkeypatch):
     assert dict(run_seed(2, profile=TWINS).counts)["identities taken unheard"]
     monkeypatch.setattr(duplicate_identity.IdentityConflicts, "yields", lambda *_: None)
     with pytest.raises(SimulationFailed, match="took the identity of"):

@@ -22,7 +22,7 @@ def test_no_acknowledged_object_is_lost_and_histories_are_linearizable(seed):
     assert dict(outcome.counts)["writes answered"] > 0
 
 
-def test_a_seed_gives_the_same_run():
+def test_same_seed_gives_the_same_run():
     assert run_seed(2) == run_seed(2)
 
 

@@ -33,7 +33,7 @@ def test_bpmn_processes_run_under_faults_and_a_seed_gives_the_same_run():
     assert run_seed(1, profile=profile) == outcome
 
 
-def test_a_greedy_namespace_and_one_with_a_quota_are_refused_and_no_other_is():
+def test_only_greedy_and_quota_limited_namespaces_are_refused():
     outcome = run_seed(0, profile=Profile(neighbours=True, fault_phase_s=15.0, stalls=0.0, start_pause_s=4.0))
     assert outcome.violation == ""
     assert {"starts refused: TooManyRuns", "starts refused: QuotaExceeded"} <= set(dict(outcome.counts))

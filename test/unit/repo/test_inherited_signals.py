@@ -8,12 +8,12 @@ import pytest
 
 
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGINT, signal.SIGQUIT], ids=lambda number: number.name)
-def test_a_child_process_does_not_ignore(number):
+def test_child_process_does_not_ignore_signals(number):
     script = f"ulimit -c 0; kill -{int(number)} $$"
     assert subprocess.run(["sh", "-c", script], check=False).returncode == -number
 
 
-def test_that_holds_in_a_run_that_inherited_ignored_signals():
+def test_signals_are_reset_in_a_run_that_inherited_them_ignored():
     run = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", __file__, "-k", "does_not_ignore"]
     ignoring = ["sh", "-c", "trap '' HUP INT QUIT; exec \"$@\"", "sh"]
     done = subprocess.run([*ignoring, *run], capture_output=True, text=True, check=False)

@@ -28,12 +28,12 @@ GRAFANA = ROOT / "deployments/grafana"
     ],
     ids=" ".join,
 )
-def test_promtool_finds_nothing_wrong(check):
+def test_promtool_accepts_the_files(check):
     done = subprocess.run([program("promtool"), *check], cwd=PROMETHEUS, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_each_alert_has_its_words_and_its_section():
+def test_each_alert_has_annotations_and_a_docs_section():
     headings = {
         line.removeprefix("### ").lower()
         for line in (ROOT / "docs/alerts.md").read_text().splitlines()
@@ -48,7 +48,7 @@ def test_each_alert_has_its_words_and_its_section():
         assert rule["annotations"]["runbook_url"] == f"docs/alerts.md#{name.lower()}"
 
 
-def test_only_what_containers_do_themselves_counts_as_restarting():
+def test_restart_alert_counts_only_container_initiated_restarts():
     groups = yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())["groups"]
     (rule,) = (rule for group in groups for rule in group["rules"] if rule["alert"] == "CloudlessContainersRestarting")
     others = re.search('reason!~"(.+)"', rule["expr"])[1]

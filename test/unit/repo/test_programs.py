@@ -66,7 +66,7 @@ def test_each_kind_of_failure_has_its_exit_code(error: CloudlessError, code: int
         ),
     ],
 )
-def test_systemd_repeats_only_what_a_restart_can_help(program, final: set[int]) -> None:
+def test_systemd_restarts_only_on_recoverable_failures(program, final: set[int]) -> None:
     unit = configparser.ConfigParser(strict=False, interpolation=None)
     unit.optionxform = str  # type: ignore[assignment, method-assign]
     unit.read(UNITS / f"{program.PROGRAM}.service")

@@ -32,6 +32,6 @@ def test_systemd_understands_every_line(role: str, tmp_path: Path) -> None:
 # Tenths of systemd's exposure level, from 0 to 100. The agent is root and makes networks and mounts for containerd: why
 # that leaves it at 6.9 is in its unit.
 @pytest.mark.parametrize(("role", "tenths"), [("coordinator", 15), ("agent", 69)])
-def test_exposure(role: str, tenths: int) -> None:
+def test_systemd_exposure_score(role: str, tenths: int) -> None:
     done = analyze("security", "--offline=true", f"--threshold={tenths}", UNITS / f"cloudless-{role}.service")
     assert done.returncode == 0, done.stdout.splitlines()[-1]

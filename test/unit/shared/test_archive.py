@@ -94,7 +94,7 @@ def test_tree_round_trips(source: Path, tmp_path: Path, size: int) -> None:
     assert tree(again / "other") == tree(source)
 
 
-def test_other_programs_read_it(source: Path, tmp_path: Path) -> None:
+def test_other_tar_programs_read_the_archive(source: Path, tmp_path: Path) -> None:
     data, _ = packed(source)
     with tarfile.open(fileobj=io.BytesIO(data)) as archive:
         archive.extraction_filter = lambda member, _: member  # links that lead elsewhere too: written by this test
@@ -103,7 +103,7 @@ def test_other_programs_read_it(source: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("form", [tarfile.USTAR_FORMAT, tarfile.GNU_FORMAT, tarfile.PAX_FORMAT])
-def test_it_reads_what_other_programs_write(source: Path, tmp_path: Path, form: int) -> None:
+def test_archives_from_other_tar_programs_are_read(source: Path, tmp_path: Path, form: int) -> None:
     buffer = io.BytesIO()
     if form == tarfile.USTAR_FORMAT:
         (source / ("d" * 120) / ("ü" * 60)).unlink()  # more than that format holds

@@ -1,4 +1,4 @@
-"""The backup file: what is written is read, and nothing else is."""
+"""The backup file format: round trips, and refusal of malformed input."""
 
 from __future__ import annotations
 

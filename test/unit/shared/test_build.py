@@ -30,7 +30,7 @@ def version() -> str:
     return build.version()
 
 
-def test_a_changed_line_makes_another_build(package: Path) -> None:
+def test_changed_source_line_changes_the_build_id(package: Path) -> None:
     first = version()
     assert re.fullmatch(rf"{re.escape(__version__)}\+[0-9a-f]{{8}}", first)
     assert version() == first
@@ -38,7 +38,7 @@ def test_a_changed_line_makes_another_build(package: Path) -> None:
     assert version() != first
 
 
-def test_what_was_installed_from_the_same_sources_is_the_same_build(package: Path) -> None:
+def test_same_sources_give_the_same_build_id(package: Path) -> None:
     from_files = version()
     lines = sorted(build._lines())
     record = package.parent / f"cloudless-{__version__}.dist-info" / "RECORD"
@@ -49,7 +49,7 @@ def test_what_was_installed_from_the_same_sources_is_the_same_build(package: Pat
     assert version() == from_files
 
 
-def test_where_the_files_cannot_be_read_there_is_the_release(package: Path) -> None:
+def test_build_id_falls_back_to_the_release_when_files_are_unreadable(package: Path) -> None:
     (package / "main.py").unlink()
     (package / "main.py").symlink_to("nowhere")
     assert version() == __version__

@@ -15,7 +15,7 @@ HOME = Context("home", ("192.0.2.1:8443", "[::1]:8443"), "fabric.example", "defa
 WORK = dataclasses.replace(HOME, name="work", namespace="team")
 
 
-def test_it_comes_back_as_written_and_private(tmp_path):
+def test_contexts_round_trip_in_a_private_file(tmp_path):
     path = tmp_path / "new" / "config.yaml"
     Contexts().merge(HOME).merge(WORK).save(path)
     assert load(path) == Contexts("home", (HOME, WORK))
@@ -24,7 +24,7 @@ def test_it_comes_back_as_written_and_private(tmp_path):
     assert "key: |" in path.read_text()
 
 
-def test_saving_makes_a_loose_file_private(tmp_path):
+def test_saving_makes_a_permissive_file_private(tmp_path):
     path = tmp_path / "config.yaml"
     Contexts().merge(HOME).save(path)
     path.chmod(0o644)
@@ -35,7 +35,7 @@ def test_saving_makes_a_loose_file_private(tmp_path):
     assert load(path).warning == ""
 
 
-def test_only_an_older_context_of_the_same_person_in_the_same_fabric_is_replaced():
+def test_only_an_older_context_of_the_same_user_and_fabric_is_replaced():
     other_root = PEM.replace("AAAA", "BBBB")
     newer = dataclasses.replace(HOME, certificate=other_root, bundle=PEM + other_root)
     assert Contexts().add(HOME).add(newer).contexts == (newer,)
@@ -52,7 +52,7 @@ def test_only_an_older_context_of_the_same_person_in_the_same_fabric_is_replaced
         assert both.current == "home"
 
 
-def test_no_file_is_no_contexts(tmp_path):
+def test_missing_file_gives_no_contexts(tmp_path):
     assert load(tmp_path / "none") == Contexts()
     (tmp_path / "empty").write_text("")
     (tmp_path / "empty").chmod(0o600)
@@ -123,7 +123,7 @@ def test_an_unreadable_file_is_named(tmp_path):
         load(tmp_path)
 
 
-def test_where_the_file_is(tmp_path):
+def test_contexts_file_location(tmp_path):
     assert default_path({"CLOUDLESS_CONFIG": str(tmp_path / "x")}) == tmp_path / "x"
     assert default_path({"XDG_CONFIG_HOME": "/c"}).as_posix() == "/c/cloudless/config.yaml"
     assert default_path({}).as_posix().endswith("/.config/cloudless/config.yaml")

@@ -1,4 +1,4 @@
-"""What the operating system says of files, in words: the path, the cause, the next step."""
+"""Messages for file errors name the path, the cause and the next step."""
 
 from __future__ import annotations
 
@@ -41,6 +41,6 @@ def test_error_without_a_path_is_explained(tmp_path: Path) -> None:
     assert full.message == "there is no space left to write a file or directory"
 
 
-def test_errors_of_networks_are_not_about_files() -> None:
+def test_network_errors_are_not_treated_as_file_errors() -> None:
     assert explained(ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")) is None
     assert explained(OSError("no number at all")) is None

@@ -1,4 +1,4 @@
-"""What the kernel gives, whichever headers Python was built against."""
+"""Linux system calls work whichever headers Python was built against."""
 
 import os
 import select
@@ -32,7 +32,7 @@ def test_pidfd_sends_signals_and_reports_exit(child):
         os.close(handle)
 
 
-def test_a_file_in_memory_ends_with_its_descriptor():
+def test_memfd_is_freed_with_its_descriptor():
     descriptor = linux.memory_file("secret")
     try:
         os.write(descriptor, b"text")

@@ -1,4 +1,4 @@
-"""Work that goes on when who waits for it gives up."""
+"""Work that continues when its waiter is cancelled."""
 
 import asyncio
 import gc
@@ -9,7 +9,7 @@ import pytest
 from cloudless.aio.waiting import first_done, outcome
 
 
-async def test_it_goes_on_and_the_next_one_hears_of_it():
+async def test_work_continues_after_a_waiter_cancels_and_the_next_gets_the_result():
     work = asyncio.get_running_loop().create_future()
     first = asyncio.ensure_future(outcome(work))
     await asyncio.sleep(0)
@@ -20,7 +20,7 @@ async def test_it_goes_on_and_the_next_one_hears_of_it():
     assert await outcome(work) == 7
 
 
-async def test_an_error_is_for_who_waits_and_no_news_otherwise():
+async def test_error_reaches_waiters_and_is_otherwise_silent():
     told = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context))
 
@@ -39,14 +39,14 @@ async def test_an_error_is_for_who_waits_and_no_news_otherwise():
     assert told == []
 
 
-async def test_cancelled_work_cancels_who_waits():
+async def test_cancelled_work_cancels_its_waiters():
     work = asyncio.ensure_future(asyncio.sleep(10))
     asyncio.get_running_loop().call_soon(work.cancel)
     with pytest.raises(asyncio.CancelledError):
         await outcome(work)
 
 
-async def test_the_first_of_several_wakes_who_waits():
+async def test_first_completion_wakes_the_waiter():
     slow, quick = asyncio.ensure_future(asyncio.sleep(10)), asyncio.ensure_future(asyncio.sleep(0.001))
     await first_done(slow, quick)
     assert (slow.done(), quick.done()) == (False, True)
@@ -54,7 +54,7 @@ async def test_the_first_of_several_wakes_who_waits():
     slow.cancel()
 
 
-async def test_who_gives_up_leaves_nothing_to_the_garbage_collector():
+async def test_cancelled_waiter_leaves_no_reference_cycles():
     class Held:
         pass
 

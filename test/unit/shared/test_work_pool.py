@@ -64,7 +64,7 @@ async def test_only_work_beyond_the_allowance_leaves_the_loop(units, on_loop):
     assert (await work_pool.compute("shop", work) is threading.current_thread()) == on_loop
 
 
-async def test_threads_change_places_often_only_while_the_pool_works():
+async def test_switch_interval_is_short_only_while_the_pool_works():
     usual_s = sys.getswitchinterval()
     assert await work_pool.run("shop", sys.getswitchinterval) < usual_s
     assert sys.getswitchinterval() == usual_s

@@ -40,7 +40,7 @@ async def view(runtime):
     return (await runtime.list())[0].containers[0]
 
 
-def test_hours_of_a_container_pass_in_no_time(tmp_path):
+def test_container_runs_on_virtual_time(tmp_path):
     async def scenario(runtime, device, loop):
         started = await launch(runtime)
         events = runtime.events()
@@ -198,7 +198,7 @@ def test_the_default_exec_prints_its_arguments(tmp_path):
     simulated(tmp_path, scenario)
 
 
-def test_a_broken_exec_program_is_loud(tmp_path):
+def test_broken_exec_program_raises(tmp_path):
     async def program(_request, _streams):
         raise ZeroDivisionError
 

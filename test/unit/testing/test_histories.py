@@ -1,4 +1,4 @@
-"""What `cloudless.testing.checkers.histories` finds wrong in what clients were answered."""
+"""Violations that `cloudless.testing.checkers.histories` detects in client histories."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def check(attempts: list[Attempt], *done: str) -> None:
     History(attempts).check(events)
 
 
-def test_what_can_be_so() -> None:
+def test_valid_histories_pass() -> None:
     check(
         [
             attempt(0, ("create", "v1")),
@@ -57,12 +57,12 @@ def test_what_can_be_so() -> None:
         ([attempt(0, ("read",), "v1"), attempt(2, ("create", "v1"), None, UNKNOWN)], ("v1",), "not linearizable"),
     ],
 )
-def test_what_cannot_be_so(attempts: list[Attempt], done: tuple[str, ...], said: str) -> None:
+def test_impossible_histories_are_detected(attempts: list[Attempt], done: tuple[str, ...], said: str) -> None:
     with pytest.raises(AssertionError, match=said):
         check(attempts, *done)
 
 
-def test_a_read_of_an_older_state_than_one_before() -> None:
+def test_stale_read_after_a_newer_read() -> None:
     History(indices=[(0, 2, 7), (1, 3, 5), (4, 5, 7)]).check([])
     with pytest.raises(AssertionError, match="index 5, after another one had seen 7"):
         History(indices=[(0, 2, 7), (3, 4, 5)]).check([])
@@ -79,6 +79,6 @@ def test_a_read_of_an_older_state_than_one_before() -> None:
         (DeadlineExceeded("late", remedy="it is not known whether the write was applied"), UNKNOWN, UNKNOWN),
     ],
 )
-def test_what_an_error_says_of_a_write(error: CloudlessError, outcome: Outcome, to_a_person: Outcome) -> None:
+def test_write_outcome_implied_by_each_error(error: CloudlessError, outcome: Outcome, to_a_person: Outcome) -> None:
     assert (outcome_of(error), as_a_person_reads_it(error)) == (outcome, to_a_person)
     assert outcome_of(Unavailable("nobody leads", reason="NoLeader"), answered=False) is UNKNOWN

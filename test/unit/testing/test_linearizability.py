@@ -158,7 +158,7 @@ def test_the_order_in_which_the_history_is_listed_does_not_matter(name: str) -> 
     assert check(Register(), history).linearizable is (name in GOOD)
 
 
-def test_keys_are_checked_by_themselves() -> None:
+def test_keys_are_checked_independently() -> None:
     histories = {"a": GOOD["one after the other"], "b": BAD["a stale read"]}
     assert list(check_keys(Register(), histories)) == ["b"]
 
@@ -182,7 +182,7 @@ def test_unanswered_writes_that_nobody_saw_cost_nothing() -> None:
     assert verdict.steps < 1000
 
 
-def test_unanswered_writes_that_somebody_saw_are_narrowed_to_when() -> None:
+def test_observed_unanswered_writes_are_narrowed_in_time() -> None:
     history = [op("write", i, at=(i, None)) for i in range(40)]
     history += [op("read", at=(100 + i, 100.5 + i), gives=i // 2) for i in range(10)]
     verdict = check(Register(), narrowed(history))
@@ -214,7 +214,7 @@ def test_a_journal_agrees_with_a_register_on_random_histories(rng: random.Random
     assert check(Journal(final), history).linearizable is check(Register(), history).linearizable
 
 
-def test_a_long_history_of_many_clients_takes_a_moment() -> None:
+def test_long_history_of_many_clients_is_checked_fast() -> None:
     """2,000 operations of 8 clients, a tenth of them without an answer."""
     rng = random.Random(1)
     history = simulated(rng, clients=8, operations=2000, kinds=("read", "read", "write", "cas"))
@@ -319,5 +319,5 @@ def histories(draw: st.DrawFn) -> list[Operation]:
 
 @settings(max_examples=400, deadline=None)
 @given(histories())
-def test_it_agrees_with_brute_force(history: list[Operation]) -> None:
+def test_checker_agrees_with_brute_force(history: list[Operation]) -> None:
     assert check(Register(), history).linearizable is brute_force(history)

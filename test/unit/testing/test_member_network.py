@@ -1,4 +1,4 @@
-"""The simulated network between coordinators: its faults are what they say, and a seed is a run."""
+"""The simulated network between coordinators: fault injection and determinism."""
 
 import asyncio
 import random
@@ -57,7 +57,7 @@ def test_messages_arrive_once_and_in_order():
 
 
 @pytest.mark.parametrize("fault", ["loss", "duplicate", "reorder", "late"])
-def test_each_fault_is_what_it_says(fault):
+def test_each_fault_has_its_specified_effect(fault):
     async def body(world):
         setattr(world.network.quality, fault, 0.3)
         for n in range(200):
@@ -73,7 +73,7 @@ def test_each_fault_is_what_it_says(fault):
     run(body)
 
 
-def test_a_cut_is_one_way_silent_first_and_noticed_later():
+def test_one_way_partition_is_silent_until_detected():
     async def body(world):
         world.network.cut("a", "b")
         assert world.send("a", "b", 1)
@@ -106,7 +106,7 @@ def test_a_cut_that_heals_in_time_is_not_noticed():
     run(body)
 
 
-def test_a_crash_is_told_and_the_next_life_is_reached_again():
+def test_crash_is_reported_and_the_restarted_member_is_reachable():
     async def body(world):
         world.network.crash("b")
         assert not world.send("b", "a", 1)
@@ -123,7 +123,7 @@ def test_a_crash_is_told_and_the_next_life_is_reached_again():
     run(body)
 
 
-def test_a_message_can_reach_the_next_life_of_its_target():
+def test_message_can_reach_its_target_after_a_restart():
     async def body(world):
         world.network.slow("a", "b", delay_s=5)
         world.send("a", "b", 1)
@@ -135,7 +135,7 @@ def test_a_message_can_reach_the_next_life_of_its_target():
     run(body)
 
 
-def test_a_refused_member_is_cut_off_at_once_and_for_good():
+def test_refused_member_is_disconnected_at_once_and_permanently():
     async def body(world):
         world.transports["a"].refuse(frozenset({"b"}))
         world.send("b", "a", 1)
@@ -171,7 +171,7 @@ def test_messages_can_go_through_the_codec():
     run(body, through_wire=True)
 
 
-def test_closed_is_silent():
+def test_closed_transport_is_silent():
     async def body(world):
         await world.transports["a"].close()
         await world.transports["a"].close()
@@ -183,7 +183,7 @@ def test_closed_is_silent():
     run(body)
 
 
-def test_one_seed_is_one_run():
+def test_same_seed_gives_the_same_run():
     async def body(world):
         for n in range(300):
             world.send(IDS[n % 3], IDS[(n + 1) % 3], n)

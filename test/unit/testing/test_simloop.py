@@ -1,4 +1,4 @@
-"""The simulator's own ground: virtual time, ordered streams, cuts, determinism."""
+"""The simulator's event loop: virtual time, ordered streams, partitions and determinism."""
 
 import asyncio
 import gc
@@ -76,7 +76,7 @@ def test_streams_keep_their_order_under_loss_and_repeat_for_a_seed():
     assert _exchange(7)[1] != _exchange(8)[1]
 
 
-def test_a_cut_is_silence_then_a_broken_stream():
+def test_partition_is_silent_then_breaks_the_stream():
     got, ended_at = _exchange(7, cut=True)
     assert got[-1] == "broken"
     assert got[:-1] == list(range(len(got) - 1))

@@ -96,7 +96,7 @@ async def test_keys_survive_rotation_restore_and_migration_and_are_in_no_file(tm
     assert not any(value in file for value in values for file in files)
 
 
-async def test_who_gets_and_revokes_keys_and_what_is_audited(tmp_path):
+async def test_key_permissions_and_auditing(tmp_path):
     async with running_coordinator(tmp_path, **SINGLE) as member:
         admin, gateway = caller(member), caller(member, await gateway_node(member))
         ann, bob = [caller(member, await member.user(name, (Role.OPERATOR, "default"))) for name in ("ann", "bob")]

@@ -126,7 +126,7 @@ def test_validation_waits_for_every_node_and_names_those_that_are_late():
         (HOST, {"nodes": ()}, "no ingress node"),
     ],
 )
-def test_nothing_is_ordered_in_vain(host, changes, problem):
+def test_no_order_is_placed_for_a_name_that_cannot_be_issued(host, changes, problem):
     step = next_step(HostCertificate(host), WANTED, replace(ISSUERS, **changes), now_ms=1)
     assert step.action is Action.WAIT
     assert problem in step.record.problem

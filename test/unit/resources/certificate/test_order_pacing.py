@@ -33,7 +33,7 @@ def ordered(steps):
     return [step.record.host for step in steps if step.action is Action.ORDER]
 
 
-def test_renewals_go_first_and_the_rest_say_why_they_wait():
+def test_renewals_go_first_and_waiting_orders_report_why():
     pacer = OrderPacer([], CA)
     steps = pacer.admit([*orders(400), *renewals(100)], now_ms=NOW)
     assert (len(steps), len(ordered(steps))) == (500, 250)

@@ -242,7 +242,7 @@ async def test_a_policy_against_secrets_also_binds_ingresses(ctl):
     assert "belongs to another namespace" in await ctl("apply -f - -n free", ingress(), code=None)
 
 
-async def test_a_route_goes_when_its_label_does(ctl):
+async def test_route_is_removed_with_its_label(ctl):
     def project(*paths):
         labels = {f"traefik.http.routers.r{n}.rule": f"PathPrefix(`{path}`)" for n, path in enumerate(paths)}
         return json.dumps({"name": "p", "services": {"web": {"image": "web:1", "expose": [80], "labels": labels}}})

@@ -181,7 +181,7 @@ def test_a_report_is_bounded_and_cleaned():
     assert (len(report.rejected), len(report.rejected["0"])) == (256, 300)
 
 
-def test_names_that_lead_elsewhere(monkeypatch):
+def test_names_that_resolve_elsewhere(monkeypatch):
     ours = "192.0.2.1"
     known = {ours: {ours}, "ok": {ours, "2001:db8::1"}, "stray": {ours, "192.0.2.9"}, "six": {"2001:db8::1"}}
     monkeypatch.setattr(dns, "addresses_of", lambda name: known.get(name, set()))

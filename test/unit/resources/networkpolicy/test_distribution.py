@@ -49,7 +49,7 @@ POLICY = NetworkPolicySpec(LabelSelector({"app": "db"}), NetworkPolicyRules(RULE
         (f"ports: [{'{port: 1}, ' * 257}]", "257 ports are too many"),
     ],
 )
-def test_each_problem_has_its_place(rule: str, problem: str) -> None:
+def test_each_problem_has_its_location(rule: str, problem: str) -> None:
     found = [str(each) for each in parse([Source("db.yaml", f"{HEAD}{{egress: {{allow: [{{{rule}}}]}}}}")]).problems]
     assert len(found) == bool(problem), found
     assert problem in "".join(found)
@@ -94,7 +94,7 @@ def test_a_changed_label_reaches_the_nodes(fabric: Fabric) -> None:
     assert members_touched(before, applied.state, applied.changes) == {"n1"}
 
 
-def test_where_a_policy_is_not_enforced_it_says_so(fabric: Fabric) -> None:
+def test_unenforced_policy_is_reported(fabric: Fabric) -> None:
     ((_, reason),) = selected_by(fabric.state, fabric.state.table(NetworkPolicy)[NAMESPACE, "db"])
     assert reason == "the node's agent is too old; upgrade it"
     assert is_restricted(fabric.state, DB, service())

@@ -165,7 +165,7 @@ async def test_an_object_that_was_stamped_by_an_unset_clock_does_not_expire(clie
     ("jumped_ms_ago", "skews_h", "doubted"),
     [(None, [], False), (None, [0, -5], False), (None, [0, -5, -5], True), (60_000, [], True), (DAY_MS, [], False)],
 )
-def test_the_clock_is_doubted_after_a_jump_and_against_most_nodes(jumped_ms_ago, skews_h, doubted):
+def test_clock_is_distrusted_after_a_jump_or_when_most_nodes_disagree(jumped_ms_ago, skews_h, doubted):
     now_ms = 1_800_000_000_000
     clock_stability = (
         ClockStability(now_ms) if jumped_ms_ago is None else ClockStability(now_ms - jumped_ms_ago, (1, 2))

@@ -98,7 +98,7 @@ def decide(text, policy, nodes):
         (SHARDS, HOT, fleet("abcdef", full="abc"), "recode: d e f"),
     ],
 )
-def test_plan(text, policy, nodes, expected):
+def test_chunk_repair_plan(text, policy, nodes, expected):
     assert decide(text, policy, nodes) == expected
 
 
@@ -106,7 +106,7 @@ def test_plan(text, policy, nodes, expected):
     ("text", "expected"),
     [("", -1), ("a", 0), ("a b c", 2), ("a0 b1 c2", -1), ("a0 b1 c2 d3", 0), (SHARDS, 2), ("a0 a1 b2 c3 d4 e5", 1)],
 )
-def test_survives(text, expected):
+def test_chunk_survival(text, expected):
     assert planning.survives(rows(text)) == expected
 
 
@@ -153,6 +153,6 @@ def test_the_usual_absence_is_the_longest_of_the_week():
     ("minutes", "total", "expected"),
     [([0, 1], 3, ""), ([0, 1, 9], 8, "abc"), ([0, 1, 9], 9, ""), ([0, 60, 61, 62], 6, "bcd"), ([0, 8, 16], 6, "")],
 )
-def test_vanished_together(minutes, total, expected):
+def test_mass_node_absence_is_detected(minutes, total, expected):
     since = {name: minute * 60_000 for name, minute in zip(NAMES, minutes, strict=False)}
     assert vanished_together(since, total) == set(expected)

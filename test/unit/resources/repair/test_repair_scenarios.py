@@ -289,7 +289,7 @@ async def test_a_damaged_source_is_found_by_the_repair_that_needs_it(fabric):
 
 
 @scenario("abcd", {"replication_factor": 4}, **QUICK)
-async def test_nothing_is_trimmed_on_the_strength_of_disks_that_died_unnoticed(fabric):
+async def test_unnoticed_disk_loss_does_not_cause_trimming(fabric):
     objects = await fabric.fill(12)
     await asyncio.sleep(MINUTE)
     for name in "abc":

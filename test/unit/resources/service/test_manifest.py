@@ -1,4 +1,4 @@
-"""Services as people write them: each problem with its place and remedy, and the way back to YAML."""
+"""Service manifests: each problem with its location and hint, and the round trip to YAML."""
 
 from __future__ import annotations
 
@@ -99,13 +99,13 @@ PUBLISHED = "{port: 80, nodePort: 8080, nodeOnly: true, nodeAddress: '%s'}"
         ("  workload: web\n  clusterIP: None\n  ports: [{port: 80}]\n", "did you mean 'headless'?"),
     ],
 )
-def test_each_problem_has_its_place(spec: str, problem: str) -> None:
+def test_each_problem_has_its_location(spec: str, problem: str) -> None:
     found = [str(each) for each in parse([Source("web.yaml", HEAD + spec)]).problems]
     assert len(found) == (1 if problem else 0), found
     assert problem in "".join(found)
 
 
-def test_the_example_reads_back_as_it_was() -> None:
+def test_example_round_trips() -> None:
     parsed = parse([Source("service.yaml", EXAMPLE.read_bytes())])
     (service,) = parsed.services
     assert (parsed.problems, parsed.manifests, service.metadata.namespace) == ((), (), "default")

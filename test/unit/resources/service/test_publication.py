@@ -33,7 +33,7 @@ KEY, TAKEN = "53/udp@192.0.2.1", "another program on the node uses it"
         ([("a", "absent"), ("b", "absent")], "0/0 nodes", ["NoNodeForPort"]),
     ],
 )
-def test_the_reports_of_the_nodes_decide(reports, summary, reasons):
+def test_node_reports_determine_port_publication(reports, summary, reasons):
     fabric = Fabric()
     for node_id in ("n0", "n1"):
         fabric.join(node_id)

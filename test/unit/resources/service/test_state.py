@@ -90,7 +90,7 @@ def test_only_ready_replicas_with_an_address_of_their_own_serve(fabric: Fabric) 
         assert served(fabric, "web") == [], address
 
 
-def test_a_node_out_of_reach_serves_where_there_is_no_other(fabric: Fabric) -> None:
+def test_unreachable_node_serves_only_when_no_other_endpoint_exists(fabric: Fabric) -> None:
     put(fabric, "web", workload="web")
     fabric.apply(ReportNode("n1", NodeState.UNREACHABLE, "silent"))
     assert served(fabric, "web") == [("n2", (8080,))]
@@ -138,7 +138,7 @@ def test_addresses_outside_of_the_fabric_serve_beside_replicas(fabric: Fabric) -
     assert {(each.node_id, each.backend) for each in replicas} == {("n1", 0), ("n2", 0)}
 
 
-def test_a_node_speaks_for_its_own_subnets_alone(fabric: Fabric) -> None:
+def test_node_reports_only_its_own_subnets(fabric: Fabric) -> None:
     (first,) = (replica.id for replica in fabric.replicas("web") if replica.node_id == "n1")
     fabric.join("n3")
     assert address_owners_of(fabric.state, "n3") is None
@@ -151,7 +151,7 @@ def test_a_node_speaks_for_its_own_subnets_alone(fabric: Fabric) -> None:
     assert address_owners_of(fabric.state, "gone") is None
 
 
-def test_no_service_leads_to_an_address_that_is_not_of_the_replicas_own_node(fabric: Fabric) -> None:
+def test_endpoint_address_must_belong_to_the_replica_node(fabric: Fabric) -> None:
     """Else a node could have others open an address of a third one, or send there what was for its replica."""
     put(fabric, "web", workload="web", allow_from=("*",))
     (mine,) = (replica.id for replica in fabric.replicas("web") if replica.node_id == "n1")
@@ -175,7 +175,7 @@ STEPS = st.lists(
 
 @settings(max_examples=25, deadline=None)
 @given(STEPS)
-def test_whatever_happens_the_touched_services_and_nodes_are_those_that_changed(steps: list[tuple[str, int]]) -> None:
+def test_touched_services_and_nodes_are_exactly_those_that_changed(steps: list[tuple[str, int]]) -> None:
     fabric = Fabric()
     fabric.join("n1")
     fabric.join("n2")

@@ -79,7 +79,7 @@ async def test_a_job_that_is_deleted_before_it_ran_returns_and_a_taken_name_cost
     assert foreign.spec.step is None
 
 
-async def test_the_controller_rests_while_nothing_changes(world, monkeypatch):
+async def test_controller_is_idle_while_nothing_changes(world, monkeypatch):
     run = await world.start()
     await world.jobs(f"w-a-{run}-2-1")
     rounds, start = [], controller.StepJobController._start

@@ -53,7 +53,7 @@ def failed(reason, exit_code=1):
         (failed("LeaseExpired", 143), "", "lost"),
     ],
 )
-def test_the_event_of_a_report(status, output, expected):
+def test_report_maps_to_an_attempt_event(status, output, expected):
     event = event_of(Replica("r", "job", node_id="n1"), STEP, StepResult("r", status, output))
     assert (event.token, event.attempt) == (2, 3)
     if isinstance(event, events.Fail):

@@ -43,7 +43,7 @@ def date_of(fabric: Triggered, run_id: int) -> str:
     ],
 )
 @triggered
-async def test_a_run_has_the_local_date(fabric: Triggered, time_zone: str, time: str, date: str) -> None:
+async def test_run_date_is_the_local_date(fabric: Triggered, time_zone: str, time: str, date: str) -> None:
     await fabric.put("w", scheduled(time_zone))
     date_ms = int(datetime.fromisoformat(time).timestamp() * 1000)
     assert date_of(fabric, await fabric.start("w", date_ms=date_ms)) == date

@@ -1,4 +1,4 @@
-"""What a change puts at stake, and which changes the API refuses for it."""
+"""The data that a change would erase, and the changes that the API refuses for that reason."""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ def test_an_unreachable_writer_is_not_replaced(fabric):
     assert fabric.replicas("db") == before
 
 
-def test_the_replica_of_a_lost_node_comes_back_with_it_after_the_old_one_has_stopped(fabric):
+def test_replica_of_a_lost_node_restarts_there_after_the_old_one_stops(fabric):
     old = placed(fabric)
     fabric.apply(c.ReportNode("a", NodeState.LOST))
     fabric.advance(3_600_000)

@@ -120,7 +120,7 @@ def test_the_newest_copy_wins_whichever_node_returns_first(fabric, order):
     assert len(fabric.volume_names()) == 3
 
 
-def test_a_volume_that_was_created_again_empty_gives_way_to_the_one_with_data(fabric):
+def test_recreated_empty_volume_yields_to_the_copy_with_data(fabric):
     backup = fabric.backup()
     fabric.declare("logs", VolumeSpec(GIB, "b"))
     fabric.put("web", using("logs"))

@@ -110,7 +110,7 @@ def test_a_disruption_budget_holds_the_stop(fabric):
         (replace(snapshotter(), capacity=ResourceAmounts(50, GIB)), "b: workload db cannot run there"),
     ],
 )
-def test_an_impossible_move_is_explained_and_made_up_for(fabric, info, cause):
+def test_blocked_move_is_explained_and_resumes_when_possible(fabric, info, cause):
     fabric.do(ReportNode("b", NodeState.READY, "changed", info))
     fabric.drain("a")
     entries = len(fabric.log)
@@ -122,7 +122,7 @@ def test_an_impossible_move_is_explained_and_made_up_for(fabric, info, cause):
     assert (fabric.places("db"), _where(fabric)) == (["b"], ("b", "one"))
 
 
-def test_a_volume_may_stay(fabric):
+def test_volume_with_on_drain_stay_is_not_moved(fabric):
     fabric.declare("data", VolumeSpec(GIB, on_drain="stay"))
     fabric.drain("a")
     assert (fabric.places("db"), fabric.volume("data").status.transfer) == ([], None)

@@ -121,7 +121,7 @@ def each_of(which: Callable[[Waiting], object]):
 
 
 @each_of(lambda case: True)
-def test_it_waits_and_completes(case: Waiting) -> None:
+def test_element_waits_and_completes(case: Waiting) -> None:
     run = line(case.xml)
     assert (run.phase, run.incidents) == (Phase.RUNNING, {})
     assert "x" not in run.succeeded
@@ -151,7 +151,7 @@ def test_a_boundary_event_ends_with_its_activity(case: Waiting) -> None:
 
 
 @each_of(lambda case: True)
-def test_a_terminate_event_cancels_it(case: Waiting) -> None:
+def test_terminate_event_cancels_the_element(case: Waiting) -> None:
     stop = element("endEvent", "stop", element("terminateEventDefinition"))
     run = line(case.xml, service("other"), stop, flows("start", "other", "stop")).complete("other")
     assert (run.phase, run.states["x"]) == (Phase.SUCCEEDED, "cancelled")

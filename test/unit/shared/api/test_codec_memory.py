@@ -32,7 +32,7 @@ def extension():
 
 
 @pytest.mark.timeout(600)
-def test_no_access_goes_astray(tmp_path):
+def test_no_invalid_memory_access(tmp_path):
     sanitized.run("cloudless.api.v1._codec", SOURCES, TESTS, tmp_path, extension=True)
 
 

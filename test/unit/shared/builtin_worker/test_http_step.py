@@ -96,7 +96,7 @@ def test_retry_after_is_bounded(text: str, delay_ms: int) -> None:
     assert retry_after_ms(text, now_s=100) == delay_ms
 
 
-async def test_credentials_stay_with_their_origin(web: WebServer) -> None:
+async def test_credentials_are_not_sent_to_another_origin(web: WebServer) -> None:
     with web_server() as other:
         web.routes["/"] = Reply(307, headers={"Location": "/moved", "Set-Cookie": "session=1"})
         web.routes["/moved"] = Reply(307, headers={"Location": f"{other.url}/there"})

@@ -77,7 +77,7 @@ def test_every_exported_name_is_a_class() -> None:
     assert all(inspect.isclass(getattr(cloudless.client, name)) for name in cloudless.client.__all__)
 
 
-def test_it_needs_no_extra_and_the_cli_loads_only_its_transport() -> None:
+def test_client_needs_no_extra_and_the_cli_loads_only_its_transport() -> None:
     program = """
 import sys
 import cloudless.ctl.client.client

@@ -74,7 +74,7 @@ def work(coordinator: Coordinator, seconds: float, *, stop_at: float, **settings
     return simloop.run(main), noticed
 
 
-def test_it_fills_its_slots_and_takes_the_next_task_with_a_completion() -> None:
+def test_worker_fills_its_slots_and_takes_the_next_task_with_a_completion() -> None:
     coordinator = Coordinator(10)
     _, noticed = work(coordinator, 1, stop_at=5, concurrency=3)
     assert sorted(coordinator.completed()) == list(range(1, 11))

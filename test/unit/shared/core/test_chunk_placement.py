@@ -26,7 +26,7 @@ def test_the_quorum_is_a_majority_of_the_copies_that_are_possible(factor, member
     assert write_quorum(factor, [holder(f"n{number}") for number in range(members)]) == quorum
 
 
-def test_sleeping_and_full_holders_count_but_not_those_that_leave():
+def test_sleeping_and_full_holders_count_but_leaving_ones_do_not():
     assert wanted_copies(5, [holder("a", online=False), holder("b", refusing="DiskFull"), holder("c")]) == 3
     assert (
         wanted_copies(

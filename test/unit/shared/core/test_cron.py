@@ -56,7 +56,7 @@ ELAPSED = [
 
 
 @pytest.mark.parametrize(("zone", "expression", "after", "until", "expected"), [*FIXED, *ELAPSED])
-def test_where_clocks_change(zone, expression, after, until, expected):
+def test_due_times_across_dst_changes(zone, expression, after, until, expected):
     assert dues(expression, zone, after, until) == expected
 
 
@@ -147,7 +147,7 @@ def test_nothing_is_due_unless_time_advances():
     assert cron.due_between(schedule, at - 60_000, at, 5) == (at,)
 
 
-def test_the_zones_are_those_of_the_package():
+def test_time_zones_come_from_the_package():
     assert {"UTC", BERLIN, NEW_YORK, LORD_HOWE} <= cron.zone_names()
     for name in sorted(cron.zone_names()):
         assert cron.next_due(Schedule("0 12 * * *", name), ms("2026-06-01T00:00")) is not None

@@ -88,7 +88,7 @@ def test_probes_and_ports() -> None:
         (Rollout(strategy=RolloutStrategy.RECREATE), 0),
     ],
 )
-def test_a_rollout_can_always_move(stated: Rollout, surge: int) -> None:
+def test_rollout_defaults_always_allow_progress(stated: Rollout, surge: int) -> None:
     filled = defaults.apply(Metadata(), WorkloadSpec(rollout=stated))[1].rollout
     assert filled.max_surge == surge
     assert filled.max_surge or filled.max_unavailable or filled.strategy is RolloutStrategy.RECREATE
@@ -109,7 +109,7 @@ def test_the_first_backoff_is_never_above_the_longest(stated: Backoff, filled: t
     assert (backoff.initial_ms, backoff.max_ms) == filled
 
 
-def test_on_the_hosts_network_the_ports_are_the_hosts() -> None:
+def test_host_network_ports_default_to_host_ports() -> None:
     spec = WorkloadSpec(
         containers=(Container(ports=(ContainerPort(container_port=80),)),),
         security_context=SecurityContext(host_network=True),

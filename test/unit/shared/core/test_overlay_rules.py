@@ -1,4 +1,4 @@
-"""Which way to a peer, which session, and until when: tables without a socket or a clock."""
+"""Path selection, session choice and expiry in the overlay, without sockets or a clock."""
 
 import struct
 from ipaddress import IPv6Address, IPv6Network
@@ -14,7 +14,7 @@ from cloudless.core.overlay.paths import Condition, SessionAction
 LAN, NEAR, FAR = ("192.168.1.7", 8445), ("192.168.7.9", 8445), ("1.2.3.4", 8445)
 
 
-def test_addresses_are_tried_from_near_to_far_and_first_the_one_that_worked():
+def test_addresses_are_tried_last_working_first_then_nearest_first():
     own = ["192.168.7.2", "2001:db8::1"]
     assert paths.in_order([LAN, FAR, NEAR], own=own) == [NEAR, FAR, LAN]
     assert paths.in_order([FAR, LAN, NEAR], own=own, worked=LAN) == [LAN, NEAR, FAR]
@@ -23,7 +23,7 @@ def test_addresses_are_tried_from_near_to_far_and_first_the_one_that_worked():
     assert paths.in_order([("192.168.7.2", 1)], own=own) == [], "it leads to this device itself"
 
 
-def test_a_peer_that_cannot_be_reached_is_asked_less_and_less_often():
+def test_unreachable_peer_is_retried_with_backoff():
     assert [paths.retry_s(failures) for failures in (0, 1, 2, 5, 6, 99)] == [1, 1, 2, 16, 30, 30]
 
 
@@ -127,7 +127,7 @@ def test_nat_pmp_port_mapping_responses():
             natpmp.read_port(bad, 8445)
 
 
-def test_errors_are_not_answered_with_errors():
+def test_icmp_errors_get_no_icmp_error_reply():
     assert packets.unreachable(ip_packet(b"\x03\x01" + bytes(6), protocol=1)) == b""
     assert packets.unreachable(ip_packet(b"\x08\x00" + bytes(6), protocol=1)) != b""
     assert packets.unreachable(ip_packet(b"late", fragment=1)) == b""

@@ -1,4 +1,4 @@
-"""What a manifest may ask of a workload's neighbours."""
+"""Validation of affinity and spread rules in a manifest."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Answers that are kept: one for each object, and never more than a few."""
+"""A bounded cache with one result for each object."""
 
 from cloudless.core.remembered import KEPT, remembered
 
@@ -25,7 +25,7 @@ def test_freed_objects_leave_no_stale_results():
     assert [answers([number]) for number in range(5 * KEPT)] == list(range(5 * KEPT))
 
 
-def test_only_a_few_are_kept():
+def test_cache_size_is_bounded():
     asked = []
     answers = remembered(lambda thing: asked.append(thing))
     things = [Thing() for _ in range(KEPT + 1)]

@@ -55,7 +55,7 @@ def test_invalid_selector_is_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["app=web", "zone in (a,b),!gpu,disk,tier!=x", "zone notin (a,b)", "gpu="])
-def test_written_back_it_reads_the_same(text: str) -> None:
+def test_selector_round_trips(text: str) -> None:
     selector = selectors.parse(text)
     assert str(selector) == text
     assert selectors.parse(str(selector)) == selector

@@ -50,7 +50,7 @@ def stopping(hook: PreStop, *, grace_ms: int = 0) -> WorkloadSpec:
     [PreStop(exec=ExecProbe(("a",))), PreStop(http=HttpProbe("", "80")), PreStop(sleep_ms=9_999)],
     ids=["exec", "http", "sleep"],
 )
-def test_hooks_before_the_request_to_stop(hook: PreStop) -> None:
+def test_pre_stop_hook_validation(hook: PreStop) -> None:
     assert paths(stopping(hook)) == []
 
 
@@ -125,7 +125,7 @@ def test_each_violation_names_its_path(spec: WorkloadSpec, expected: list[str]) 
     assert [path for path in found if path not in names] == full
 
 
-def test_a_workload_scaled_to_nothing_may_keep_its_rollout() -> None:
+def test_workload_scaled_to_zero_may_keep_its_rollout() -> None:
     assert paths(replace(SPEC, replicas=0, rollout=Rollout(min_available=2))) == []
 
 

@@ -1,4 +1,4 @@
-"""The authority: what it signs, what it refuses, and what a crash or a missing file does to it."""
+"""The CA: signing, refusals, crashes and missing files."""
 
 import dataclasses
 import os
@@ -64,7 +64,7 @@ def test_the_root_may_go_offline(ca, tmp_path):
     assert offline.sign_csr(make_csr(new_private_key(), NODE), NODE, DAY_MS).expires_at_ms == NOW_MS + DAY_MS
 
 
-def test_the_certificates_have_the_promised_shape(ca, tmp_path):
+def test_certificates_have_the_documented_profile(ca, tmp_path):
     root, issuing = (leaf_of((tmp_path / "ca" / name).read_bytes()) for name in ("root.pem", "issuing.pem"))
     issuing.verify_directly_issued_by(root)
     root.verify_directly_issued_by(root)
@@ -201,14 +201,14 @@ def test_a_request_carries_id_and_key():
     assert (info.spiffe_id, info.public_key_sha256) == (NODE, public_key_sha256(key.public_key()))
 
 
-def test_an_existing_authority_is_never_overwritten(ca, tmp_path):
+def test_existing_ca_is_never_overwritten(ca, tmp_path):
     with pytest.raises(AlreadyExists) as caught:
         CertificateAuthority.create(tmp_path / "ca", "fabric.example", FixedClock())
     assert caught.value.reason == "CaExists"
 
 
 @pytest.mark.parametrize("crash_at", range(1, 6))
-def test_a_crash_during_creation_leaves_nothing_half_made(tmp_path, monkeypatch, crash_at):
+def test_crash_during_creation_leaves_no_partial_ca(tmp_path, monkeypatch, crash_at):
     """Whatever step the crash hits, load finds nothing or everything, and create can be repeated."""
     steps = 0
 

@@ -93,7 +93,7 @@ def test_renewal_retries_with_backoff_beyond_expiry(tmp_path):
     run(main, limit_s=1e6)
 
 
-def test_any_failure_is_survived_and_a_wrong_answer_is_not_taken(tmp_path):
+def test_renewal_survives_failures_and_rejects_a_wrong_certificate(tmp_path):
     async def main(loop):
         rig = Rig(loop, tmp_path)
         before = rig.renewer.credentials
@@ -157,7 +157,7 @@ def test_full_disk_does_not_lock_a_node_out(tmp_path):
 
 
 @pytest.mark.parametrize("skew_ms", [-50 * 365 * 24 * HOUR_MS, 365 * 24 * HOUR_MS])
-def test_a_wrong_clock_neither_forgets_nor_floods(tmp_path, skew_ms):
+def test_wrong_clock_neither_skips_nor_floods_renewals(tmp_path, skew_ms):
     """A device in 1970 renews by its monotonic clock; one in the future renews too often, but boundedly."""
 
     async def main(loop):

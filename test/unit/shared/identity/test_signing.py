@@ -63,7 +63,7 @@ def test_signer_of_another_fabric_is_rejected(fabric: Fabric, tmp_path: Path) ->
         assert check(fabric, signed(stranger)) == "SignerNotTrusted"
 
 
-def test_the_certificate_has_to_be_valid_when_it_signs_not_when_it_is_checked(fabric: Fabric) -> None:
+def test_certificate_validity_is_checked_at_signing_time(fabric: Fabric) -> None:
     now_ms = fabric.clock.now_ms()
     old = signed(fabric, ttl_ms=10_000, issued_ago_ms=60_000)
     assert check(fabric, old, at_ms=now_ms) == "SignerExpired"

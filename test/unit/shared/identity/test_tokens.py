@@ -52,7 +52,7 @@ def test_claims_round_trip(signer, text):
     assert jwt.get_unverified_header(text) == {"alg": "EdDSA", "kid": signer.key_id, "typ": "JWT"}
 
 
-def test_it_expires_to_the_millisecond(signer, text):
+def test_token_expires_with_millisecond_precision(signer, text):
     signer.verify(text, audience=AUDIENCE, now_ms=NOW_MS + 999)
     assert refusal(signer, text, now_ms=NOW_MS + 1000) == "TokenExpired"
 

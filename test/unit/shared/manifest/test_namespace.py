@@ -1,4 +1,4 @@
-"""Namespaces in manifests: there is one as soon as something is in it, and whoever names one is told so."""
+"""Namespaces in manifests. A namespace exists as soon as it contains a resource."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes in manifests: they get labels and taints, and keep what nobody names."""
+"""Node manifests set labels and taints, and keep those that they do not list."""
 
 from __future__ import annotations
 

@@ -637,7 +637,7 @@ def test_empty_documents_are_skipped(text: str) -> None:
         (b"a" * (17 * 2**20), "web.yaml: the file is larger than 16 MiB; split it into several files"),
     ],
 )
-def test_text_that_is_not_a_manifest(data: bytes, expected: str) -> None:
+def test_non_manifest_text_is_refused(data: bytes, expected: str) -> None:
     assert [str(problem) for problem in read(data).problems] == [expected]
 
 

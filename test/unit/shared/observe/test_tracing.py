@@ -1,4 +1,4 @@
-"""Which spans come about, what they hold, and what tracing costs where it is off."""
+"""Span creation, span contents, and the cost of disabled tracing."""
 
 from __future__ import annotations
 
@@ -199,7 +199,7 @@ async def test_the_store_knows_the_traces_of_the_last_entries(spans: Spans, tmp_
     await store.close()
 
 
-async def test_the_work_for_a_replica_is_below_one_span_until_it_is_ready(spans: Spans, monkeypatch) -> None:
+async def test_replica_work_shares_one_parent_span_until_ready(spans: Spans, monkeypatch) -> None:
     monkeypatch.setattr(traces, "_tracer", spans.tracer)
     assignment = Assignment(replica_id="web-1", workload="web", namespace="default")
     trace = traces.ReplicaTrace()

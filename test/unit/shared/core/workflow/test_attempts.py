@@ -132,7 +132,7 @@ def test_a_tolerated_failure_does_not_fail_the_run():
 
 
 @pytest.mark.parametrize(("business", "active", "incidents"), [(True, ["x"], {}), (False, [], {"a": "E"})])
-def test_only_a_business_error_leaves_a_step_that_asks_for_incidents(business, active, incidents):
+def test_on_error_incident_lets_only_business_errors_reach_the_scope_catch(business, active, incidents):
     scope = step("s", Kind.SCOPE, starts=("a",), catches=(Catch(("E",), to="x"),))
     run = drive(flow(scope, task("a", scope="s", on_error=INCIDENT), task("x"))).fail("a", "E", business=business)
     assert (run.active, run.incidents) == (active, incidents)
