@@ -90,6 +90,8 @@ def _more_bytes(volume: PersistentVolume, seen: VolumeObservation) -> int:
     size = volume.status.size_bytes
     if volume.spec.size_bytes or volume.deleting or volume.status.phase is not VolumePhase.READY:
         return 0
+    if volume.status.copy_of:  # a transfer's copy has no size in its spec, but no replica writes to it
+        return 0
     if seen.presence is not VolumePresence.PRESENT or size - seen.used_bytes >= max(512 * _MIB, size // 4):
         return 0
     return min(max(1024 * _MIB, size // 2), VOLUME_BYTES_MAX - size)

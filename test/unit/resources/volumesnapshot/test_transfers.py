@@ -69,6 +69,12 @@ def test_a_slow_copy_ahead_is_repeated_and_the_copy_grows_with_the_volume(fabric
     assert (fabric.transfer("data").rounds, [each.size_bytes for each in fabric.disks["b"].values()]) == (2, [3 * GIB])
 
 
+def test_the_old_copy_of_a_moved_volume_does_not_grow(fabric):
+    fabric.declare("small", VolumeSpec(GIB // 4, "a"))  # below the free space that a volume without a size keeps
+    fabric.drain("a")
+    assert (fabric.volume("small").status.node_id, fabric.told("volume.grown")) == ("b", [])
+
+
 def test_volumes_that_are_used_together_move_to_a_node_that_fits_all_their_users(fabric):
     fabric.declare("logs", VolumeSpec(GIB, "a"))
     fabric.put("shipper", using("data", "logs"))
