@@ -24,18 +24,18 @@ class VolumeRecorder:
     def __init__(self, node_id: str, clock: Clock) -> None:
         self._node_id = node_id
         self._clock = clock
-        self._remote_sessions: tuple[VolumeObservation, ...] = ()
+        self._observations: tuple[VolumeObservation, ...] = ()
         self._told: set[str] = set()  # uids already logged with their name, because no record had them
         self._use_due_ms = 0
 
     def take(self, report: session_pb2.VolumeReport) -> None:
-        self._remote_sessions = tuple(from_proto(each, VolumeObservation) for each in report.volumes[:VOLUMES_MAX])
+        self._observations = tuple(from_proto(each, VolumeObservation) for each in report.volumes[:VOLUMES_MAX])
 
     def due(self, state: State) -> ReportVolumes | None:
-        if not self._remote_sessions or versions.schema_of_all(state) < SCHEMA:
+        if not self._observations or versions.schema_of_all(state) < SCHEMA:
             return None
         with_use = self._clock.monotonic_ms() >= self._use_due_ms
-        return report_of(state, self._node_id, self._remote_sessions, with_use=with_use, told=self._told)
+        return report_of(state, self._node_id, self._observations, with_use=with_use, told=self._told)
 
     async def record(self, state: State, propose: Callable[[ReportVolumes], Awaitable[None]]) -> None:
         if (command := self.due(state)) is not None:
