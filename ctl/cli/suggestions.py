@@ -50,6 +50,7 @@ _MEANT: Final[Mapping[str, tuple[str, ...]]] = {
     "pause": ("rollout pause",),
     "no": ("nodes",),
     **dict.fromkeys(("po", "pod", "pods"), ("replicas", "get replicas")),
+    "problems": ("get problems",),
     "promote": ("rollout promote",),
     "ps": ("list", "get replicas"),
     "remove": ("delete", "revoke", "delete-context"),

@@ -290,5 +290,9 @@ def _failures(app: App, readers: list[LogReader], *, single: bool, noun: str = "
     for replica, error in failed:
         where = f" on node {replica.node_id}" if replica.node_id else ""
         app.note(f"error: logs of {replica.id}{where}: {error.message}")
-    app.note(f"hint: {len(readers) - len(failed)} of {len(readers)} {noun} were read; the output is incomplete")
-    return failed[0][1].exit_code
+    first = failed[0][1]
+    if first.remedy and len(failed) == len(readers):
+        app.note(f"hint: {first.remedy}")
+    else:
+        app.note(f"hint: {len(readers) - len(failed)} of {len(readers)} {noun} were read; the output is incomplete")
+    return first.exit_code

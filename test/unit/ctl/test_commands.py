@@ -447,6 +447,13 @@ def test_workload_logs_prefix_replicas_and_report_unreadable_ones(
     assert outcome.code == 5
 
 
+def test_workload_logs_keep_the_hint_when_no_replica_is_readable(ctl: Ctl, fabric: FakeControl) -> None:
+    fabric.fail("Logs", PermissionDenied("needs role operator", reason="RoleRequired", remedy="ask an admin"), times=2)
+    outcome = ctl("logs", "workload/web")
+    assert outcome.err.splitlines()[2:] == ["hint: ask an admin"]
+    assert outcome.code == 4
+
+
 def test_logs_of_a_selection(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.logs |= {"web-00000": b"a\n", "web-00001": b"b\n"}
     assert ctl("logs", "-l", "app=web").out == "[web-00000] a\n[web-00001] b\n"

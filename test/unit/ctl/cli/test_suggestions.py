@@ -266,6 +266,7 @@ def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: FakeControl, tmp_path
         (["node", "drian", "x"], "`cloudlessctl node` has no command 'drian'", "did you mean `cloudlessctl node dra"),
         (["token", "xyzzy"], "`cloudlessctl token` has no command 'xyzzy'", "its commands are create, list, revoke"),
         (["ps"], "there is no command 'ps'", "did you mean `cloudlessctl get replicas`?"),
+        (["problems"], "there is no command 'problems'", "did you mean `cloudlessctl get problems`?"),
         (["xyzzy"], "there is no command 'xyzzy'", "see `cloudlessctl --help`"),
         (["patch", "web", "-p", "{}"], "`patch` is not supported in this version", "`cloudlessctl edit workload/"),
         (["job", "plan", "web.nomad"], "there is no command 'job plan'", "did you mean `cloudlessctl plan -f FILE`?"),
@@ -345,7 +346,7 @@ def test_suggested_commands_exist() -> None:
                 found |= {inner for below in commands(command) for inner in (below, f"{name} {below}")}
         return found
 
-    known = commands(root) | {"get replicas"}
+    known = commands(root) | {"get problems", "get replicas"}
     assert {word for words in suggestions._MEANT.values() for word in words} <= known
     for meant in (meant for words in suggestions._ELSEWHERE.values() for meant in words.values()):
         first, _, rest = meant.partition(" ")
