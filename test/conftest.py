@@ -23,12 +23,6 @@ from cloudless.testing import fork_server, scheduling
 from cloudless.testing.addresses import free_port
 from cloudless.testing.soak import repetitions
 
-# Unit and property tests that take seconds each. `make test` leaves them to the gate.
-SLOW = {
-    "unit/shared/api/test_codec_memory.py",
-    "unit/agent/overlay/test_fastpath_memory.py",
-    "unit/coordinator/rpc/http2/test_memory.py",
-}
 # Tests that spend much of their time in fsync but do not test the disk: their `tmp_path` is on a tmpfs.
 IN_MEMORY = {
     "integration/test_builtin_tasks.py",
@@ -172,10 +166,7 @@ def pytest_collection() -> Generator[None, object, object]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     here = Path(__file__).parent
-    slow = {path for pattern in SLOW for path in here.glob(pattern)}
     for item in items:
-        if item.path in slow:
-            item.add_marker(pytest.mark.slow)
         if item.path.parent == here / "browser":
             item.add_marker(pytest.mark.xdist_group("browser"))
             item.add_marker(pytest.mark.timeout(900))  # whichever comes first also starts and seeds the fabric

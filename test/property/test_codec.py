@@ -73,6 +73,7 @@ def test_every_record_of_a_snapshot_is_tried():
     assert {field.name for field in SNAPSHOT.fields if field.message_type} == set(RECORDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("cls", "message_type"), TYPES, ids=lambda value: value.__name__)
 @settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 @given(data=st.data())

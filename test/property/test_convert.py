@@ -26,6 +26,7 @@ def test_the_domain_types_have_messages() -> None:
     assert {spec.WorkloadSpec, model.Node, model.Replica, model.Assignment, model.Event} <= {cls for cls, _ in TYPES}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("cls", "message_type"), TYPES, ids=lambda value: value.__name__)
 @settings(max_examples=12, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 @given(data=st.data())

@@ -105,6 +105,7 @@ def act(fabric, rng):
     fabric.check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(repetitions(40)))
 def test_censuses_statuses_quotas_and_assignments_follow_every_change(seed, monkeypatch):
     monkeypatch.setattr(states, "_LINKS_MAX", 4 if seed % 4 == 3 else 8192)

@@ -3,6 +3,7 @@
 import collections
 import dataclasses
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -186,6 +187,7 @@ def check_step(before, applied, index):
             assert not grew or used.cpu_millis <= after.nodes[node_id].device.capacity.cpu_millis
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(ENTRIES)
 def test_invariants_hold_after_each_entry_and_a_replay_gives_the_same(entries):
@@ -231,6 +233,7 @@ def test_arbitrary_bytes_never_raise(data):
     applied.state.validate()
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(st.data())
 def test_arbitrary_commands_never_raise_and_can_be_stored(data):
@@ -247,6 +250,7 @@ def test_arbitrary_commands_never_raise_and_can_be_stored(data):
     assert snapshot.encode(snapshot.decode(stored)[0], index=50, term=1) == stored
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=75)
 @given(st.data())
 def test_damaged_entries_never_raise(data):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -18,6 +19,7 @@ SETTINGS = settings(
 )
 
 
+@pytest.mark.slow
 @SETTINGS
 @given(workload=workloads(), form=st.sampled_from(["yaml", "json", "ascii"]), filled=st.booleans())
 def test_written_and_read_back(workload: tuple[Metadata, WorkloadSpec], form: str, filled: bool) -> None:
@@ -32,6 +34,7 @@ def test_written_and_read_back(workload: tuple[Metadata, WorkloadSpec], form: st
         assert parsed.manifests[0].spec == spec
 
 
+@pytest.mark.slow
 @SETTINGS
 @given(workload=workloads())
 def test_a_valid_workload_stays_valid_with_its_defaults(workload: tuple[Metadata, WorkloadSpec]) -> None:

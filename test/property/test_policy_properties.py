@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import re
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -90,6 +91,7 @@ def decided(policies, spec):
     return PolicySet(policies).evaluate(METADATA, spec, actor="user/alice", role="operator")
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(policies=POLICIES, spec=SPECS, data=st.data())
 def test_neither_the_order_of_policies_nor_that_of_rules_decides(policies, spec, data):
@@ -105,6 +107,7 @@ def test_neither_the_order_of_policies_nor_that_of_rules_decides(policies, spec,
     assert {(f.policy, f.rule, f.field) for f in again.denials if "allow rule" not in f.message} == deny_only
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(policies=POLICIES, more=POLICIES, spec=SPECS)
 def test_a_denial_wins_whatever_else_there_is(policies, more, spec):
@@ -121,6 +124,7 @@ def test_a_denial_wins_whatever_else_there_is(policies, more, spec):
     assert before.allowed or not after.allowed
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(policies=POLICIES, spec=SPECS)
 def test_priority_orders_denials_but_does_not_change_the_decision(policies, spec):
@@ -132,6 +136,7 @@ def test_priority_orders_denials_but_does_not_change_the_decision(policies, spec
     assert shown == sorted(shown, reverse=True)
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(policies=POLICIES, spec=SPECS, broken=st.sampled_from(["no effect", "no condition", "two", "cel", "egress"]))
 def test_rule_that_cannot_be_evaluated_denies(policies, spec, broken):
@@ -146,6 +151,7 @@ def test_rule_that_cannot_be_evaluated_denies(policies, spec, broken):
     assert any(f.policy == "broken" for f in decision.denials) or len(decision.denials) == 50
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(policies=POLICIES, spec=SPECS)
 def test_audits_alone_let_everything_pass(policies, spec):
@@ -161,6 +167,7 @@ def test_audits_alone_let_everything_pass(policies, spec):
     assert decided(audits, spec).allowed
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(fabric=POLICIES, own=POLICIES, spec=SPECS)
 def test_a_namespace_never_widens_what_the_fabric_allows(fabric, own, spec):
@@ -172,6 +179,7 @@ def test_a_namespace_never_widens_what_the_fabric_allows(fabric, own, spec):
         assert decided(wide, spec).allowed
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(first=POLICIES, second=POLICIES, spec=SPECS)
 def test_incremental_policy_set_decides_like_a_fresh_one(first, second, spec):
@@ -192,6 +200,7 @@ OF_WHO = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(policies=POLICIES, of_who=st.none() | OF_WHO, spec=SPECS, asked=st.lists(ASKED, min_size=2, max_size=6))
 def test_cached_decisions_match_uncached_ones_for_every_caller(policies, of_who, spec, asked):

@@ -19,6 +19,7 @@ from cloudless.testing.soak import repetitions
 SEEDS_PER_TEST = 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, repetitions(120), SEEDS_PER_TEST))
 def test_a_cluster_stays_safe_and_recovers(first: int) -> None:
     for seed in range(first, first + SEEDS_PER_TEST):

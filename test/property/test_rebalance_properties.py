@@ -3,6 +3,7 @@
 import dataclasses
 import itertools
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -147,6 +148,7 @@ def trust(fabric, name):
     fabric.state = fabric.state.with_node(dataclasses.replace(node, state_since_ms=since_ms, reliability=record))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=12)
 @given(FABRICS, SPECS)
 def test_a_fabric_whose_nodes_come_one_by_one_comes_to_rest(nodes, spec):

@@ -2,6 +2,7 @@
 
 import dataclasses
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -110,6 +111,7 @@ def heal(fabric):
     fabric.advance(3_600_000)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=120)
 @given(st.lists(OPERATIONS, max_size=25))
 def test_workloads_converge_after_faults(operations):

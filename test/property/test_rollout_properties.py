@@ -6,6 +6,7 @@ after it and how many must still serve, from what was there before it.
 
 import dataclasses
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -299,6 +300,7 @@ class Scene:
         assert KEY not in fabric.state.workloads
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=120)
 @given(rollout_rules(), st.integers(1, 5), st.booleans(), st.lists(OPERATIONS, max_size=40))
 def test_rollout_keeps_its_bounds_and_converges(rollout, replicas, moves, operations):
@@ -308,6 +310,7 @@ def test_rollout_keeps_its_bounds_and_converges(rollout, replicas, moves, operat
     scene.ends()
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=60)
 @given(rollout_rules(), st.integers(1, 5), st.lists(st.tuples(NODE, st.lists(OPERATIONS, max_size=6)), max_size=4))
 def test_operations_during_a_move_keep_the_bounds(rollout, replicas, episodes):

@@ -5,6 +5,7 @@ from bisect import bisect_left
 from datetime import UTC, datetime, timedelta
 from itertools import accumulate, takewhile
 
+import pytest
 from cronsim import CronSim
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -150,6 +151,7 @@ def test_bounds_hold_while_nodes_are_there(schedule, completion, limits, outcome
         assert fabric.together <= 1
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=60)
 @given(
     SCHEDULES,
@@ -186,6 +188,7 @@ def test_a_cron_goes_on_after_the_faults(schedule, completion, limits, outcomes,
     assert all(r.status.phase is not ReplicaPhase.LOST or r.stopping for r in fabric.replicas("work"))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=200)
 @given(COMPLETIONS, LIMITS, OUTCOMES, LASTS, st.lists(st.one_of(CALM + FAULTS), min_size=3, max_size=15))
 def test_a_job_ends_after_the_faults(completion, limits, outcomes, lasts, operations):

@@ -2,6 +2,7 @@
 
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -62,6 +63,7 @@ def test_the_same_decisions_in_every_state(seed):
             used = {}
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=8)
 @given(SEEDS)
 def test_the_same_decisions_on_many_nodes(seed):

@@ -3,6 +3,7 @@ work is packed, unless it is to be spread, which it then is."""
 
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -57,6 +58,7 @@ def crowded(rng):
     return state
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=120)
 @given(SEEDS)
 def test_a_preemption_is_enough_necessary_and_only_of_lower_priority(seed):

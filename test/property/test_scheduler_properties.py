@@ -209,6 +209,7 @@ def conflicts(state, record, term, node):
     )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=300)
 @given(clusters(), st.integers(1, 5))
 def test_placements_obey_every_rule_and_explain_every_node(cluster, count):
@@ -258,6 +259,7 @@ def commit(state: State, record: WorkloadRecord, decision: PlacementDecision, nu
     )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=100)
 @given(clusters())
 def test_placing_many_is_placing_one_after_another(cluster):

@@ -5,6 +5,7 @@ import contextlib
 import random
 from pathlib import Path
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
@@ -143,6 +144,7 @@ def simulate(seed: int, rounds) -> tuple[str, int, float]:
         return simloop.run(lambda loop: scenario(loop, seed, rounds))
 
 
+@pytest.mark.slow
 @given(rounds=rounds, seed=st.integers(0, 2**32))
 @example(rounds=[(1, 1, 16, "close")], seed=0)  # the cut is still to come when the last round is over
 @settings(max_examples=150, deadline=None)
@@ -150,6 +152,7 @@ def test_acknowledged_writes_survive_whatever_happens(rounds, seed):
     simulate(seed, rounds)
 
 
+@pytest.mark.slow
 def test_power_cut_at_every_operation_of_one_history():
     for at in range(1, 130):
         simulate(at, [(12, 4, at, "cut"), (5, 3, None, "kill")])

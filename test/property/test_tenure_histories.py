@@ -8,6 +8,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -94,12 +95,14 @@ def _run(history: list[Life], *, has_clock: bool) -> None:
         run(lambda loop: _history(LeasedNode(loop, Path(name)), history, has_clock=has_clock), limit_s=10**6)
 
 
+@pytest.mark.slow
 @settings(max_examples=8, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(history=lives)
 def test_a_lease_is_kept_to_the_second_where_there_is_a_clock(history: list[Life]) -> None:
     _run(history, has_clock=True)
 
 
+@pytest.mark.slow
 @settings(max_examples=8, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(history=lives)
 def test_lease_without_a_clock_overruns_by_at_most_the_time_powered_off(history: list[Life]) -> None:

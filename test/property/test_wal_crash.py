@@ -125,6 +125,7 @@ def prepare(log: Log, disk: SimDisk, model: Model, step, term: int) -> tuple[Cal
     return lambda: log.reset(last, term), [model, after]
 
 
+@pytest.mark.slow
 @given(
     steps=steps,
     seed=st.integers(0, 2**32),
@@ -279,6 +280,7 @@ def a_turn(storage: Storage, host: Counting, rng: random.Random, acknowledged: l
         host.load(saved.body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make_disk", [SimDisk, AnyOrder])
 def test_files_that_cannot_be_removed_never_stop_a_start(make_disk, monkeypatch):
     """Log and snapshots together, on a disk that refuses to remove one file in three, and with power cuts."""

@@ -53,6 +53,7 @@ def helpful_event(run):
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(4), ids=["bpmn", "steps-1", "steps-2", "steps-3"])
 def test_random_events_break_no_rule_and_no_run_gets_stuck(first, monkeypatch):
     for seed in range(first, repetitions(1000), 4):

@@ -778,6 +778,7 @@ def test_explain_documents_manifest_fields(ctl: Ctl) -> None:
     assert len(ctl("explain", "--recursive").out.splitlines()) > 200
 
 
+@pytest.mark.slow
 def test_everything_that_completion_offers_can_be_explained(ctl: Ctl) -> None:
     from cloudless.ctl.commands.explain import paths
 

@@ -13,6 +13,7 @@ def test_child_process_does_not_ignore_signals(number):
     assert subprocess.run(["sh", "-c", script], check=False).returncode == -number
 
 
+@pytest.mark.slow
 def test_signals_are_reset_in_a_run_that_inherited_them_ignored():
     run = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", __file__, "-k", "does_not_ignore"]
     ignoring = ["sh", "-c", "trap '' HUP INT QUIT; exec \"$@\"", "sh"]

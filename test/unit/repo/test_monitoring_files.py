@@ -17,6 +17,7 @@ PROMETHEUS = ROOT / "deployments/prometheus"
 GRAFANA = ROOT / "deployments/grafana"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "check",
     [

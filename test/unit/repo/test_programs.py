@@ -76,6 +76,7 @@ def test_systemd_restarts_only_on_recoverable_failures(program, final: set[int])
     assert unit["Service"].get("ExecReload", "") == reload
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["cloudless.agent.main", "cloudless.coordinator.main"])
 @pytest.mark.parametrize(("given", "expected"), [(None, "NONE"), ("DEBUG", "DEBUG")])
 def test_grpcs_own_lines_stay_out_of_the_log_unless_asked_for(module: str, given: str | None, expected: str) -> None:
@@ -96,6 +97,7 @@ def test_grpcs_own_lines_stay_out_of_the_log_unless_asked_for(module: str, given
     assert done.stdout.strip() == expected
 
 
+@pytest.mark.slow
 def test_the_installed_grpc_has_the_listener_that_the_coordinator_asks_for() -> None:
     code = "import cloudless.coordinator.main, grpc; print(grpc.server(None).add_insecure_port('127.0.0.1:0'))"
     environment = {key: value for key, value in os.environ.items() if not key.startswith("GRPC_")}
@@ -106,6 +108,7 @@ def test_the_installed_grpc_has_the_listener_that_the_coordinator_asks_for() -> 
     assert "Unknown experiment" not in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "argument"),
     [("cloudless.agent.main", "--runtime-subnet=nonsense"), ("cloudless.coordinator.main", "--listen-api=nonsense")],
@@ -136,6 +139,7 @@ def test_an_agent_whose_token_file_is_missing_names_it(tmp_path: Path) -> None:
     assert f"this node is not enrolled, and there is no file {token}" in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["cloudless.agent.main", "cloudless.coordinator.main", "cloudless.ctl.main"])
 def test_an_interrupt_while_a_program_loads_shows_no_traceback(module: str) -> None:
     code = (

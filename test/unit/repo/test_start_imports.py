@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 AGENT = """
 import cloudless.agent.main, cloudless.agent.device, cloudless.identity.renewal
 import cloudless.agent.runtime.containerd.runtime, cloudless.agent.runtime.process.runtime
@@ -30,6 +32,7 @@ def imported(program: str, *packages: str) -> list[str]:
     return [name for name in modules if f"{name}.".startswith(tuple(f"{package}." for package in packages))]
 
 
+@pytest.mark.slow
 def test_the_agent_imports_no_unused_feature():
     features = (
         "agent.ingress agent.storage.s3 agent.storage.chunks agent.storage.repair agent.snapshots.worker "

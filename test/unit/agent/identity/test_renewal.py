@@ -66,6 +66,7 @@ class Device:
         return (self.renewer.credentials.expires_at_ms - self.clock.now_ms()) / HOUR_MS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on_h", [5, 9, 15])
 @pytest.mark.parametrize("asleep", [False, True])
 def test_certificate_survives_a_device_that_is_off_at_night(tmp_path: Path, on_h: int, asleep: bool) -> None:
@@ -86,6 +87,7 @@ def test_certificate_survives_a_device_that_is_off_at_night(tmp_path: Path, on_h
     run(main, limit_s=1e7)
 
 
+@pytest.mark.slow
 def test_certificate_survives_a_coordinator_that_is_off_at_night(tmp_path: Path) -> None:
     async def main(loop: SimLoop) -> None:
         device = Device(loop, tmp_path)

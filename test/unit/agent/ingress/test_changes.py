@@ -42,6 +42,7 @@ def root_of(ingress: LocalIngress) -> Path:
     return root
 
 
+@pytest.mark.slow
 async def test_no_request_fails_during_changes_and_streams_stay_open(
     ingress: LocalIngress, replicas: dict[str, int], client: aiohttp.ClientSession
 ) -> None:
@@ -118,6 +119,7 @@ async def test_an_idle_connection_gets_the_new_routes(ingress: LocalIngress, cli
     assert (echo["name"], echo["headers"]["x-forwarded-for"]) == ("b", "127.0.0.1")
 
 
+@pytest.mark.slow
 async def test_the_number_of_old_processes_is_limited(
     ingress: LocalIngress, client: aiohttp.ClientSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -131,6 +133,7 @@ async def test_the_number_of_old_processes_is_limited(
     assert await sockets[0].receive_str() == "a: the busier one stays"
 
 
+@pytest.mark.slow
 async def test_a_crashed_proxy_is_restarted_and_a_withdrawn_one_is_removed(ingress: LocalIngress) -> None:
     await ingress.apply(route("x.test"))
     pid, root = ingress.pid, root_of(ingress)
@@ -216,6 +219,7 @@ async def test_an_external_address_cannot_be_a_replica(ingress: LocalIngress, re
     assert (await ask(ingress.port, "x.test")).status == 503
 
 
+@pytest.mark.slow
 async def test_a_missing_program_and_a_taken_port_are_reported(tmp_path: Path) -> None:
     link = tmp_path / "haproxy"
     async with local_ingress(tmp_path, program=str(link)) as ingress:

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import grpc
+import pytest
 
 from cloudless.api.v1.ingress_table_pb2 import IngressCertificate
 from cloudless.testing.missing import missing
@@ -56,6 +57,7 @@ async def curl(url: str, version: str, port: int, shown: str = "%{exitcode}") ->
     return await output("curl", "-skfo/dev/null", version, "--connect-to", f"::127.0.0.1:{port}", "-w", shown, url)
 
 
+@pytest.mark.slow
 async def test_only_a_complete_response_is_a_success(ingress: LocalIngress) -> None:
     clients = [("http", "--http1.1", ingress.port), ("https", "--http1.1", ingress.https_port)]
     clients.append(("https", "--http2", ingress.https_port))

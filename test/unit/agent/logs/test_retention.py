@@ -159,6 +159,7 @@ async def test_logs_of_removed_replicas_are_retained_within_limits(tmp_path: Pat
     assert os.listdir(tmp_path / "kept") == []
 
 
+@pytest.mark.slow
 def test_retained_logs_of_short_jobs_respect_the_limit_in_disk_blocks(tmp_path: Path) -> None:
     """A file of five bytes takes a block."""
     kept_logs = RetainedLogs(tmp_path / "kept", bytes_max=2**20, hours=2)
@@ -242,6 +243,7 @@ def test_one_log_that_is_followed_does_not_hold_up_the_others() -> None:
     assert not running.is_alive()
 
 
+@pytest.mark.slow
 def test_a_long_log_is_read_no_further_than_it_is_shown() -> None:
     """Of the log that is ahead, a bounded number of lines is held while the other one is waited for."""
     ahead, behind = Log("", open_=True), Log("", open_=True)

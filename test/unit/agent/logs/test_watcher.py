@@ -72,6 +72,7 @@ async def test_a_follower_is_woken_by_a_write_without_polling(tmp_path: Path, mo
         assert len(files.LogIndex.read(path).sizes) >= 5
 
 
+@pytest.mark.slow
 async def test_a_log_is_rotated_and_followed_across(tmp_path: Path) -> None:
     path = tmp_path / "main.log"
     watcher = LogWatcher(max_bytes=2048)

@@ -6,6 +6,8 @@ import pytest
 
 from cloudless.testing import sanitized
 
+pytestmark = pytest.mark.slow
+
 SOURCES = sorted((Path(__file__).parents[4] / "agent" / "overlay").glob("*.c"))
 TESTS = ["test/fuzz/test_fuzz_fastpath.py", "test/unit/agent/overlay/test_fastpath.py"]
 

@@ -63,6 +63,7 @@ async def test_packets_of_all_sizes_arrive_whole_and_both_ways(pair):
     assert len(one.mesh.sessions()) == len(two.mesh.sessions()) == 1
 
 
+@pytest.mark.slow
 async def test_session_survives_loss_duplication_and_reordering(pair):
     """The nodes find each other through it, packets arrive once at most, and it ends no session."""
     one, two = pair
@@ -257,6 +258,7 @@ async def test_path_to_a_peer_is_probed_and_measured(pair, monkeypatch):
         await one.mesh.path("c")
 
 
+@pytest.mark.slow
 async def test_full_size_echo_returns_and_oversized_one_does_not_block(pair):
     one, two = pair
     neighbour = await one.mesh.reach("b")

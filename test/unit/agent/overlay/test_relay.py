@@ -193,6 +193,7 @@ async def test_a_node_relays_between_others_and_has_sessions_of_its_own_meanwhil
         node.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["relays", "coordinators"])
 async def test_a_relay_that_is_new_since_the_last_discovery_is_used_at_once(tmp_path, kind):
     fabric = Fabric(tmp_path / "ca")

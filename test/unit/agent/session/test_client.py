@@ -353,6 +353,7 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
     on_world(story)
 
 
+@pytest.mark.slow
 def test_links_that_ended_leave_nothing_to_the_garbage_collector(on_world) -> None:
     """Their connections stay open until then, on both sides, and a quiet agent has it run after days."""
 

@@ -163,6 +163,7 @@ def test_a_second_write_through_a_mapping_is_noticed(source: Path, target: Path)
     assert (target / "mapped").read_bytes()[0] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(repetitions(10)))
 def test_a_restore_on_top_of_any_other_gives_the_snapshot(
     source: Path, target: Path, seed: int, tmp_path: Path
@@ -216,6 +217,7 @@ for n in itertools.count(1):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["source", "xfs"])
 def test_snapshot_of_a_busy_volume_is_consistent(kind: str, target: Path, request: pytest.FixtureRequest) -> None:
     data, snapshots, snapshot = request.getfixturevalue(kind), Snapshots(), None

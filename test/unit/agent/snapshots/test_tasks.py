@@ -76,6 +76,7 @@ async def until(condition: Callable[[], object]) -> None:
             await asyncio.sleep(0.02)
 
 
+@pytest.mark.slow
 def test_a_move_includes_the_last_upload_and_never_opens_a_partial_copy(tmp_path: Path) -> None:
     objects, reading, released = s3.MemoryObjects(), threading.Event(), threading.Event()
 

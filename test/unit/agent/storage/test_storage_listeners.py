@@ -82,6 +82,7 @@ async def test_missing_libraries_are_reported(tmp_path, monkeypatch):
         await launcher.endpoint()
 
 
+@pytest.mark.slow
 async def test_a_process_above_its_memory_limit_is_stopped_and_started_again(tmp_path, monkeypatch):
     children, allocation_limits, stop = asyncio.Queue(), [], Child.stop
 

@@ -107,6 +107,7 @@ def test_the_device_restarts_without_a_coordinator_and_work_comes_back(on_node) 
     on_node(story)
 
 
+@pytest.mark.slow
 def test_restart_backoff_resets_after_ten_minutes(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(exit_after_ms=10, exit_code=1) if a < 12 else ALWAYS

@@ -96,6 +96,7 @@ def asked(path: Path, data_dir: Path, **settings: Any) -> CoordinatorConfig:
     return CoordinatorConfig(data_dir=data_dir, identity=IdentityConfig(trust_domain=DOMAIN), **settings)
 
 
+@pytest.mark.slow
 async def test_a_backup_under_load_is_restored_to_the_same_state(lost: Path, tmp_path: Path) -> None:
     hashes: dict[int, str] = {}
     infos: list[BackupInfo] = []
@@ -371,6 +372,7 @@ async def test_the_root_key_may_be_elsewhere(good: Path, tmp_path: Path) -> None
     assert restore.restore_if_asked(asked(path, tmp_path / "new")) == info
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["backup", "survivor"])
 async def test_a_restore_killed_at_any_step_is_completed_by_the_next_start(
     good: Path, lost: Path, tmp_path: Path, source: str

@@ -98,6 +98,7 @@ def simulate(data_dir: Path, test: Callable[[Scheduled], Any], **settings: Any) 
     simloop.run(main, limit_s=30 * 24 * 3600)
 
 
+@pytest.mark.slow
 def test_one_each_interval_while_something_changes(data_dir: Path) -> None:
     async def test(c1: Scheduled) -> None:
         async with c1.running():

@@ -95,6 +95,7 @@ def fetch(settings: BackupS3Config, *arguments: object) -> subprocess.CompletedP
     return subprocess.run([*command, *map(str, arguments), *flags], capture_output=True, text=True, check=False)
 
 
+@pytest.mark.slow
 def test_a_backup_is_uploaded_encrypted_after_a_failure_and_is_fetched(
     tmp_path: Path, objects: s3.MemoryObjects, settings: BackupS3Config, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -145,6 +146,7 @@ def test_an_altered_or_truncated_object_is_refused(size: int) -> None:
             list(remote_backup.decrypt(damaged, PASSWORD))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resumed", [False, True])
 def test_retention_spares_the_backups_from_before_a_restore_until_it_is_accepted(
     tmp_path: Path, objects: s3.MemoryObjects, settings: BackupS3Config, resumed: bool

@@ -540,6 +540,7 @@ async def test_a_leader_with_a_full_disk_hands_over(members: Members):
     assert {"elsewhere", "here"} <= set(await members.converged())
 
 
+@pytest.mark.slow
 @scenario
 async def test_writes_that_come_after_the_leaders_disk_refused_one_wait_for_the_next_leader(members: Members):
     await members.form(3)

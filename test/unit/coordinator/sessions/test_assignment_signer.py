@@ -7,6 +7,8 @@ import contextlib
 from pathlib import Path
 from unittest.mock import patch
 
+import pytest
+
 from cloudless.agent.session.stream import Link, LinkServices
 from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.journal import ASSIGNMENTS, frame
@@ -216,6 +218,7 @@ async def _session(loop: asyncio.AbstractEventLoop, directory: Path, *, lease_ms
     return Session(node, hub), store
 
 
+@pytest.mark.slow
 def test_node_keeps_running_until_its_lease_expires_after_a_disconnect(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         session, store = await _session(loop, tmp_path, lease_ms=120_000)

@@ -688,6 +688,7 @@ async def test_reports_survive_a_full_disk(rig):
     assert rig.state.replicas["r1"].status.phase is ReplicaPhase.RUNNING
 
 
+@pytest.mark.slow
 def test_a_storm_of_reconnects(tmp_path):
     """Forty nodes that come, break, and come again in any order end up ready, each with one session."""
 

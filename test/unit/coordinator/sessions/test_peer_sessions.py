@@ -774,6 +774,7 @@ def test_relayed_usage_matches_the_reported_usage():
     assert dataclasses.replace(sighting, reported=None).usage is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["silent", "broken"])
 @pytest.mark.parametrize("hub", ["c1", "c2"])
 def test_sudden_loss_is_recorded_within_the_latency_bounds(hub, how):
@@ -804,6 +805,7 @@ def test_sudden_loss_is_recorded_within_the_latency_bounds(hub, how):
     story()
 
 
+@pytest.mark.slow
 @scenario
 async def test_nodes_stay_ready_for_half_an_hour_with_30_percent_heartbeat_loss(rig):
     """From the first one on, with the leader and with another coordinator."""

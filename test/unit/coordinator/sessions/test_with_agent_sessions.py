@@ -181,6 +181,7 @@ def test_silence_is_noticed_after_two_intervals_and_never_before(hub, usage, nod
     play(story, nodes=nodes, heartbeat_rate_max=10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hub", ["c1", "c2"])
 def test_power_source_changes_cause_no_false_alarm_and_keep_the_detection_time(hub):
     async def story(fabric):
@@ -310,6 +311,7 @@ def test_a_node_that_connects_again_is_sent_only_the_changes_of_the_catalog():
     play(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_resumed_catalog_is_right_whatever_changed_while_the_node_moved(seed):
     async def story(fabric):

@@ -89,6 +89,7 @@ async def test_lists_update_automatically(ctl: Ctl, control: FakeControl) -> Non
         await screen.until("Unknown (node unreachable)")
 
 
+@pytest.mark.slow
 async def test_filter_move_and_command(ctl: Ctl) -> None:
     async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("db-00000", "web-00001")
@@ -122,6 +123,7 @@ async def test_namespace_key_toggles_the_scope(ctl: Ctl, control: FakeControl) -
         await screen.until("2 workloads 2/2", gone="till")
 
 
+@pytest.mark.slow
 async def test_details_of_a_workload_a_node_and_a_replica(ctl: Ctl, control: FakeControl) -> None:
     control.auto_ready = False
     assert ctl("apply", "-f", "-", stdin=(WEB % ("big", 2)).encode()).code == 0
@@ -187,6 +189,7 @@ def test_error_lines_are_stripped_of_control_characters() -> None:
 # acting
 
 
+@pytest.mark.slow
 async def test_scale_and_restart_prompt_first(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
@@ -221,6 +224,7 @@ async def test_nodes_are_drained_and_uncordoned(ctl: Ctl, control: FakeControl) 
         await screen.until("Ready,Cordoned")
 
 
+@pytest.mark.slow
 async def test_rejected_action_shows_the_error(ctl: Ctl, control: FakeControl) -> None:
     why = "user/eve needs role operator or higher in namespace default"
     control.fail("RestartWorkload", PermissionDenied(why, reason="RoleRequired", remedy="ask an admin"))
@@ -243,6 +247,7 @@ async def test_other_lists_work_without_permission_to_list_nodes(ctl: Ctl, contr
 # coordinators that go away
 
 
+@pytest.mark.slow
 async def test_the_last_state_stays_while_no_coordinator_answers(ctl: Ctl, tmp_path: Path) -> None:
     with FakeControl() as away:
         away.add_node("desk")
@@ -287,6 +292,7 @@ async def test_items_deleted_during_a_disconnect_are_dropped(ctl: Ctl, control: 
 # how much work it is
 
 
+@pytest.mark.slow
 async def test_burst_of_replica_changes_causes_one_repaint(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("scale", "web", "--replicas", "1000").code == 0
     async with shown(ctl.app(), first=REPLICA) as screen:

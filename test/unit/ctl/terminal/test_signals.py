@@ -98,6 +98,7 @@ def test_dropped_interrupt_is_raised_again(prepared: str, dropping: str) -> None
     assert ended(start(code)) == (-signal.SIGINT, "", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "at"),
     [

@@ -41,6 +41,7 @@ def program(
     return subprocess.run(command, env=environment, input=stdin, capture_output=True, timeout=60, check=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "code"),
     [
@@ -86,6 +87,7 @@ def test_closed_or_full_streams_are_handled(
     assert done.stderr.count(b"\n") == (2 if said else 0), done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("locale", [{"PYTHONIOENCODING": "latin-1"}, {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0"},
                                     {"PYTHONIOENCODING": "ascii", "PYTHONUTF8": "0"}])  # fmt: skip
 def test_pipe_output_is_utf_8_in_every_locale(environment: dict[str, str], locale: dict[str, str]) -> None:

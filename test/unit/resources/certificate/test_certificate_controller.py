@@ -140,6 +140,7 @@ async def serve(handler, port, tls=None):
         await runner.cleanup()
 
 
+@pytest.mark.slow
 async def test_a_new_leader_continues_the_order_once_every_node_answers(tmp_path):
     good, bad, asked = "good.example.org", "bad.example.org", []
     key_file = tmp_path / "eab"

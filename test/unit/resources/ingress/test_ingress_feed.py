@@ -118,6 +118,7 @@ async def test_only_a_node_that_an_administrator_labelled_gets_tables(coordinato
         await agent.table(lambda table: not table.enabled)
 
 
+@pytest.mark.slow
 async def test_every_coordinator_sends_tables_and_shows_reports(tmp_path):
     async with running_coordinators(tmp_path, 2, **SETTINGS) as cluster:
         one, other = cluster.members.values()

@@ -215,6 +215,7 @@ class History:
         assert (usage.uploads, usage.size_bytes) == (len(self.uploads), sum(size for _, size in self.live_chunks()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(repetitions(40)))
 def test_a_history_matches_the_model(seed):
     async def story(client, clock):

@@ -341,6 +341,7 @@ def entry_sizes(client):
     return sizes
 
 
+@pytest.mark.slow
 @scenario()
 async def test_the_largest_blobs_fit_into_requests_and_entries_and_are_read_in_pages(client):
     sizes, blob = entry_sizes(client), client.blob("large", limits.BLOB_BYTES_MAX)

@@ -3,6 +3,7 @@
 import asyncio
 
 import grpc.aio
+import pytest
 
 from cloudless.api.v1 import quota_pb2, quota_pb2_grpc
 from cloudless.core.model import Role
@@ -25,6 +26,7 @@ spec: {type: NodePort, selector: {app: web}, ports: [{port: 80}]}
 """
 
 
+@pytest.mark.slow
 async def test_racing_writes_through_three_coordinators_fill_the_quota_exactly(tmp_path):
     async with running_coordinators(tmp_path, 3) as cluster:
         leader = await cluster.leader(timeout_s=60)

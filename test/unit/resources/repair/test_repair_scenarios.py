@@ -258,6 +258,7 @@ async def test_a_scheduled_scrub_is_paced_and_resumes_after_a_restart(fabric):
     assert store.reads <= 45
 
 
+@pytest.mark.slow
 @scenario("a")
 async def test_a_stored_scrub_position_stays_readable(fabric):
     await fabric.fill(20)
@@ -343,6 +344,7 @@ async def test_copies_stay_until_every_shard_is_committed(fabric):
     assert await fabric.read(objects) == objects
 
 
+@pytest.mark.slow
 @scenario("abc", trash_retention_ms=2 * HOUR * 1000)
 async def test_deleted_objects_and_abandoned_uploads_are_collected(fabric):
     objects = await fabric.fill(4)
@@ -428,6 +430,7 @@ async def test_a_batch_is_repeated_when_its_report_is_lost(fabric):
     assert (failures, len(fabric.transfers), await copies(fabric)) == ([], 3, {3: 3})
 
 
+@pytest.mark.slow
 @scenario("ab")
 async def test_more_chunks_than_a_page_a_queue_or_a_comparison_holds(fabric, monkeypatch):
     for limit in (

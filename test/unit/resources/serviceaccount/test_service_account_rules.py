@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.agent.runtime import service_accounts
-from cloudless.agent.runtime.service_accounts import Fabric, ServiceAccounts
+from cloudless.agent.runtime.service_accounts import ServiceAccounts, TokenSource
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import PutWorkload
@@ -38,7 +38,7 @@ async def test_the_token_is_renewed_through_an_outage_and_the_bundle_follows(tmp
         return answer
 
     accounts, sandbox = ServiceAccounts(), Sandbox("web-1", "shop", "web", 1, SPEC)
-    accounts.fabric = Fabric(issue, lambda: credentials, tuple)
+    accounts.fabric = TokenSource(issue, lambda: credentials, tuple)
     await accounts.prepare("web-1", tmp_path)
     assert (tmp_path / "token").read_text() == "cls_first"
     await eventually(lambda: (tmp_path / "token").read_text() == "cls_second", what="the renewal", timeout_s=60)

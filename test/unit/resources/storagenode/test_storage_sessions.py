@@ -160,6 +160,7 @@ async def test_a_node_that_asks_gets_a_fresh_ticket_at_once(world):
     assert process.view.ticket == world.store.snapshot.index
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_sleeping_holder_is_offline_then_gone_and_counts_again_when_it_returns(world):
     (await world.connect("a", used_bytes=1)).frozen = True

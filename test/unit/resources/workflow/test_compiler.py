@@ -266,6 +266,7 @@ def test_an_argument_of_a_script_may_be_a_template(start: str) -> None:
     assert parsed(steps(job(f"command: [{start}, '${{{{ input }}}}']"))).problems == ()
 
 
+@pytest.mark.slow
 def test_limits() -> None:
     def chain(count: int) -> str:
         return steps(f"name: s0, {W}", *(f"name: s{n}, {W}, needs: s{n - 1}" for n in range(1, count)))

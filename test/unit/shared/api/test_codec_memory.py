@@ -16,6 +16,8 @@ from cloudless.testing import sanitized
 from cloudless.testing.golden import logs as golden_log
 from cloudless.testing.missing import missing
 
+pytestmark = pytest.mark.slow
+
 SOURCES = sorted((Path(__file__).parents[4] / "cloudless" / "api" / "v1").glob("codec*.c"))
 # The others make large objects, which takes long.
 CHOSEN = "any_fields or entries_with or unusual or threads or what_c or in_C"

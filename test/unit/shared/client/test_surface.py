@@ -55,6 +55,7 @@ def client() -> Client:
     return Client(Context("test", ("127.0.0.1:1",), "test", bundle=BUNDLE, token=TOKEN))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_mypy_accepts_the_manual_and_rejects_wrong_use(tmp_path: Path) -> None:
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/python-client.md").read_text(), re.DOTALL)

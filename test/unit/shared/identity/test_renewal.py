@@ -78,6 +78,7 @@ def test_requested_renewal_happens_within_a_minute(tmp_path):
     run(main, limit_s=1e6)
 
 
+@pytest.mark.slow
 def test_renewal_retries_with_backoff_beyond_expiry(tmp_path):
     async def main(loop):
         rig = Rig(loop, tmp_path)

@@ -120,6 +120,7 @@ def translated(model: Model, path: tuple, key: str, value: object) -> tuple[Tran
     return translation, spelled
 
 
+@pytest.mark.slow
 def test_the_translator_treats_each_field_as_its_table_says():
     """An honoured field is taken in at least one of its places. Any other field always gets its message."""
     taken, honoured, wrong, seen = set(), set(), [], set()

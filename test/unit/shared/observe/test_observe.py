@@ -169,6 +169,7 @@ async def test_slow_clients_do_not_block_scrapes(monkeypatch):
     await server.close()
 
 
+@pytest.mark.slow
 async def test_request_timeout_excludes_metric_collection(monkeypatch):
     async def slowly():
         monkeypatch.setattr(metrics, "_REQUEST_TIMEOUT_S", 60)

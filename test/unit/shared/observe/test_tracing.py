@@ -50,6 +50,7 @@ def spans() -> Iterator[Spans]:
     tracing.switch(None)
 
 
+@pytest.mark.slow
 def test_disabled_tracing_does_not_import_the_sdk() -> None:
     program = """
 import sys

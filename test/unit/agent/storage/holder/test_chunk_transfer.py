@@ -86,6 +86,7 @@ async def pair(tmp_path, monkeypatch):
     await made.server.close()
 
 
+@pytest.mark.slow
 async def test_chunks_are_stored_confirmed_and_read_on_pooled_connections(pair):
     for _ in range(3):
         await pair.client.put("h", NAME, DATA, 5)

@@ -7,6 +7,8 @@ import pytest
 from cloudless.coordinator.rpc.http2.session import MODULE
 from cloudless.testing import sanitized
 
+pytestmark = pytest.mark.slow
+
 SOURCES = [Path(__file__).parents[5] / "coordinator" / "rpc" / "http2" / "http2.c"]
 TESTS = ["test/fuzz/test_fuzz_http2.py", "test/unit/coordinator/rpc/http2/test_session.py"]
 

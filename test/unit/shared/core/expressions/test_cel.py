@@ -21,6 +21,7 @@ def filled(template: Any, **variables: Any) -> Any:
     return evaluation.evaluate(evaluation.value_of(template), FixedContext(variables))
 
 
+@pytest.mark.slow
 def test_generated_expressions_agree_with_the_library() -> None:
     errors = 0
     for text in (generate(CEL, seed) for seed in range(1500)):

@@ -54,6 +54,7 @@ def test_refused_schemas(schema: Any, message: str) -> None:
         schemas.check(schema)
 
 
+@pytest.mark.slow
 def test_exponential_work_is_stopped() -> None:
     parts = {str(n): {"anyOf": [{"$ref": f"#/$defs/{n + 1}"}] * 2} for n in range(40)} | {"40": {"type": "null"}}
     assert "too much work" in str(violation({"$ref": "#/$defs/0", "$defs": parts}, 1))

@@ -56,6 +56,7 @@ def test_too_many_tokens_and_too_many_items_are_incidents():
     assert drive(dag(task("a", each=Each(const(limits.ITEMS_MAX + 1))))).incidents == {"a": "TooManyItems"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ENDLESS)
 def test_an_endless_loop_is_throttled_and_becomes_an_incident(name, monkeypatch):
     monkeypatch.setattr(limits, "STEPS_MAX", 20 if name == "timer" else 3000)
