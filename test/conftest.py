@@ -58,8 +58,8 @@ IN_MEMORY = {
     "integration/test_stored_defaults.py",
     "integration/test_three_coordinators.py",
     "unit/coordinator/backup/*.py",
-    "unit/resources/bucket/test_bucket_api.py",
-    "unit/resources/stepjob/test_step_controller.py",
+    "unit/coordinator/storage/bucket/test_bucket_api.py",
+    "unit/coordinator/workflows/stepjob/test_step_controller.py",
     "integration/test_workflow_api.py",
 }
 SOAK = bool(os.environ.get("SOAK"))

@@ -1,6 +1,6 @@
 """Runs every registered resource kind through storage, gRPC, HTTP and the CLI, against a real coordinator.
 
-A kind provides test/unit/resources/<kind>/sample.yaml with two documents: a resource, and an update of it.
+A kind provides test/unit/coordinator/SUBSYSTEM/KIND/sample.yaml with two documents: a resource, and an update of it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from cloudless.resources import KINDS, Kind
 from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator
 from cloudless.testing.ctl import here
 
-SAMPLES = Path(__file__).parents[1] / "unit" / "resources"
+SAMPLES = Path(__file__).parents[1] / "unit" / "coordinator"
 # Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
 MORE_GOLDEN_LOGS = {"Secret": ("secret_versions", "master_keys"), "Service": ("node_ports",)}
 WITHOUT_WATCH_RPC = {"Policy", "Secret"}
@@ -52,8 +52,8 @@ class Subject:
         servicers = importlib.import_module(f"{self.declared.__package__}.api").SERVICERS
         self.methods = {method.name: (each.service, method) for each in servicers for method in each.methods}
         self._fill = getattr(kind.load("cloudless.ctl.resources", "resource"), kind.name.upper()).stub.fill
-        sample = SAMPLES / kind.singular / "sample.yaml"
-        assert sample.exists(), f"the kind {kind.name} has no sample: write {sample}"
+        sample = next(SAMPLES.glob(f"*/{kind.singular}/sample.yaml"), None)
+        assert sample, f"the kind {kind.name} has no sample: write {SAMPLES}/SUBSYSTEM/{kind.singular}/sample.yaml"
         self.texts = [yaml.safe_dump(document) for document in yaml.safe_load_all(sample.read_text())]
         self.first, self.second = map(self._parsed, self.texts)
         assert self.first.key == self.second.key

@@ -18,7 +18,7 @@ from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine.graph import Definition
 from cloudless.workflow.engine.run import Phase
 
-EXAMPLES = Path(__file__).parents[4] / "config" / "examples" / "workflows"
+EXAMPLES = Path(__file__).parents[5] / "config" / "examples" / "workflows"
 HEADER = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: w, namespace: shop}\nspec:\n"
 W = "worker: {type: t}"
 HOUR_MS = 3_600_000

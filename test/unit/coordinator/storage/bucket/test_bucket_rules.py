@@ -84,7 +84,7 @@ def test_a_workload_that_names_a_bucket_needs_new_agents_and_a_network():
 
 
 def test_the_example():
-    path = Path(__file__).parents[4] / "config" / "examples" / "buckets" / "reports.yaml"
+    path = Path(__file__).parents[5] / "config" / "examples" / "buckets" / "reports.yaml"
     bucket, workload = parse([Source(path.name, path.read_bytes())]).documents
     assert bucket.spec.expiry == (ExpiryRule(after_ms=30 * DAY_MS, uploads_after_ms=7 * DAY_MS),)
     assert workload.spec.bucket == BucketUse(bucket.metadata.name)

@@ -9,7 +9,7 @@ import pytest
 from cloudless.manifest import Source, parse
 from cloudless.manifest.encode import service_manifest, to_yaml
 
-EXAMPLE = Path(__file__).parents[4] / "config" / "examples" / "services" / "web.yaml"
+EXAMPLE = Path(__file__).parents[5] / "config" / "examples" / "services" / "web.yaml"
 HEAD = "apiVersion: cloudless.dev/v1\nkind: Service\nmetadata: {name: web}\nspec:\n"
 PUBLISHED = "{port: 80, nodePort: 8080, nodeOnly: true, nodeAddress: '%s'}"
 

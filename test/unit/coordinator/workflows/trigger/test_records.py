@@ -9,7 +9,7 @@ import pytest
 from cloudless.coordinator.workflows.triggers import records
 from cloudless.coordinator.workflows.triggers.records import BackfillState, Receiver, Reprocess, TimerState
 
-GOLDEN = Path(__file__).parents[3] / "golden" / "trigger-records-1.txt"
+GOLDEN = Path(__file__).parents[4] / "golden" / "trigger-records-1.txt"
 SAMPLES = (
     records.ScheduleState("0 3 * * * UTC", 1, 2, (3, 4), 5, "Missed", "user/ann", 6),
     records.TimerStates({'start cycle "R/PT1H"': TimerState(1, 2, 3), "once": TimerState(4, None)}),

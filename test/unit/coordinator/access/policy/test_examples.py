@@ -11,7 +11,7 @@ from cloudless.core.rules import defaults
 from cloudless.manifest import Source, parse
 from cloudless.manifest.encode import policy_manifest, to_yaml
 
-EXAMPLES = Path(__file__).parents[4] / "config" / "examples"
+EXAMPLES = Path(__file__).parents[5] / "config" / "examples"
 POLICIES = sorted((EXAMPLES / "policies").glob("*.yaml"))
 HARD = """
       resources: {requests: {cpu: 500m, memory: 64Mi}, limits: {cpu: "1", memory: 128Mi}}
