@@ -25,7 +25,7 @@ from cloudless.core.overlay.embedded import Embedding
 Address: TypeAlias = IPv4Address | IPv6Address
 End: TypeAlias = tuple[Address, int]  # address and port
 
-_GET, _DELETE = 0x0101, 0x0102  # of the connection tracking subsystem
+_GET, _DELETE = 0x0101, 0x0102  # message types of ctnetlink
 _TUPLE_ORIG, _TUPLE_REPLY, _TUPLE_IP, _TUPLE_PROTO = 1, 2, 1, 2
 _IP_SRC, _IP_DST, _IP6_SRC, _IP6_DST = 1, 2, 3, 4
 _PROTO_NUM, _PROTO_SRC_PORT, _PROTO_DST_PORT = 1, 2, 3
@@ -40,7 +40,7 @@ class Flow:
 
     sent_to: End
     answered_from: Address
-    sent_from: Address | None = None  # None: it does not matter
+    sent_from: Address | None = None  # None matches any client
 
     def has(self, address: Address) -> bool:
         return address in (self.answered_from, self.sent_to[0], self.sent_from)

@@ -100,7 +100,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
             return grpc.stream_stream_rpc_method_handler(serve, None, handler.response_serializer)
         make = HANDLER_OF[request_streaming, response_streaming]
         served = make(serve, handler.request_deserializer, handler.response_serializer)
-        served.begin = begin  # the same, for a server that needs no coroutine function
+        served.begin = begin  # as `serve`, for a server that accepts a plain function
         return served
 
 

@@ -57,7 +57,7 @@ class Dispatcher:
         self._to_call_last: dict[Callable[[], None], None] = {}  # broadcasts, which follow the per-node notifications
         self._broadcast_done = asyncio.Event()  # pulsed whenever the broadcasts are done
         self._changed_nodes: dict[str, None] = {}  # nodes that changed since the broadcasts began
-        self._map_state = self.store.snapshot.state  # as of the last of those changes
+        self._map_state = self.store.snapshot.state  # the state after the newest node change
         self._call_due = asyncio.Event()
 
     async def run(self) -> None:

@@ -11,7 +11,7 @@ from typing import Any, Final
 from cloudless.core import allowance
 
 VALUES_MAX: Final = 500_000  # each takes up to 100 bytes of memory, for as little as 3 of text
-# As much as the uninterruptible C scanner reads in a few milliseconds.
+# The C scanner cannot be interrupted, and reads this much in a few milliseconds.
 _AT_ONCE_VALUES_MAX: Final = 30_000
 _AT_ONCE_CHARS_MAX: Final = 256 * 2**10
 CHARS_PER_UNIT: Final = 32

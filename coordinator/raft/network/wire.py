@@ -40,7 +40,7 @@ MESSAGE_BYTES_MAX: Final = 32 * 2**20
 ENTRIES_MAX: Final = 65_536  # per message
 TEXT_CHARACTERS_MAX: Final = 4_096  # for human-readable reasons; ids and addresses are far shorter
 _INDEX_MAX: Final = 2**64 - 1
-_RECENT_KEPT: Final = 2  # one that all followers get, and one for a follower that is behind
+_RECENT_KEPT: Final = 2  # one message for the current followers, and one for a lagging follower
 
 _recent: tuple[tuple[m.AppendEntries, bytes], ...] = ()
 

@@ -80,8 +80,8 @@ def exceeded(wanted: ResourceAmounts, capacity: ResourceAmounts) -> tuple[str, .
 
 
 def fragment_of(spec: WorkloadSpec) -> ResourceAmounts:
-    """What one replica reserves: what its containers and sidecars request together, or, where that is more, what one
-    init container requests together with the sidecars that start before it (the rule of Kubernetes).
+    """The reservation of one replica. As in Kubernetes, it is the larger of two sums of requests: that of the
+    containers and sidecars, and that of one init container and the sidecars that start before it.
 
     A container that states only a limit requests that limit, except for pids, where a limit guards against a
     runaway process and says nothing about normal use. Egress is reserved as requested.

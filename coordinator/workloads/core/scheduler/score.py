@@ -44,7 +44,7 @@ _CHEAPNESS: Final[Mapping[DeviceClass, float]] = {
 }
 COST_LABEL: Final = "cloudless.dev/cost"  # set by an administrator: 1 is normal, 0 is free, more is more expensive
 _COST: Final = re.compile(r"[0-9]{1,6}(\.[0-9]{1,6})?")
-RTT_HALF_MS: Final = 50.0  # a round trip of this length makes a node half as near
+RTT_HALF_MS: Final = 50.0  # a round trip of this length halves the nearness score
 SETTLED_MINUTES: Final = 10  # a node that has been ready for this long is half way to full reliability
 
 # The assumed availability of each device class, while a device has little history.
@@ -60,8 +60,8 @@ AVAILABILITY_PERMILLE: Final[Mapping[DeviceClass | None, int]] = {
 HOUR_MS: Final = 3_600_000
 WEEK_HOURS: Final = 168
 _EPOCH_HOUR: Final = 72  # the first of January 1970 was a Thursday
-KNOWN_HOURS: Final = 168  # of observation, after which a device's own record counts as much as its class
-LOSSES_HALF: Final = 4.0  # this many losses, weighed by age, halve a node's reliability
+KNOWN_HOURS: Final = 168  # after this much observation, a device's history weighs as much as its class
+LOSSES_HALF: Final = 4.0  # this many losses, weighted by age, halve a node's reliability
 FAILED_STARTS_HALF: Final = 8.0
 HOURS_AHEAD: Final = 4  # how far ahead a device should be expected to stay online
 # The weight of an observation by its age in hours; it halves every week.

@@ -50,8 +50,8 @@ class _Trial:
     change: str
     path: str = ""
     spec: WorkloadSpec | None = None  # None: unchanged
-    node: Node | None = None  # in place of the one with its id
-    without_pressure: str = ""  # the id of a node without pressure
+    node: Node | None = None  # replaces the node that has the same id
+    without_pressure: str = ""  # the id of a node to treat as free of pressure
 
 
 def would_fit_if(
@@ -272,7 +272,7 @@ def _smaller(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _smaller_in_all(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
-    """Lowers all requests at once, to what is free on the node that lacks the least."""
+    """Lowers all requests at once, to the free capacity of the node that comes closest to fitting."""
     asked = capacity_filters(amounts.fragment_of(spec))
     rows = planner.verdicts.only(*(room.name for room in asked)).tolist()
     said = {verdict.name: verdict for verdict in planner.verdicts}
