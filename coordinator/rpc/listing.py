@@ -116,7 +116,8 @@ def page(
 ) -> Page:
     """One page of rendered items, ordered by key. It has fewer than requested if the items are large.
 
-    A later page is read from the present state, after the last key of the page before: items created or removed meanwhile may or may not appear; all others appear exactly once.
+    A later page is read from the present state, after the last key of the page before. Items created or removed
+    meanwhile may or may not appear; all others appear exactly once.
 
     Raises InvalidArgument (BadPageToken, BadPageSize).
     """

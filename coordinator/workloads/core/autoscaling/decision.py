@@ -10,7 +10,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.autoscaling.behavior import History, rate_limited, stabilized
 from cloudless.coordinator.workloads.core.autoscaling.recommendation import Reading, Recommendation, recommend
 from cloudless.coordinator.workloads.core.records.resources import requested
-from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import ResourceAmounts, running_containers
 from cloudless.resources.autoscaler.model import (
     UNKNOWN,
@@ -95,10 +95,10 @@ def _recommendation(
         return f"workload {record.metadata.name} has no container {metric.container}"
     field = "cpu_millis" if metric.resource == "cpu" else "memory_bytes"
     readings = []
-    for replica in state.replicas_of(record.metadata.namespace, record.metadata.name):
+    for replica in _counted(state, record):
         running = running_containers(state.spec_of(replica) or record.spec)
         containers = [each for each in running if metric.container in ("", each.name)]
-        if replica.stopping or replica.status.phase not in (*_NOT_STARTED, *MEASURED) or not containers:
+        if not containers:
             continue
         requests = [getattr(requested(each), field) for each in containers]
         if metric.utilization and not all(requests):
@@ -111,6 +111,17 @@ def _recommendation(
         readings, replicas=record.spec.replicas, target=target_of(metric), relative=metric.utilization > 0
     )
     return found or f"the {metric.resource} use of no ready replica is known"
+
+
+def _counted(state: State, record: WorkloadRecord) -> list[Replica]:
+    """The live replicas, except those on unreachable nodes that already have a replacement."""
+    reachable: list[Replica] = []
+    unreachable: list[Replica] = []
+    for replica in state.replicas_of(record.metadata.namespace, record.metadata.name):
+        if not replica.stopping and replica.status.phase in (*_NOT_STARTED, *MEASURED):
+            node = state.nodes.get(replica.node_id)
+            (reachable if node is None or node.state is NodeState.READY else unreachable).append(replica)
+    return reachable + unreachable[: max(0, record.spec.replicas - len(reachable))]
 
 
 def _warms_up(replica: Replica, sample: Sample) -> bool:

@@ -108,6 +108,26 @@ def test_decisions_stay_within_bounds_and_give_a_reason():
     assert "no cpu request" in decided(service(cpu_millis=0), 10)[1]
 
 
+@pytest.mark.parametrize(
+    ("is_replaced", "cpu", "count"), [(True, 10, 1), (True, 60, 3), (False, 10, 2), (False, 60, 2)]
+)
+def test_a_replica_on_an_unreachable_node_counts_only_until_it_is_replaced(is_replaced, cpu, count):
+    fabric = Fabric()
+    fabric.join("a")
+    fabric.join("b")
+    fabric.put("web", service(replicas=2))
+    fabric.settle()
+    fabric.apply(c.ReportNode("b", c.NodeState.UNREACHABLE))
+    if is_replaced:
+        fabric.settle()
+        fabric.advance(120_000)
+    assert sorted(r.node_id for r in fabric.replicas("web")) == (["a", "a", "b"] if is_replaced else ["a", "b"])
+    used = {(r.id, "main"): ResourceAmounts(cpu) for r in fabric.replicas("web") if r.node_id == "a"}
+    autoscaler = Autoscaler(Metadata("web", NAMESPACE), AutoscalerSpec("web", 1, 5, (CPU,), scale_down=AT_ONCE))
+    sample = Sample(used, fabric.now_ms + 1)
+    assert decide(fabric.state, autoscaler, sample, History(), monotonic_ms=0).replicas == count
+
+
 def test_the_highest_metric_decides_and_an_unknown_one_prevents_scaling_down():
     three, memory = service(replicas=3), AutoscalerMetric("memory", average="30Mi")
     assert decided(three, 0, memory=40 * MIB, metrics=(CPU, memory)) == (4, "")
