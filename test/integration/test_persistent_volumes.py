@@ -138,7 +138,7 @@ def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -
     described = fabric.ctl("describe", "volume", "full").stdout
     assert all(word in described for word in ("Ready", "n1", "512Mi", "%)"))
 
-    fabric.ctl("volume", "resize", "full", "640Mi")
+    assert "grows it in the background" in fabric.ctl("volume", "resize", "full", "640Mi").stderr
     until(fabric, "growth", lambda: status(fabric, "full")["nodeSizeBytes"] == 640 * MIB)
     assert shell(fabric, "full", "dd if=/dev/zero of=/data/x bs=1M count=8 conv=fsync && echo written") == "written"
     assert "cannot shrink" in fabric.ctl("volume", "resize", "full", "512Mi", check=False).stderr

@@ -87,6 +87,8 @@ def resize(
     request.spec.size_bytes = size_bytes
     app.client.call("Volume", "PutVolume", request, write=True)
     app.print(f"volume/{name} resized to {quantity.format_bytes(size_bytes)}")
+    if record.status.node_id:
+        app.note(f"{record.status.node_id} grows it in the background: see `cloudlessctl describe volume {name}`")
 
 
 _DESCRIBE = "Show the node, size, usage, workloads, snapshots and latest move of volumes."
