@@ -25,7 +25,7 @@ class Directory:
         self.own_enroll: tuple[str, ...] = ()
         self.own_member = ""  # empty: no member listener
         self._state = state
-        self._seen: Any = None  # the map of coordinators that the answers below were read from
+        self._seen: Any = None  # the coordinator map from which the cached results below were computed
         self._others: tuple[Coordinator, ...] = ()
         self._api: tuple[str, ...] = ()
         self._enroll: tuple[str, ...] = ()
@@ -36,17 +36,17 @@ class Directory:
         self._seen = None
 
     def api_addresses(self) -> tuple[str, ...]:
-        """host:port of the mTLS listeners of all coordinators, this one's first, the others' by id."""
+        """The host:port of each coordinator's mTLS listener: this coordinator first, then the others by id."""
         self._look()
         return self._api
 
     def enroll_addresses(self) -> tuple[str, ...]:
-        """host:port of the enrolment listeners of all coordinators, this one's first, the others' by id."""
+        """The host:port of each coordinator's enrolment listener: this coordinator first, then the others by id."""
         self._look()
         return self._enroll
 
     def others(self) -> tuple[Coordinator, ...]:
-        """The other coordinators that are not removed, by id. One that has not announced itself has no addresses."""
+        """The other coordinators that are not removed, by id. Each has no addresses until it announces itself."""
         self._look()
         return self._others
 

@@ -1,6 +1,6 @@
 """Makes this coordinator follow the replicated phase of a CA rotation.
 
-Each round compares the state with the CA's directory, so a restart or a change of leader at any point resumes.
+Each round compares the state with the CA's directory, so the rotation resumes after any restart or leader change.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ class RotationFollower:
         directory, authority = self._ca_directory, self.authority
         await self._obtain(wanted.root(wanted.signing))
         if ca_files.as_stored(wanted) != authority.rotation:
-            # Before the phase is written, so that a crash cannot leave aborted keys for the next rotation to reuse.
+            # Discard before writing the phase, so that a crash cannot leave aborted keys for the next rotation.
             await asyncio.to_thread(ca_files.discard_unused, directory, wanted)
             await asyncio.to_thread(ca_files.write_rotation, directory, wanted)
         authority.take(await asyncio.to_thread(CertificateAuthority.load, directory, self.clock))
@@ -105,7 +105,7 @@ class RotationFollower:
         log.info("authority.phase_followed", phase=wanted.phase, signing=wanted.signing)
 
     async def _obtain(self, root: AuthorityRoot) -> None:
-        """Fetches the keys of `root` from the other coordinators, unless they are here."""
+        """Fetches the keys of `root` from the other coordinators, unless they are already stored locally."""
         if await asyncio.to_thread(ca_files.holds, self._ca_directory, root):
             return
         request = member_pb2.FetchIdentityRequest()
@@ -127,7 +127,7 @@ class RotationFollower:
         )
 
     async def _renew_admin_context(self, path: Path) -> None:
-        """Keeps key and expiry time. The old certificate is recorded, because copies of the file may have it."""
+        """Keeps the key and expiry time. Records the old certificate, because copies of the file may still use it."""
         authority = self.authority
         try:
             stored = await asyncio.to_thread(contexts.load, path)

@@ -1,8 +1,8 @@
-"""Detects a data directory that is a clone of a running coordinator's, or an outdated copy of its own.
+"""Detects a data directory that was cloned from a running coordinator or reverted to an outdated copy.
 
 A machine that was cloned or reverted to a snapshot has a member's id, but not the votes and entries that the member has
-acknowledged since. Two processes with one id count as one voter, and an outdated log lacks entries that the others
-believe it has. Either can lose acknowledged writes.
+acknowledged since. Two processes with one id count as one voter, and an outdated log lacks entries that the other
+members count on. Either can lose acknowledged writes.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ async def refuse_second(config: CoordinatorConfig) -> None:
     """Probes this coordinator's last addresses. Call it before binding, so that any response comes from another
     process.
 
-    Raises FailedPrecondition (CoordinatorIdInUse) if that has this id; Corrupt (CaDamaged).
+    Raises FailedPrecondition (CoordinatorIdInUse) if that process has this coordinator's id; Corrupt (CaDamaged).
     """
     with contextlib.suppress(TimeoutError):  # DNS may not work yet after a power failure
         async with asyncio.timeout(_PATIENCE_S):

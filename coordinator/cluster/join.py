@@ -52,7 +52,7 @@ from cloudless.identity.tokens import TokenClaims, TokenSigner, peek
 
 DONE_FILE: Final = "bootstrap.done"
 AUTHORITY: Final = "ca"
-# Read first: `ca_files.promote` copies them over the others, and removes them afterwards.
+# Read these files first: `ca_files.promote` copies them over the current files, then removes them.
 _OF_ROTATION: Final = tuple(
     f"{AUTHORITY}/{name}" for name in (ca_files.NEXT_ROOT_KEY, ca_files.NEXT_ISSUING_KEY, ca_files.ROTATION)
 )
@@ -107,7 +107,7 @@ def check_id(config: CoordinatorConfig) -> None:
 
 
 def claim_id(config: CoordinatorConfig) -> None:
-    """Records which coordinator owns the data directory. One from before ids were stored gets the configured id.
+    """Records which coordinator owns the data directory. A directory without a stored id gets the configured id.
     Idempotent."""
     path = directory(config) / _ID_FILE
     if not path.exists():
@@ -160,7 +160,7 @@ def completed(config: CoordinatorConfig) -> None:
 
 
 def remember_others(config: CoordinatorConfig, addresses: Sequence[str]) -> None:
-    """Keeps the addresses (host:port) of the others' mTLS listeners for the next start. Blocks. Raises OSError."""
+    """Keeps the addresses (host:port) of the peers' mTLS listeners for the next start. Blocks. Raises OSError."""
     write_private(directory(config) / _OTHERS_FILE, json.dumps(list(addresses)).encode())
 
 
@@ -213,7 +213,7 @@ async def join_if_asked(config: CoordinatorConfig, clock: Clock, *, jitter: Call
 async def _admission(
     config: CoordinatorConfig, clock: Clock, jitter: Callable[[], float]
 ) -> tuple[JoinPlan, Credentials]:
-    """Exchanges the token for a join plan and credentials, or returns those from an earlier attempt."""
+    """Exchanges the token for a join plan and credentials, or reuses the result of an earlier attempt."""
     member_dir = directory(config)
     known_plan, known_credentials = under_way(config), _stored_credentials(member_dir, clock)
     if known_plan is not None and known_credentials is not None:
@@ -223,7 +223,7 @@ async def _admission(
     credentials, plan = await _retry(
         "join.not_admitted_yet", lambda: _ask_to_join(config, token, claims), of=config.id, jitter=jitter
     )
-    claim_id(config)  # only now, so that a start with a wrong id can be corrected
+    claim_id(config)  # claimed only now, so that a start with a wrong id can be corrected
     credentials.save(member_dir)
     document = {"coordinators": plan.coordinators, "root_sha256": plan.root_sha256}
     write_private(member_dir / _PLAN_FILE, json.dumps(document).encode())
@@ -252,7 +252,7 @@ def _unreadable(config: CoordinatorConfig, error: OSError | ValueError) -> Inval
     path = config.join_token_file
     cause = error.strerror if isinstance(error, OSError) else "it is not a text file"
     remedy = "write the token from `cloudlessctl cluster add` into it"
-    if isinstance(error, FileNotFoundError):  # a used token is deleted, so a lost disk looks like this
+    if isinstance(error, FileNotFoundError):  # a used token is deleted, so a lost disk also causes this error
         remedy += "; if this was a member that lost its disk, `cloudlessctl cluster remove` it first, and use a new id"
     elif isinstance(error, PermissionError):
         remedy = f"give it the owner of the data directory: chown --reference={config.data_dir} {path}"
@@ -364,7 +364,7 @@ async def become_learner(
     member_address: str,
     jitter: Callable[[], float],
 ) -> None:
-    """Asks the other coordinators to add this one as a learner, until one confirms it.
+    """Asks the other coordinators to add this coordinator as a learner, until any of them confirms.
 
     Raises their permanent errors: Unauthenticated (CoordinatorRemoved), PermissionDenied, FailedPrecondition.
     """
@@ -397,10 +397,10 @@ async def find_others(addresses: Sequence[str], credentials: Credentials, *, mem
 
 
 async def check_not_left_behind(addresses: Iterable[str], credentials: Credentials) -> None:
-    """Asks each of these coordinators (host:port) whether this one is still a member, ignoring those that do not
-    respond.
+    """Asks each of these coordinators (host:port) whether this coordinator is still a member. Ignores unresponsive
+    peers.
 
-    Raises FailedPrecondition (MemberRemoved) when one of them says that it was removed.
+    Raises FailedPrecondition (MemberRemoved) if any peer reports that this coordinator was removed.
     """
     for refusal in await asyncio.gather(*(_refusal(address, credentials) for address in addresses)):
         if refusal is not None and refusal.reason == "CoordinatorRemoved":

@@ -1,6 +1,6 @@
 """Reads the external root key of secrets from a file, the environment, a passphrase or a command.
 
-No error repeats what a source returned, or a setting that may be a pasted key.
+No error message quotes a source's output, or a setting that may be a pasted key.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def _read_file(path: Path, data_dir: Path) -> bytes:
 
 
 async def _run(argv: list[str], trust_domain: str) -> bytes:
-    """The command's stdout. Its stderr is the coordinator's, so that it never reaches an API response."""
+    """The command's stdout. Its stderr goes to the coordinator's stderr, and never into an API response."""
     process = await asyncio.create_subprocess_exec(
         *argv,
         stdin=asyncio.subprocess.DEVNULL,

@@ -1,4 +1,4 @@
-"""Holds this coordinator's root keys in memory, and loads those that the replicated state requires.
+"""Holds this coordinator's root keys in memory, and loads the keys that the replicated state requires.
 
 A key is accepted only if it yields the check value in the state, so a wrong key never encrypts anything.
 """
@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 
 
 class Keyring:
-    """`derive` derives from the join token key. Event loop only."""
+    """The `derive` argument derives keys from the join token key. Event loop only."""
 
     def __init__(self, config: CoordinatorConfig, state: Callable[[], State], derive: Callable[[str], bytes]) -> None:
         self._config = config
@@ -71,7 +71,7 @@ class Keyring:
         return ""
 
     def derive(self, purpose: str, master_key: int | None = None) -> bytes:
-        """32 bytes from the root key of this master key, by default the newest. Raises Unavailable
+        """Derives 32 bytes from the root key of `master_key` (default: the newest). Raises Unavailable
         (MasterKeyUnavailable), which makes a client try another coordinator."""
         keys = self._keys
         if master_key is not None:
@@ -92,7 +92,7 @@ class Keyring:
         return derived
 
     async def candidate(self) -> ExternalKey:
-        """The key that `master_key.source` gives now: one of the fabric's, or a new one. Raises FailedPrecondition."""
+        """The current key from `master_key.source`, which may be new to the fabric. Raises FailedPrecondition."""
         source = self._config.master_key.source
         if not source:
             raise FailedPrecondition(
@@ -127,7 +127,7 @@ class Keyring:
         return ""
 
     async def refresh(self) -> bool:
-        """Loads the missing keys, and forgets those that the fabric no longer uses. Returns whether none is missing."""
+        """Loads the missing keys, and drops keys that the fabric no longer uses. Returns whether none is missing."""
         keys = self._keys
         used = {key.check for key in (*keys.external, keys.candidate) if key is not None}
         if not self._loaded.keys() <= used:

@@ -1,6 +1,6 @@
 """Records the keys and roots of members' certificates in the log.
 
-A rotation needs them to find what depends on the old root, and to recognise a member that returns after it was retired.
+A rotation uses them to find the dependents of the old root, and to recognise members that return after its retirement.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class CertificateRecorder:
                 self._pending[record] = None
 
     async def flush(self) -> None:
-        """Raises what `Store.propose` raises; the certificates then stay pending."""
+        """Raises the errors of `Store.propose`; the certificates then stay pending."""
         while batch := tuple(islice(self._pending, BATCH_MAX)):
             await self._store.propose(RecordCertificates(batch), actor=_ACTOR)
             for record in batch:

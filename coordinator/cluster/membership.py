@@ -18,7 +18,7 @@ from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.identity.credentials import Credentials
 
-# Without a leader for this long, a coordinator asks the others why.
+# After this long without a leader, a coordinator contacts its peers to find the cause.
 _ALONE_MS: Final = 1_500
 _LOOK_INTERVAL_S: Final = 0.5
 _NOTE_RETRY_MS: Final = 60_000
@@ -55,7 +55,7 @@ async def keep(
                 member_address=directory.own_member,
                 jitter=jitter,
             )
-        await presence.wait_ready()  # its own log then lists it as a member
+        await presence.wait_ready()  # the local log then lists this coordinator as a member
         await asyncio.to_thread(join.remember_others, config, elsewhere() or plan.coordinators)
         join.completed(config)
     kept = join.remembered_others(config)
@@ -85,8 +85,8 @@ async def examine(
     credentials: Callable[[], Credentials],
     jitter: Callable[[], float],
 ) -> None:
-    """Periodically asks each other coordinator whether this one is still a member, until cancelled. Knowing a leader
-    does not prove that: it may have restarted together with other members that a restore has left behind.
+    """Periodically asks each other coordinator whether this one is still a member, until cancelled. A known leader is
+    no proof: this coordinator may have restarted together with other members that a restore left behind.
 
     `status` returns the engine's current status; the other arguments are as for `keep`. Raises as
     `join.check_not_left_behind` and `clone_detection.refuse_older`.

@@ -23,7 +23,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 
 READY = Gauge("cloudless_coordinator_ready", "1 while this coordinator has caught up and knows a leader.")
 
-LEADERLESS_MS: Final = 3_000  # an election is no reason to send clients away
+LEADERLESS_MS: Final = 3_000  # clients are still served during an election of up to this length
 _LOOK_INTERVAL_S: Final = 0.1
 _ANNOUNCE_RETRY_MS: Final = 1_000
 _FATAL: Final = frozenset({"CoordinatorRemoved", "CoordinatorTooOld"})
@@ -58,7 +58,7 @@ class Readiness:
 
     @property
     def leaderless_ms(self) -> int:
-        """How long no leader has been known; 0 while one is."""
+        """The time since a leader was last known; 0 while there is a leader."""
         return 0 if self._store.leader_id else self._clock.monotonic_ms() - self._leader_seen_at_ms
 
     async def wait_ready(self) -> None:
@@ -66,8 +66,8 @@ class Readiness:
         await self._first.wait()
 
     async def run(self) -> None:
-        """Runs until cancelled. Raises FailedPrecondition: WrongTrustDomain (the log is of another fabric),
-        CoordinatorTooOld (the log may hold what this version does not understand), CoordinatorRemoved."""
+        """Runs until cancelled. Raises FailedPrecondition: WrongTrustDomain (the log belongs to another fabric),
+        CoordinatorTooOld (the log may hold entries that this version does not understand), CoordinatorRemoved."""
         await self._catch_up()
         await self._announce()  # before readiness, so that a caller that waited for it sees no further startup write
         await self._set(True)

@@ -33,7 +33,7 @@ log = structlog.get_logger(__name__)
 @dataclass(frozen=True, slots=True)
 class Refusal:
     """`who`: the certificate's SPIFFE id, or empty. `peer`: the remote address. `reason` is CamelCase. `before`: how
-    many rejections were suppressed since the last recorded one."""
+    many rejections were suppressed since the last recorded rejection."""
 
     peer: str
     who: str
@@ -48,13 +48,13 @@ class MemberRefusals:
     def __init__(self, coordinator_id: str, clock: Clock) -> None:
         self._coordinator_id = coordinator_id
         self._clock = clock
-        self._recorded_at_ms: deque[int] = deque(maxlen=EVENTS_PER_MINUTE_MAX)  # monotonic
+        self._recorded_at_ms: deque[int] = deque(maxlen=EVENTS_PER_MINUTE_MAX)  # monotonic times
         self._repeated: dict[tuple[str, str, str], int] = {}  # when each (host, identity, reason) was last recorded
         self._suppressed = 0
         self._waiting: asyncio.Queue[Refusal] = asyncio.Queue(EVENTS_PER_MINUTE_MAX)
 
     def refused(self, *, peer: str, who: str, reason: str, detail: str) -> None:
-        """Counts a rejection and records it, unless the same one, or too many, were recorded in the last minute."""
+        """Counts a rejection and records it, unless the last minute had an identical event or too many events."""
         REFUSED.labels(reason).inc()
         now_ms = self._clock.monotonic_ms()
         times = self._recorded_at_ms

@@ -67,7 +67,7 @@ class EngineStatus:
 
 
 class StateHost(Protocol):
-    """The state that an engine feeds; `store.Store` is one. All methods belong to the event loop."""
+    """The state that an engine feeds; `store.Store` implements it. All methods belong to the event loop."""
 
     @property
     def applied_index(self) -> int: ...
@@ -119,8 +119,8 @@ class ConsensusEngine(Protocol):
     exactly once per process, on the event loop."""
 
     def propose(self, data: bytes, *, term: int | None = None) -> Awaitable[Committed]:
-        """Proposes an entry; await the result at once. It completes when the entry is committed and applied on this
-        member. A follower forwards the entry to the leader.
+        """Proposes an entry; the caller must await the result at once. It completes when the entry is committed and
+        applied on this member. A follower forwards the entry to the leader.
 
         `term` fences the leader's own work: the entry is committed only if this member is still leader of that term.
         Otherwise the call raises FailedPrecondition (LeadershipLost), and the entry is never committed.
@@ -165,8 +165,8 @@ class ConsensusEngine(Protocol):
         ...
 
     async def close(self) -> None:
-        """Stops accepting proposals, finishes those it can, transfers leadership if it is leader, and releases its
-        resources."""
+        """Stops accepting proposals, finishes pending proposals where possible, transfers any leadership, and releases
+        its resources."""
         ...
 
 
@@ -175,7 +175,7 @@ class Purgeable(Protocol):
     """An engine that can remove old entries and snapshots ahead of time. `Store.purge` drives it."""
 
     def begin_purge(self) -> None:
-        """Stores later entries separately from earlier ones, so that those can be removed."""
+        """Stores later entries separately, so that the earlier entries can be removed."""
         ...
 
     async def finish_purge(self, index: int) -> tuple[str, ...]:
@@ -201,11 +201,11 @@ class Membership(Protocol):
     async def promote(self, member: str) -> None: ...
     async def remove(self, member: str) -> None: ...
     async def check_removal(self, member: str) -> None:
-        """Raises what `remove` would raise now; changes nothing."""
+        """Raises the error that `remove` would raise now, without changing anything."""
         ...
 
     async def transfer(self, member: str = "") -> str:
-        """Transfers leadership to `member`, or by default to the most up-to-date one. Returns the new leader."""
+        """Transfers leadership to `member`, or by default to the most up-to-date member. Returns the new leader."""
         ...
 
 

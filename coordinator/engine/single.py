@@ -62,7 +62,7 @@ INLINE_SYNC_S = 0.0005
 INLINE_ENTRIES_MAX = 8
 INLINE_BYTES_MAX = 32 * 2**10
 
-APPLY_SLICE_S = 0.005  # then applying yields to the event loop
+APPLY_SLICE_S = 0.005  # applying yields to the event loop after this long
 
 
 @dataclass(slots=True)
@@ -94,8 +94,7 @@ async def open_single(parts: EngineDependencies, host: StateHost) -> SingleEngin
 class SingleEngine:
     """The only member: see `interface.ConsensusEngine`. Every start begins a new term, and it leads from the start.
 
-    Whatever is proposed while one group is being synced makes up the next group. Proposals of one caller keep their
-    order.
+    Proposals that arrive while one group is being synced form the next group. Proposals of one caller keep their order.
     """
 
     def __init__(self, parts: EngineDependencies, host: StateHost, storage: Storage) -> None:
@@ -115,7 +114,7 @@ class SingleEngine:
         self._commit_index = self._wal.last_index
         self._held_entries = 0
         self._held_bytes = 0
-        self._flushing = False  # a flush is scheduled or under way
+        self._flushing = False  # a flush is scheduled or in progress
         self._applying = False
         self._pace = SyncPolicy(INLINE_SYNC_S)
         self._idle: asyncio.Event = asyncio.Event()

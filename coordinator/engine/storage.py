@@ -24,7 +24,7 @@ class Storage:
 
     wal: Log
     snapshots: Snapshots
-    start: StoredSnapshot | None  # the snapshot that the host was given, without its body; None: there was none
+    start: StoredSnapshot | None  # the snapshot loaded into the host, without its body; None if there was none
 
     @classmethod
     def open(
@@ -36,7 +36,7 @@ class Storage:
         check: Callable[[StoredSnapshot | None, Sequence[LogEntry]], None] | None = None,
         installs: bool = False,
     ) -> Storage:
-        """Opens both, and loads the newest good snapshot into the host; replays nothing.
+        """Opens the log and the snapshots, and loads the newest valid snapshot into the host; replays nothing.
 
         `notice` is called for each of the engine's internal entries in the log, in order. `check` gets the snapshot and
         those entries before anything is changed, and its errors propagate. `installs`: snapshots may come from other
@@ -110,8 +110,8 @@ def _is_behind(content: LogContent, start: StoredSnapshot, *, installs: bool) ->
 
     A conflicting entry at the snapshot's index was never committed, nor was any after it. It may have a later term
     (figure 3.7 of the dissertation). In that case the snapshot's entry was committed in a still later term, by a leader
-    that lacked the conflicting one, so this member saw a term above all in its log before it accepted the snapshot. If
-    it did not, the snapshot and the log have different histories.
+    that lacked the conflicting entry. This member then saw a term above every term in its log before it accepted the
+    snapshot. If it saw no such term, the snapshot and the log have different histories.
     """
     index = content.index
     if start.index > index.last_index:

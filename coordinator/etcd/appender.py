@@ -1,6 +1,6 @@
 """Appends to the log in etcd, with one compare-and-swap transaction on the log head at a time.
 
-Entries that are proposed during a transaction are batched into the next one.
+Entries that are proposed during a transaction are batched into the next transaction.
 """
 
 from __future__ import annotations
@@ -168,9 +168,9 @@ class Appender:
         self._queue.extendleft(reversed(group))
 
     async def _written_at(self, head: Head, value: bytes) -> int:
-        """Returns the revision that appended `value` after `head`, or 0 if it was not and never will be appended.
-        Called after an error, because etcd applies the write that exceeds its quota and then reports "no space". Raises
-        Unavailable if the outcome can no longer be determined."""
+        """Returns the revision that appended `value` after `head`, or 0 if `value` will never be appended. Called after
+        an error, because etcd applies the write that exceeds its quota and then reports "no space". Raises Unavailable
+        if the outcome can no longer be determined."""
         key = self._keys.entries(head.index + 1)
         answer = await self._client.range(self._keys.head)
         if (answer.kvs[0].mod_revision if answer.kvs else 0) == head.revision:

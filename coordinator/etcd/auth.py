@@ -13,7 +13,7 @@ from cloudless.coordinator.etcd.api import rpc_pb2 as pb
 from cloudless.coordinator.etcd.api import rpc_pb2_grpc
 from cloudless.errors import InvalidArgument, Unavailable
 
-stubs: Any = rpc_pb2_grpc  # generated without annotations
+stubs: Any = rpc_pb2_grpc  # the generated stubs have no type annotations
 Metadata = tuple[tuple[str, str], ...]
 
 # The token expired, the etcd member restarted, permissions changed, or authentication was just enabled.
@@ -27,7 +27,7 @@ class Authenticator:
     """The authentication state of one client. Does nothing without a user name."""
 
     def __init__(self, username: str, password_file: Path) -> None:
-        """Raises InvalidArgument (BadSetting) if only one of the two is set, or the file cannot be read."""
+        """Raises InvalidArgument (BadSetting) if only one argument is set, or the password file is unreadable."""
         if bool(username) != (password_file != Path()):
             raise InvalidArgument(
                 "store.etcd.username and password_file must be set together",

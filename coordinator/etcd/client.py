@@ -34,7 +34,7 @@ from cloudless.errors import (
 )
 from cloudless.identity.channel import write_to
 
-stubs: Any = rpc_pb2_grpc  # generated without annotations
+stubs: Any = rpc_pb2_grpc  # the generated stubs have no type annotations
 log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
@@ -252,7 +252,7 @@ class EtcdClient:
 
     def _avoid(self, endpoint: str) -> None:
         """Moves the next call and the watches to another endpoint; watches would hang for a long time on a frozen or
-        partitioned member. If several calls fail at one endpoint, only the first advances it."""
+        partitioned member. If several calls fail at one endpoint, only the first failure switches."""
         if endpoint == self.endpoint:
             self._at += 1
         for call in [call for call, at in self._watches.items() if at == endpoint]:
@@ -261,8 +261,8 @@ class EtcdClient:
         self._renew()
 
     def _renew(self) -> None:
-        """Reloads renewed certificates. An open connection keeps its original ones, but a reconnect would fail once
-        they have expired."""
+        """Reloads renewed certificates. An open connection keeps its original certificates, but a reconnect would fail
+        once they have expired."""
         try:
             pems = _read(self._tls)
         except InvalidArgument as error:

@@ -19,7 +19,7 @@ from cloudless.errors import CloudlessError, Compacted, PermissionDenied
 log = structlog.get_logger(__name__)
 
 HISTORY_S: Final = 300.0
-SNAPSHOTS_MAX: Final = 3  # most snapshots kept in etcd's history
+SNAPSHOTS_MAX: Final = 3  # maximum snapshots kept in etcd's history
 
 
 class Compactor:

@@ -2,8 +2,8 @@
 
 The key `PREFIX fabric` identifies the log's owner. The coordinator keeps its applied index in a local file, so that its
 next start detects an etcd that was emptied or rolled back. After a rollback, the fabric continues at an index far above
-any that agents and clients have seen, as it does after a restore (ADR 0012). A restored backup becomes the start of an
-empty log.
+any index that agents and clients have seen, as it does after a restore (ADR 0012). A restored backup becomes the start
+of an empty log.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """The engine for an existing etcd (3.4 or later), which stores the log, its snapshots and the leader key.
 
 Any member can append, with a compare-and-swap transaction on the log head; entries proposed meanwhile are batched into
-the next one. Every member follows the log with a watch and applies it. The local disk holds only the applied index
-(`consistency_check`) and the on-disk tables (`table_parts`). The log depends on etcd's quorum, not on the number of
-coordinators.
+the next transaction. Every member follows the log with a watch and applies it. The local disk holds only the applied
+index (`consistency_check`) and the on-disk tables (`table_parts`). The log depends on etcd's quorum, not on the number
+of coordinators.
 """
 
 from __future__ import annotations
@@ -57,8 +57,8 @@ async def open_etcd(
     """An `OpenEngine`. The engine takes ownership of `client`, which is created from the settings if not given. The log
     must belong to `fabric`; None skips that check.
 
-    Raises Unavailable when etcd does not answer, Corrupt for keys that are not the engine's, InvalidArgument, and what
-    `consistency_check.check_consistency` raises.
+    Raises Unavailable when etcd does not answer, Corrupt for keys that are not the engine's, InvalidArgument, and the
+    errors of `consistency_check.check_consistency`.
     """
     client = client or EtcdClient(parts.config.etcd)
     try:

@@ -21,9 +21,9 @@ from typing import Final
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import Corrupt, InvalidArgument
 
-# etcd refuses requests of more than 1.5 MiB unless told otherwise (--max-request-bytes).
-APPEND_BYTES_MAX: Final = 1024 * 1024  # per batch of entries
-ENTRY_BYTES_MAX: Final = (1536 - 32) * 1024  # per entry: a value of 1 MiB with its keys and metadata
+# etcd refuses requests of more than 1.5 MiB by default (--max-request-bytes).
+APPEND_BYTES_MAX: Final = 1024 * 1024  # limit per batch of entries
+ENTRY_BYTES_MAX: Final = (1536 - 32) * 1024  # limit per entry: a value of 1 MiB with its keys and metadata
 PART_BYTES: Final = 1024 * 1024
 _HEAD: Final = struct.Struct("<QII")  # term, number of entries, CRC-32 of the rest
 
@@ -50,8 +50,8 @@ class Head:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotPointer:
-    """`tables_*` describe the table file. Without one they are 0, and are omitted from the JSON so that earlier
-    releases can read it."""
+    """`tables_*` describe the table file. Without a table file they are 0, and are omitted from the JSON so that
+    earlier releases can read it."""
 
     index: int
     term: int

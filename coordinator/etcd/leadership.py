@@ -27,7 +27,7 @@ log = structlog.get_logger(__name__)
 
 _SAFETY: Final = 0.9
 _RETRY_S: Final = 0.5
-_CATCH_UP_S: Final = 30.0  # after this, let another member try
+_CATCH_UP_S: Final = 30.0  # timeout for catching up, after which another member may campaign
 
 
 class Leadership:
@@ -59,9 +59,9 @@ class Leadership:
         self.term = 0  # the term in which this member leads, or 0
         self.holder = ""  # the last observed holder of the key
         self.holder_term = 0
-        self._seen_revision = 0  # etcd revision of that observation
+        self._seen_revision = 0  # the etcd revision at which `holder` was observed
         self._throttled_log = ThrottledLogger()
-        self._last_holder = ""  # kept while the key is vacant
+        self._last_holder = ""  # the last holder; kept while the key is vacant
 
     @property
     def leading(self) -> bool:

@@ -107,7 +107,7 @@ class LogFollower:
 
     async def _check_head(self) -> None:
         """Raises Corrupt if etcd was rolled back. This member would otherwise wait forever with an invalid state."""
-        # Read these before the request; more entries may be applied before the response arrives.
+        # Read both values before the request; more entries may be applied before the response arrives.
         applied, revision = self.host.applied_index, self._revision
         answer = await self.client.range(self.keys.head)
         head = Head.decode(answer.kvs[0].value, answer.kvs[0].mod_revision) if answer.kvs else Head()
@@ -233,7 +233,7 @@ class LogFollower:
             self.accept(entries)
 
     def advance(self, head: Head) -> None:
-        """Records a head that was seen in etcd, unless a newer one is known."""
+        """Records a head that was seen in etcd, unless a newer head is known."""
         if head.revision > self.head.revision:
             self.head = head
             COMMIT_INDEX.value = head.index

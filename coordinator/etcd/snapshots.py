@@ -56,7 +56,7 @@ async def store_snapshot(
     if not answer.succeeded:
         raise _superseded()
     removed = answer.responses[1].response_delete_range.deleted if last_dropped.kvs else 0
-    await client.delete(keys.snapshots, keys.parts(pointer))  # older ones sort before it
+    await client.delete(keys.snapshots, keys.parts(pointer))  # older snapshots sort before this snapshot's keys
     return len(snapshot.body), int(removed), int(answer.header.revision)
 
 

@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 
 OMITTED = Gauge("cloudless_etcd_tables_omitted", "1 if the on-disk tables were too large for the last snapshot.")
 
-_PIECE_BYTES: Final = PART_BYTES - 2**16  # leaves room for data that compression makes longer
+_PIECE_BYTES: Final = PART_BYTES - 2**16  # allows for data that grows when compressed
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class TableTransfer:
 
     @asynccontextmanager
     async def copied(self) -> AsyncIterator[TableCopy | None]:
-        """None: there are no tables, or they are too large. Raises as `Tables.copy` does."""
+        """The copy is None if there are no tables or they are too large. Raises the errors of `Tables.copy`."""
         size = await self.tables.read(View.used_bytes)
         OMITTED.set(size > self.bytes_max)
         if size > self.bytes_max:
@@ -69,7 +69,7 @@ class TableTransfer:
             yield await self.run_blocking(functools.partial(_compressed, copy, offset))
 
     async def fetch(self, client: EtcdClient, keys: Keys, pointer: SnapshotPointer, *, revision: int) -> None:
-        """Installs the snapshot's tables, unless it has none or the local ones are at least as new. Raises Compacted,
+        """Installs the snapshot's tables, unless it has none or the local tables are at least as new. Raises Compacted,
         Corrupt, DiskFull, Unavailable."""
         tables = self.tables
         if pointer.tables_index <= tables.file.index:

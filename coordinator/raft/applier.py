@@ -22,7 +22,7 @@ from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Internal
 
-SLICE_S: Final = 0.005  # then the applier yields to the event loop
+SLICE_S: Final = 0.005  # the applier yields to the event loop after this long
 READ_ENTRIES: Final = 1024
 _LOOK_AT_CLOCK: Final = 16  # entries applied between two clock checks
 
@@ -50,7 +50,7 @@ class Applier:
     def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self.index = self.host.applied_index
-        self._term = 0  # of the last entry that this process applied
+        self._term = 0  # the term of the last entry that this process applied
         self._commit_index = self.index
         self._fetched: deque[LogEntry] = deque()  # entries read from the log because the cache evicted them
         self._scheduled = False
@@ -60,7 +60,7 @@ class Applier:
         self._free.set()
 
     def committed(self, index: int) -> None:
-        """Entries up to this one may be applied, in the next `run`."""
+        """Allows the next `run` to apply the entries up to this index."""
         self._commit_index = index
         COMMIT_INDEX.value = index
 

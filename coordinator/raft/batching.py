@@ -1,7 +1,7 @@
 """Batches individual proposals for group commit.
 
 Even the smallest batch costs a driver turn, a write, a sync and a response from each member. On a busy event loop,
-callers arrive a few at a time, so a batch waits, up to a limit, while the loop has other work and proposals keep
+callers arrive a few at a time. A batch then waits, up to a limit, while the loop has other work and proposals keep
 arriving. On an idle loop it waits for one iteration, or a little longer after a large batch, whose callers are probably
 about to return. A single writer always waits for just one iteration, however long that takes: on a slow machine, no
 iteration is fast enough to look idle.
@@ -16,8 +16,8 @@ from typing import Final
 WAIT_S_MAX: Final = 0.010
 QUIET_S: Final = 0.002  # this long without a new proposal means that the loop is busy with other work
 BUSY_S: Final = 0.00003  # a loop iteration that did any work takes longer than this
-# Idle iterations that a batch waits: PATIENCE per proposal of the previous batch beyond the first, up to PATIENCE_MAX
-# (about 0.2 ms).
+# A batch waits this many idle iterations for each proposal of the previous batch, not counting the first. The total is
+# at most PATIENCE_MAX (about 0.2 ms).
 PATIENCE: Final = 4
 PATIENCE_MAX: Final = 40
 # A batch of this size is sent at once if none is in flight, so that the peers process it while the next one fills.

@@ -8,7 +8,7 @@
         24        the table file, then the snapshot file (`wal.snapshots`), which has its own checksum
 
 The table file is a copy made for the transfer, so it is at least as new as the snapshot. Until the first row exists,
-the snapshot file is sent alone. Members of earlier releases, in whose presence no row is written, understand that.
+the snapshot file is sent alone. Earlier releases accept that form, and no row is written while a member runs one.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _HEAD: Final = struct.Struct("<8sIIQ")
 
 @dataclass(frozen=True, slots=True)
 class OutgoingBundle:
-    """The transfer of one snapshot. `tables` None: the snapshot file alone."""
+    """The transfer of one snapshot. If `tables` is None, only the snapshot file is sent."""
 
     snapshots: Snapshots
     index: int
@@ -39,7 +39,7 @@ class OutgoingBundle:
         return self.snapshots.file_size(self.index) + (_HEAD.size + self.tables.size_bytes if self.tables else 0)
 
     def read(self, offset: int, length: int) -> bytes:
-        """Up to `length` bytes, and at offset 0 the whole head. Blocks. Raises OSError."""
+        """Reads up to `length` bytes; at offset 0, always the whole head. Blocks. Raises OSError."""
         tables = self.tables
         if tables is None:
             return self.snapshots.read_part(self.index, offset, length)

@@ -15,8 +15,8 @@ _SPARE_PLACES = 4096
 
 
 class RecentEntries:
-    """A contiguous suffix of the log, including entries that are not on disk yet. Those are never evicted, so every
-    entry is in the cache or on disk."""
+    """A contiguous suffix of the log, including entries that are not on disk yet. Only durable entries are evicted, so
+    every entry is in the cache or on disk."""
 
     def __init__(self, *, last_index: int, bytes_max: int = CACHE_BYTES_MAX) -> None:
         self._bytes_max = bytes_max

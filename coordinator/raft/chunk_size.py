@@ -23,7 +23,7 @@ class ChunkSizer:
         self._offset = -1
         self._asked_s = 0.0
         self._way_s = 0.0  # the shortest time that a chunk took
-        # from the fastest chunks: the others waited for a disk or a busy machine, whatever their size
+        # estimated from the fastest chunks, because slower ones waited for a disk or a busy machine
         self._bytes_per_s = 0.0
 
     def next_size(self, offset: int, now_s: float) -> int:

@@ -16,12 +16,12 @@ class Connections:
     """Keeps connections to three groups of members.
 
     - The members of the current configuration.
-    - While that is uncommitted, those of the previous one, so that a removed member learns of its removal.
-    - Strangers: members that this one does not know, because its log is behind or empty.
+    - During an uncommitted change, the previous members too, so that a removed member learns of its removal.
+    - Unknown members (`_strangers`), which the local log does not list because it is behind or empty.
 
-    A stranger that gets no responses can neither help this member catch up nor win its vote, so a member that needs
-    responses and gets none introduces itself. So does a member whose address changed, until the configuration has the
-    new one: if several moved at once, there is no leader to update it.
+    Without responses, an unknown member can neither help this member catch up nor win its vote. A member therefore
+    introduces itself when its requests go unanswered. It also does so after its address changed, until the
+    configuration has the new address: if several members moved at once, there is no leader to update it.
     """
 
     def __init__(self, transport: Transport, *, member: str, address: str) -> None:

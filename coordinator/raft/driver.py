@@ -77,7 +77,7 @@ class Driver:
         self._storage = storage
         self._transport = transport
         self._loop = asyncio.get_running_loop()
-        self._random = random.Random(parts.random_bits(64))  # noqa: S311 - for timeouts, one for each step
+        self._random = random.Random(parts.random_bits(64))  # noqa: S311 - timeout jitter, drawn for each step
         self._seconds = parts.seconds
         self.state = state
         self.failure: CloudlessError | None = None
@@ -94,7 +94,7 @@ class Driver:
         self.sync_ms = TailLatency()
         self.round_trips = RoundTrips()
 
-        self.compacting = threading.Lock()  # only one thread removes files of the log
+        self.compacting = threading.Lock()  # lets only one thread at a time remove log files
         self.leadership = LeadershipNotifier()
         self.proposals = Proposals(seconds=self._seconds)
         self.batcher = Batcher(seconds=self._seconds, ready=self._gathered, resting=self._resting)
@@ -267,7 +267,7 @@ class Driver:
 
     @property
     def log_first_index(self) -> int:
-        """The oldest entry that can be read. The core learns of it a little later."""
+        """The index of the oldest readable entry. The core learns of a change slightly later."""
         return self._storage.wal.first_index
 
     def feed(self, event: events.Event) -> None:
@@ -323,7 +323,7 @@ class Driver:
             self._take_turn()
         except Exception as error:
             self._on_bug(error)
-        except BaseException:  # the end of the process, or of the simulated machine
+        except BaseException:  # the process or the simulated machine is terminating
             self.stop()
             raise
         finally:
@@ -344,8 +344,8 @@ class Driver:
         if not self.writer.idle:
             if self._sent and self.state.role is Role.LEADER:
                 # Send first, so that the peers' disks work in parallel with this one, and sync off the event loop. A
-                # majority may finish before this disk does, and the loop must handle their responses and keep sending
-                # heartbeats if this disk stalls.
+                # majority may finish before this disk does. If this disk stalls, the loop must still handle responses
+                # and send heartbeats.
                 self._transport.flush()
                 self._sent = False
                 self.writer.flush(aside=True)
@@ -455,7 +455,7 @@ class Driver:
     def _reconnect(self) -> None:
         if not self._stopped:
             self.connections.update(self.state)
-            metrics.PEER_LAG.clear()  # drops the series of removed members; the others are set again
+            metrics.PEER_LAG.clear()  # drops the series of removed members; current members are set again
 
     def _removed(self) -> None:
         self.fail(removed(self._parts.member))
@@ -478,7 +478,7 @@ class Driver:
 
     def _follow(self, index: int, term: int) -> None:
         with self.compacting:
-            self._storage.follow(index, term)  # `maintenance` tells the core what that removed
+            self._storage.follow(index, term)  # `maintenance` reports the removed entries to the core
 
     def _leads(self) -> bool:
         return self.state.role is Role.LEADER

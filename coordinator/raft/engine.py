@@ -46,7 +46,7 @@ __all__ = ["RaftEngine", "RaftOptions", "open_raft"]
 
 log = structlog.get_logger(__name__)
 
-# One in this many of the entries between two snapshots stays in the log although the newer snapshot covers it. A member
+# The log keeps 1/TRAILING_PART of the entries between two snapshots, although the newer snapshot covers them. A member
 # that was briefly unreachable then gets entries instead of the whole snapshot.
 TRAILING_PART: Final = 4
 
@@ -233,7 +233,7 @@ class RaftEngine:
             return self._storage.wal.compact(to_index)
 
     def _needed_behind(self, snapshot_index: int) -> int:
-        """The index up to which the log may be compacted: only members that lag too far anyway need those entries."""
+        """The index up to which the log may be compacted. A member that needs older entries gets a snapshot."""
         state = self._driver.state
         if len(state.configuration.members) <= 1:
             return snapshot_index

@@ -14,12 +14,12 @@ from cloudless.errors import CloudlessError, Unavailable, from_code
 
 ENTRIES_MAX: Final = 1024
 BYTES_MAX: Final = 2**20
-# A response that takes longer is considered lost. This is as long as callers wait: on a slow link, retrying a request
-# that is merely late would double the load that delays it.
+# A response that takes longer is considered lost. Callers wait equally long: on a slow link, retrying a request that is
+# merely late would double the load that delays it.
 ANSWER_S: Final = 10.0
 REMEMBERED: Final = 4096  # request ids kept per member to detect duplicates
 
-# The leader's reasons for proposals that it will definitely never commit, which are safe to retry.
+# The leader's refusal reasons that guarantee the proposal is never committed, so that a retry is safe.
 NOT_ACCEPTED: Final = frozenset({"NotLeader", "NotCommitted"})
 
 
@@ -151,7 +151,7 @@ class Forwarder:
             self._proposals.add(Proposal(data, since_s=now_s, batch=received, place=place))
 
     def _answer(self, sender: str, number: int, results: tuple[ForwardResult, ...]) -> None:
-        self._send(sender, ForwardResponse(number, results))  # if this is lost, the sender sees the connection break
+        self._send(sender, ForwardResponse(number, results))  # a lost response appears as a broken connection
 
     def _repeated(self, sender: str, number: int) -> bool:
         order, known = self._seen.setdefault(sender, (deque(), set()))

@@ -11,7 +11,7 @@ SAMPLES: Final = 128
 SAMPLES_KEPT: Final = 8  # kept regardless of age: a single sample from a reconnected member is unreliable
 PERCENTILE: Final = 0.95
 ROUND_TRIPS_KEPT_MS: Final = 30_000.0  # samples expire, so that the estimate recovers after a slow period
-PING: Final = RequestVote(0, 0, 0, pre=True)  # a member with any term rejects this, without side effects
+PING: Final = RequestVote(0, 0, 0, pre=True)  # a member in any term rejects this, without side effects
 
 
 class TailLatency:
@@ -39,7 +39,7 @@ class TailLatency:
 
 
 class RoundTrips:
-    """Measures round trips, with one sample in flight per member. A leader times its broadcasts, and other members
+    """Measures round trips, with one sample in flight per member. A leader times its broadcasts, and other members time
     their vote requests (round 0). A follower periodically sends a request that nobody can grant (`PING`), because it
     must know the latency before an election."""
 

@@ -1,7 +1,7 @@
 """The transport interface between members, and the messages that the shell adds to Raft's.
 
-Raft's own messages are in `core.messages`. The ones here carry the proposals and membership changes that a follower
-forwards to the leader.
+Raft's own messages are in `core.messages`. This module's messages carry the proposals and membership changes that a
+follower forwards to the leader.
 
 Request ids (Forward, ChangeRequest, ReadRequest) start at a random value, because they must not repeat across restarts.
 A response to the previous process can still arrive, and would be matched with the wrong request.
@@ -26,7 +26,7 @@ class Forward:
 
 @dataclass(frozen=True, slots=True)
 class ForwardResult:
-    """`index` and `term` of a committed entry; else `code` (of `cloudless.errors`) and `reason` say why not."""
+    """The `index` and `term` of a committed entry, or the `code` (see `cloudless.errors`) and `reason` of a failure."""
 
     index: int = 0
     term: int = 0
@@ -77,15 +77,15 @@ class Transport(Protocol):
         ...
 
     def connect(self, members: Mapping[str, str]) -> None:
-        """Keeps connections to exactly these members (id -> address), excluding this one; closes the others.
+        """Keeps connections to exactly these members (id -> address), excluding itself; closes all others.
 
-        Unlisted members may still connect to this one (a leader that this learner does not know yet), if their
-        certificate belongs to a coordinator that is not refused.
+        Unlisted members may still connect, such as a leader that this learner does not know yet. Their certificate must
+        belong to a coordinator that is not refused.
         """
         ...
 
     def refuse(self, members: frozenset[str]) -> None:
-        """Ids that were removed: their connections are closed and refused."""
+        """Closes and refuses the connections of these removed members."""
         ...
 
     def send(self, to: str, message: AnyMessage) -> bool:

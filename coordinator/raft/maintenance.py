@@ -37,9 +37,9 @@ class MaintenanceTasks:
         self._timer: asyncio.TimerHandle | None = None
         self._measured_s = self._loop.time()
         self._handed_over_s = self._measured_s - HAND_OVER_AGAIN_S
-        self.handing_over = False  # because the disk is full
+        self.handing_over = False  # a leadership transfer is in progress because the disk is full
         self._hand_overs = 0  # attempts since the last write to the log
-        self._writes = 0  # last index minus term: each term adds at most one non-write entry
+        self._writes = 0  # counts writes as last index minus term: each term adds at most one non-write entry
         self._announcing = False
         self._stopped = False
 

@@ -16,10 +16,10 @@ from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 PATIENCE_S: Final = 10.0
 # how long to retry `_PASSING` refusals: enough for another change to commit, or a paused member to respond
 BUSY_S: Final = 3.0
-ANSWER_S: Final = 5.0  # after this, the request or its response is considered lost
+ANSWER_S: Final = 5.0  # a request without a response after this long is considered lost
 PAUSE_S: Final = 0.05
 NEW_LEADER_S: Final = 2.0  # how long to wait to hear from the new leader after a transfer
-CHECK_REMOVAL: Final = "check-removal"  # an older leader responds with UnknownMember, which counts as consent
+CHECK_REMOVAL: Final = "check-removal"  # an older leader answers UnknownMember, which counts as approval
 
 _REFUSALS: Final = {
     "ChangeUnderWay": (

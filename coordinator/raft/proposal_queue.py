@@ -91,7 +91,7 @@ class ProposalQueue:
         if not taken:
             return
         if (full := self._full(taken)) is not None:
-            if self.hand_over():  # they go to the next leader
+            if self.hand_over():  # the next leader gets the proposals
                 self.proposals.again(taken)
                 return
             for proposal in taken:
@@ -99,7 +99,7 @@ class ProposalQueue:
             return
         self._taken = taken
         self.step(Propose(len(taken), forwarded=any(proposal.batch is not None for proposal in taken)))
-        if self._taken:  # the core did not accept them
+        if self._taken:  # the core did not accept the proposals
             self.proposals.again(self._taken)
             self._taken = []
 

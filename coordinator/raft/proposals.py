@@ -1,10 +1,10 @@
 """Tracks each proposal until its caller gets the outcome of applying it on this member.
 
 A proposal is queued, then appended (on the leader) or forwarded (see `forwarding`), and settled when the entry at its
-position is applied. If its leader is deposed, entries of later terms settle it: once one of them is committed, no entry
-of an earlier term can be committed after it (§3.6 of the dissertation: only logs that contain it win elections, and
-terms in a log never decrease). Such a proposal is definitely lost and is proposed again, unless it was fenced to its
-term.
+position is applied. If its leader is deposed, a committed entry of a later term settles it. No entry of an earlier term
+can be committed after that entry, because only logs that contain it win elections, and terms in a log never decrease
+(§3.6 of the dissertation). A proposal that is still uncommitted then is definitely lost. It is proposed again, unless
+it was fenced to its term.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ QUEUE_BYTES_MAX: Final = 128 * 2**20
 ENTRY_BYTES_MAX: Final = 16 * 2**20
 assert ENTRY_BYTES_MAX <= PAYLOAD_BYTES_MAX
 
-OUTCOMES_KEPT: Final = 16_384  # for responses that arrive after the entry was applied here
+OUTCOMES_KEPT: Final = 16_384  # outcomes cached for responses that arrive after the entry was applied here
 PATIENCE_S: Final = 10.0  # how long to wait for a leader, or for the outcome of a former leader's entry
 
 
@@ -102,7 +102,7 @@ def queue_full(entries: int) -> ResourceExhausted:
 
 def copy_of(error: CloudlessError) -> CloudlessError:
     """Copies an error for a caller. MemberRemoved becomes Unavailable: it is fatal for this member, but the caller can
-    retry on another."""
+    retry on another member."""
     if error.reason == "MemberRemoved":
         return Unavailable(error.message, reason=error.reason, remedy=error.remedy)
     return error.copy()
@@ -115,7 +115,7 @@ class Proposals:
         self._seconds = seconds
         self._waiting: deque[Proposal] = deque()
         self._appended: deque[Proposal] = deque()  # appended in this leader's current term, in index order
-        # by (index, term), from this member's earlier terms as leader
+        # proposals from this member's earlier terms as leader, by (index, term)
         self._orphans: dict[tuple[int, int], Proposal] = {}
         self._oldest_orphan_term = 0
         self._awaited: dict[int, Proposal] = {}  # by index: committed according to the leader, but not applied here yet
@@ -264,8 +264,8 @@ class Proposals:
             self.refuse(proposal, error)
 
     def refuse_appended(self, error: CloudlessError, *, behind: int) -> None:
-        """Fails the local callers of entries after index `behind`, although those may still be committed. Forwarded
-        proposals are answered once their outcome is known."""
+        """Fails the local callers of entries after index `behind`, although the entries may still be committed.
+        Forwarded proposals are answered once their outcome is known."""
         for proposal in self._appended:
             if proposal.index > behind and proposal.future is not None and not proposal.future.done():
                 proposal.future.set_exception(copy_of(error))

@@ -10,7 +10,7 @@ from cloudless.coordinator.raft.proposals import copy_of, no_leader
 from cloudless.errors import CloudlessError
 
 PATIENCE_S: Final = 5.0  # how long to wait for a leader; longer than any election on good links
-RETRY_S: Final = 0.02  # after "no leader could confirm it"
+RETRY_S: Final = 0.02  # pause before retrying a read that no leader could confirm
 ASK_AGAIN_S: Final = 1.0  # pause before an unanswered request is repeated
 
 
@@ -35,9 +35,9 @@ class ReadBatcher:
         self._next_id = 0  # identifies requests to the local core, which uses its own ids on the wire
         self._new: _Group | None = None
         self._asked: dict[int, _Group] = {}
-        self._again: list[_Group] = []  # to be asked in the next turn
-        self._resting: list[_Group] = []  # to be asked after a pause
-        self._confirmed: list[tuple[int, _Group]] = []  # waits for this index to be applied
+        self._again: list[_Group] = []  # groups to request in the next turn
+        self._resting: list[_Group] = []  # groups to request after a pause
+        self._confirmed: list[tuple[int, _Group]] = []  # each group waits for its index to be applied
 
     @property
     def idle(self) -> bool:

@@ -69,7 +69,7 @@ def removed(member: str) -> FailedPrecondition:
 
 
 def _configurations(storage: Storage, internal: Sequence[LogEntry]) -> list[Configuration]:
-    """The snapshot's configuration, followed by the later ones in the log."""
+    """The snapshot's configuration, followed by the log's later configurations."""
     start = storage.start
     known: list[Configuration] = []
     try:
@@ -89,9 +89,9 @@ def _configurations(storage: Storage, internal: Sequence[LogEntry]) -> list[Conf
 def _first(parts: EngineDependencies, storage: Storage, options: RaftOptions) -> list[Configuration]:
     wal = storage.wal
     if not options.bootstrap:
-        # A log replicated from a leader may not have reached the first configuration yet. The current term is then that
-        # leader's, and later than every entry's. If this member wrote the log itself, it voted for itself in the last
-        # term.
+        # A log replicated from a leader may not have reached the first configuration yet. The current term then comes
+        # from that leader, and exceeds every entry's term. If this member wrote the log itself, it voted for itself in
+        # the last term.
         received = wal.hard_state.term > wal.last_term and wal.hard_state.vote != parts.member
         if wal.last_index and not received:
             raise FailedPrecondition(

@@ -1,7 +1,7 @@
 """Fills the core's outgoing messages with entries, from memory or, for lagging members, from the log.
 
 A message that only advances the commit index is delayed briefly, because the next entries usually follow soon and carry
-it too. With one sequential writer, this saves two of three messages.
+the index too. With one sequential writer, this saves two of three messages.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class Replication:
         previous, previous_term = message.previous_index, message.previous_term
         while previous < last:
             if self.transport.backlog_bytes(to) > BACKLOG_BYTES_MAX:
-                return  # the next heartbeat tells the core that the rest is missing
+                return  # the core detects the missing entries at the next heartbeat
             stop = min(last, previous + MESSAGE_ENTRIES_MAX)
             entries = self.cache.slice(previous + 1, stop, bytes_max=MESSAGE_BYTES_MAX)
             if not entries:
@@ -155,7 +155,7 @@ class Replication:
                     previous, previous_term = entries[-1].index, entries[-1].term
         except Compacted:
             self.feed(LogCompacted(self.wal.first_index, 0, 0))
-            self.feed(Unreachable(to))  # it needs a snapshot by now
+            self.feed(Unreachable(to))  # the member now needs a snapshot
             return
         finally:
             waiting = self._reading.pop(to)

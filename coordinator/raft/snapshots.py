@@ -32,12 +32,12 @@ from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 log = structlog.get_logger(__name__)
 
 HELD_S: Final = 60.0  # how long a snapshot is retained after its last chunk was sent
-COPY_RETRY_S: Final = 5.0  # after the tables could not be copied
+COPY_RETRY_S: Final = 5.0  # pause before retrying a failed copy of the tables
 
 
 @dataclass(frozen=True, slots=True)
 class LatestSnapshot:
-    """The newest durable snapshot. `configuration` is the encoded one as of `index`."""
+    """The newest durable snapshot. `configuration` is the encoded configuration as of `index`."""
 
     index: int
     term: int
@@ -81,7 +81,7 @@ class SnapshotSender:
 
     def send(self, effect: SendSnapshot) -> None:
         if effect.to == self._copying:
-            return  # a newer snapshot would need a newer copy, and a busy leader would never finish one
+            return  # a newer snapshot needs a newer copy, so a busy leader would never finish copying
         found = self._known.get(effect.index) if effect.index else self.newest
         if found is None:
             log.info("snapshot.not_there", to=effect.to, index=effect.index)
@@ -251,7 +251,7 @@ class SnapshotReceiver:
         if incoming.offset < incoming.total_bytes:
             return offset + len(chunk.data)
         if table_part is not None:
-            # First the tables: after a crash they may be ahead of the snapshot, but never behind it.
+            # Install the tables first: after a crash they may be ahead of the snapshot, but never behind it.
             assert self.tables is not None
             await self.tables.install(await self.run_blocking(table_part.copy.finish))
             self._table_part = None

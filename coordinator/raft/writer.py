@@ -1,7 +1,7 @@
 """Persists a member's entries and hard state, with one write and one fdatasync per group.
 
-Only one group is in flight at a time. If the disk is full, the failed group and all later ones stay queued in order and
-are retried, so no message that depends on them leaves this member. Any other disk error is fatal.
+Only one group is in flight at a time. If the disk is full, the failed group and all later groups stay queued in order
+and are retried. No message that depends on them is sent meanwhile. Any other disk error is fatal.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ RETRY_S_MAX: Final = 1.0
 
 @dataclass(slots=True)
 class _Write:
-    """A truncation, then a hard state and entries; or else only `work`. `number`: the newest Persist that it covers."""
+    """Either `work`, or a truncation, a hard state and entries. `number`: the newest Persist that it covers."""
 
     number: int = 0
     truncate_from: int = 0
@@ -55,10 +55,10 @@ class _Write:
 @dataclass(eq=False, repr=False)
 class Writer:
     """`on_durable(number, last_index, last_term)`: all writes up to this Persist are durable, and the log ends at that
-    entry. `on_full`: a group does not fit, called on every attempt. `on_room`: it finally did. `on_error`: a disk
+    entry. `on_full`: an attempt to write a group found the disk full. `on_room`: a retry succeeded. `on_error`: a disk
     failure or a bug, after which nothing is written. All are called on the event loop.
 
-    The writer takes ownership of `syncer`. Without one, syncs off the loop use `run_blocking`.
+    The writer takes ownership of `syncer`. If it is None, syncs off the loop use `run_blocking`.
     """
 
     wal: Log
@@ -93,8 +93,8 @@ class Writer:
 
     @property
     def behind(self) -> bool:
-        """Whether proposals should wait, because one group is being written and another is queued. False during a disk
-        stall (up to a second on a memory card), so that the peers can keep committing, unless the queue is too large.
+        """Whether proposals should wait, because one group is being written and another is queued. A disk stall (up to
+        1 s on a memory card) gives False unless the queue is too large, so that the peers keep committing.
         """
         if not self._busy or not self._queue:
             return False
@@ -149,7 +149,7 @@ class Writer:
         self._queue.append(_Write(work=work))
 
     def flush(self, *, aside: bool = False) -> None:
-        """Starts writing the queue, unless a group is in flight, whose completion flushes again. `on_durable` may be
+        """Starts writing the queue, unless a group is in flight; its completion flushes again. `on_durable` may be
         called before this returns. `aside` prevents that by syncing in a thread, however fast the disk is."""
         while self._queue and not self._busy and self._retry is None and not self._stopped:
             small = self._take_group()
@@ -208,7 +208,7 @@ class Writer:
         try:
             self.wal.synced(error, took_s)
             self._done()
-            self.flush(aside=True)  # writes queued meanwhile
+            self.flush(aside=True)  # flushes the writes that were queued meanwhile
         except Exception as failure:
             self.stop()
             self.on_error(failure)
@@ -220,7 +220,7 @@ class Writer:
             self._failed(error)
         else:
             self._done()
-        self.flush(aside=True)  # writes queued meanwhile
+        self.flush(aside=True)  # flushes the writes that were queued meanwhile
 
     def _write(self) -> None:
         """Runs in a thread."""
@@ -248,7 +248,7 @@ class Writer:
         self._busy = False
         self._backoff.reset()
         full, self._full = self._full, None
-        self._report()  # first, because peers wait for it
+        self._report()  # report first, because peers are waiting
         took_s = self.wal.last_sync_s
         self._pace.took(took_s)
         self._append_pace.took(took_s)

@@ -30,7 +30,7 @@ class Scope(enum.Enum):
     NONE = "none"  # the caller's kind is sufficient
     CLUSTER = "cluster"  # a binding of "*"
     NAMED = "named"  # in each namespace that the request names
-    VISIBLE = "visible"  # anywhere: the handler shows only what lies within the caller's namespaces
+    VISIBLE = "visible"  # in any namespace: the handler returns only resources in the caller's namespaces
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ def view_visible(namespaces: Namespaces) -> Rule:
 
 
 def answer_tasks(namespaces: Namespaces, scope: Scope = Scope.NAMED) -> Rule:
-    """Admits every role. The handler must show a caller who is not a viewer only the tasks that name them."""
+    """Admits every role. For a caller without the viewer role, the handler must show only tasks naming that caller."""
     return Rule(_USERS, Role.TASKS, scope, namespaces)
 
 

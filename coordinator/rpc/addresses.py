@@ -46,8 +46,8 @@ def check_free(address: str, setting: str) -> None:
 
 
 def advertised(configured: tuple[str, ...], listening: str) -> list[str]:
-    """The addresses to advertise: the configured ones, with a missing or zero port replaced by the listener's. Without
-    any, the listener's own address, with a wildcard replaced by this host's outbound address."""
+    """The addresses to advertise: the configured ones, or else the listener's own. A missing or zero port becomes the
+    listener's port. A wildcard listener advertises this host's outbound address."""
     host, port = split(listening, "listen")
     if configured:
         result = []

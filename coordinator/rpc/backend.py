@@ -57,12 +57,12 @@ class Backend:
 
     @property
     def api_addresses(self) -> tuple[str, ...]:
-        """host:port of the mTLS listeners of all coordinators, as of now, this one's first."""
+        """The current host:port of each coordinator's mTLS listener, starting with this coordinator."""
         return self.directory.api_addresses()
 
     @property
     def enroll_addresses(self) -> tuple[str, ...]:
-        """host:port of the enrollment listeners of all coordinators, as of now, this one's first."""
+        """The current host:port of each coordinator's enrollment listener, starting with this coordinator."""
         return self.directory.enroll_addresses()
 
     @property

@@ -38,7 +38,7 @@ def presented(context: Any) -> str | None:
 
 
 def verify(token: str, verifiers: Iterable[Verifier]) -> Principal:
-    """Raises Unauthenticated: TokenMalformed, or what the verifier raises."""
+    """Raises Unauthenticated: TokenMalformed, or the verifier's error."""
     for verifier in verifiers:
         if token.startswith(verifier.prefix):
             return verifier.verify(token)

@@ -19,20 +19,20 @@ from cloudless.observe.log import SERVED
 class Principal:
     """The caller, according to the certificate or bearer token. `bindings` come from the replicated state at the moment
     of the call. Every caller with bindings is of kind `user`, whatever its credential, so `name` is a key of
-    `state.users` only without `token_id`. `public_key_sha256` and `issued_at_ms` come from the certificate."""
+    `state.users` only if `token_id` is empty. `public_key_sha256` and `issued_at_ms` come from the certificate."""
 
-    kind: str  # node, user, coordinator, anonymous, or a verifier's own
+    kind: str  # node, user, coordinator, anonymous, or a kind that a verifier defines
     name: str
     spiffe_id: str
-    certificate_expires_at_ms: int  # or the expiry of the token
-    certificate_ttl_ms: int = 0  # the lifetime that it was issued with
+    certificate_expires_at_ms: int  # for a bearer token: the token's expiry
+    certificate_ttl_ms: int = 0  # the certificate's total lifetime
     bindings: tuple[RoleBinding, ...] = ()
     public_key_sha256: str = ""
     issued_at_ms: int = 0
     token_id: str = ""  # names the bearer token, and is not secret; empty for a certificate
-    actor: str = ""  # as log entries and events name it; by default `kind/name`
+    actor: str = ""  # the caller's name in log entries and events; by default `kind/name`
     root_sha256: str = ""  # the root under which the certificate was issued
-    claims: Any = None  # what a verifier passes on to the handlers of its own RPCs
+    claims: Any = None  # data that a verifier passes to the handlers of its own RPCs
     groups: tuple[str, ...] = ()  # for a login: the user's groups at the identity provider
 
     def __post_init__(self) -> None:
@@ -81,8 +81,8 @@ class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as 
     principal: Principal | None = None
     code: str = "OK"
     reason: str = ""  # the error's reason, if the call failed
-    exemplar: dict[str, str] | None = None  # its trace, if it has one
-    request: Any = None  # the message, or the first one of a stream, once it was read
+    exemplar: dict[str, str] | None = None  # the call's trace, if it is traced
+    request: Any = None  # the request message, or a stream's first message, once it was read
     audit: Any = None  # private to the audit interceptor
     audit_notes: dict[str, str] | None = None  # see `note_for_audit`
 

@@ -24,8 +24,8 @@ def no_keys(before: State, after: State, changes: Iterable[Change]) -> Iterable[
 
 @dataclass(frozen=True, slots=True)
 class Collection(Generic[T]):
-    """How one kind is found, ordered and filtered. `touched` names the keys that a change may have altered as the
-    API shows them."""
+    """How one kind is found, ordered and filtered. `touched` names the keys whose API representation a change may have
+    altered."""
 
     name: str
     table: Callable[[State], Mapping[Any, T]]
@@ -75,7 +75,7 @@ def _workload_labels(state: State, replica: Replica) -> Mapping[str, str]:
 
 
 def _with_ordinal(state: State, namespace: str, text: str) -> list[Replica] | None:
-    """`db-1` means the replica with that number, and never `db-10`. One on a node comes before a pending successor."""
+    """`db-1` means the replica with that number, and never `db-10`. A placed replica precedes its successor."""
     workload, _, number = text.rpartition("-")
     record = state.workloads.get((namespace, workload))
     if record is None or record.spec.ordinals is None or not number.isdecimal():

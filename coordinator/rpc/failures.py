@@ -34,7 +34,7 @@ def _cut(text: str, limit_bytes: int) -> str:
 def trailers(error: CloudlessError, request_id: str) -> tuple[Trailer, ...]:
     """The trailing metadata that describes `error`. `request_id` is empty before a call reaches the pipeline."""
     rows: list[Trailer] = [(ERROR_TRAILER, error.code)]
-    if error.reason.isascii() and error.reason.isprintable():  # ours always are, but a newer version's log may differ
+    if error.reason.isascii() and error.reason.isprintable():  # a newer version's log may contain other reasons
         rows.append((REASON_TRAILER, error.reason[:128]))
     if error.remedy:
         rows.append((REMEDY_TRAILER, _cut(error.remedy, _REMEDY_LIMIT_BYTES).encode()))

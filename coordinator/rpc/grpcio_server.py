@@ -21,8 +21,8 @@ _STOPPING: Final = "the coordinator is stopping"
 class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
     """Serves `handlers`, whose methods are coroutine functions. Create it inside a running event loop.
 
-    grpcio reports complete messages only. A call with a single request therefore gets a limit on the total time, and a
-    client stream gets none: one that has stopped within a message cannot be told from an idle one.
+    grpcio reports complete messages only. A call with a single request therefore gets a limit on the total time, but a
+    client stream gets no limit: a stream that stalls within a message looks idle.
 
     Behind a proxy, `adapt` gives a call's context the client's identity; it returns None if the client has gone.
     """
@@ -33,7 +33,7 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
         self._adapt = adapt
         self._handlers = handlers
         self._server = grpc.aio.server(handlers=[self], options=options)
-        self._calls: set[asyncio.Task[Any]] = set()  # each until its status is written
+        self._calls: set[asyncio.Task[Any]] = set()  # each call stays here until its status is written
         self._stopping = False
 
     def bind(self, address: str, credentials: grpc.ServerCredentials | None) -> int:
@@ -77,13 +77,13 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
                 if (adapted := self._adapt(context)) is None:
                     return _refuse(context, grpc.StatusCode.UNAVAILABLE, "the connection is closed")
                 context = adapted
-                if not handler.request_streaming and not context.auth_context():  # its token is checked first
+                if not handler.request_streaming and not context.auth_context():  # the call's token is checked first
                     return await function(Unread(lambda: request_timeout.read_request(context)), context)
             if not handler.request_streaming and (request := await _request(context)) is None:
                 return None
             return await function(request, context)
 
-        # As a client stream, a call starts with its headers and not only with its complete request.
+        # Served as a client stream, the call starts at its headers instead of after its complete request.
         make = grpc.stream_stream_rpc_method_handler
         if not handler.response_streaming:
             make = grpc.stream_unary_rpc_method_handler

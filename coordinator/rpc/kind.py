@@ -33,7 +33,7 @@ from cloudless.errors import NotFound
 from cloudless.resources import KINDS, Kind
 
 R = TypeVar("R")  # the stored record
-S = TypeVar("S")  # its spec
+S = TypeVar("S")  # the record's spec
 T = TypeVar("T")
 
 
@@ -58,7 +58,7 @@ class WatchRequest(ListRequest, Protocol):
 class KindHandlers(BaseHandlers, Generic[R, S]):
     service: ClassVar[ServiceDescriptor]
     table: Table[R]
-    noun: ClassVar[str]  # in error messages: "config map"
+    noun: ClassVar[str]  # the kind's name in error messages, such as "config map"
     spec_type: type[S]
     validate: Callable[[Metadata, S], Iterable[Violation]]  # a staticmethod
     put_command: Callable[[Metadata, S, int | None], Command]

@@ -29,7 +29,7 @@ PAGE_SIZE_DEFAULT: Final = 500
 PAGE_SIZE_MAX: Final = 1000
 # A page also ends at this size, well below the message limit (4 MiB), because one object can have 256 KiB.
 PAGE_BYTES_MAX: Final = 3 * 2**20
-_NAMED_MAX: Final = 3  # ids in one error
+_NAMED_MAX: Final = 3  # maximum ids listed in one error
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +52,8 @@ class Query(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """`items` are messages. `revision` is that of the first page, on every page: a watch from it misses nothing that
-    changed while the pages were read."""
+    """`items` are messages. Every page has the first page's `revision`, so a watch from that revision misses no change
+    made while the pages were read."""
 
     items: tuple[Any, ...]
     next_page_token: str
@@ -93,8 +93,8 @@ def query(
 
 
 def inline_query(call: Call, request: Any, role: Role) -> Query[Any]:
-    """As `query`, for a request that has the fields of `ListOptions` itself. Its digest is the one that older
-    coordinators put into page tokens."""
+    """As `query`, for a request that has the fields of `ListOptions` itself. Its digest matches the page tokens of
+    older coordinators."""
     digest = f"{request.all_namespaces or namespace_or_default(request.namespace)}/{request.label_selector}"[:200]
     return replace(query(call, request, role=role), digest=digest)
 
@@ -154,7 +154,7 @@ def encode_token(collection: Collection[Any], digest: str, revision: int, last: 
 
 
 def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[int, Key]:
-    """(revision of the first page, last key of the page before). Raises InvalidArgument (BadPageToken)."""
+    """(revision of the first page, last key of the previous page). Raises InvalidArgument (BadPageToken)."""
     bad = InvalidArgument(
         "the page token was not issued for this list",
         reason="BadPageToken",
@@ -177,8 +177,8 @@ def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[
 
 
 def exact(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
-    """The item whose id is exactly `text`. Use it for changes: a prefix may match another item once the intended one is
-    deleted. Raises NotFound, whose remedy lists the ids with that prefix."""
+    """The item whose id is exactly `text`. Use it for changes: a prefix may match another item once the intended item
+    is deleted. Raises NotFound, whose remedy lists the ids with that prefix."""
     found = collection.table(state).get(text)
     if found is not None and collection.namespace(found) == namespace:
         return found
@@ -191,7 +191,7 @@ def exact(collection: Collection[T], state: State, text: str, *, namespace: str 
 
 
 def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
-    """The item whose id is `text` or the only one whose id starts with it. Use it only for reads. Raises NotFound, and
+    """The item whose id is `text` or the only item with that id prefix. Use it only for reads. Raises NotFound, and
     InvalidArgument (AmbiguousPrefix)."""
     whole = collection.table(state).get(text)
     if whole is not None and collection.namespace(whole) == namespace:

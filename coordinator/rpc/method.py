@@ -35,7 +35,7 @@ LOCAL: Final = Mode.LOCAL
 class Audit(enum.Enum):
     """Which calls the audit log records. The `audit` interceptor acts on it."""
 
-    DENIALS = "denials"  # only those that fail authentication or authorization
+    DENIALS = "denials"  # only calls that fail authentication or authorization
     CALLS = "calls"  # every call
     SECRET = "values"  # noqa: S105  every call; only nodes get a response while the audit log cannot be written
 
@@ -49,14 +49,14 @@ class Method:
     consistency: Mode
     http: str | None  # "GET /v1/nodes/{id}", with request fields in braces; None: gRPC only
     _: KW_ONLY
-    handler: str = ""  # the name of the handler; by default that of the RPC
+    handler: str = ""  # the handler's name; by default the RPC's name
     audit: Audit | None = None  # by default CALLS for a WRITE, and DENIALS for other methods
     own_barrier: bool = False  # a READ whose handler itself waits for the leader, even for a stale read
     # If set, HTTP sends the `data` of each streamed message with this content type, instead of JSON.
     http_content_type: str = ""
     # Query parameters that HTTP assumes where the request has none.
     http_defaults: Mapping[str, str] = field(default_factory=dict)
-    http_status: int = 200  # of a successful call
+    http_status: int = 200  # the HTTP status of a successful call
     http_also: tuple[str, ...] = ()  # further routes
     # Replace the protobuf messages' own parser and serializer, for a handler on a hot path.
     decode: Callable[[bytes], Any] | None = None

@@ -32,7 +32,7 @@ _STATUS_TIMEOUT_S: Final = 2.0
 
 
 class _Connection:
-    """One channel to one coordinator, closed with its last stream once it is no longer the newest."""
+    """A channel to one coordinator. Once replaced, it closes when its last stream ends."""
 
     def __init__(self, address: str, credentials: Credentials) -> None:
         self.address = address
@@ -100,7 +100,7 @@ class GrpcPeers:
         try:
             connection = self._connection(coordinator_id)
         except CloudlessError:
-            return None  # removed meanwhile
+            return None  # the coordinator was removed meanwhile
         connection.begin()
         try:
             request = control_pb2.GetStatusRequest(omit_state_hash=True)

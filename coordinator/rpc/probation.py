@@ -8,16 +8,16 @@ from typing import Final, cast
 
 from cloudless.coordinator.rpc.sources import peer_name, source_of
 
-BYTES_MAX: Final = 64 * 1024  # then reading pauses
+BYTES_MAX: Final = 64 * 1024  # reading pauses after this many bytes
 PAUSED_S: Final = 5.0  # enough to verify the token in the headers that were read
 LIFETIME_S: Final = 30.0
-GOODBYE_S: Final = 10.0  # before the end, a protocol with a `leave` method tells its client to reconnect
+GOODBYE_S: Final = 10.0  # a protocol's `leave` method, if any, is called this long before LIFETIME_S ends
 CONNECTIONS_MAX: Final = 512
 CONNECTIONS_PER_SOURCE_MAX: Final = 128
 
 
 class Probation:
-    """The unauthenticated connections of one server. At a limit the oldest connection is closed, not the new one, so
+    """The unauthenticated connections of one server. At a limit the oldest connection is closed, not the newest, so
     idle connections cannot keep a valid client out. A protocol with limits of its own has an `admitted` method."""
 
     def __init__(self) -> None:

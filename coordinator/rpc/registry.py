@@ -1,4 +1,4 @@
-"""Collects every RPC: those in `services`, and those in the `api` module of each subsystem's packages."""
+"""Collects every RPC, from `services` and from the `api` module of each subsystem's packages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Converts and validates requests. A large one may have millions of parts, so it is read in the work pool."""
+"""Converts and validates requests. A large request may have millions of parts, so it is read in the work pool."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.transcoding.statuses import TOO_LARGE
 T = TypeVar("T")
 
 SMALL_BYTES: Final = 1024  # a part can be as small as two bytes, yet take 30 microseconds to convert and validate
-PARTS_MAX: Final = 200_000  # each takes hundreds of bytes once it is converted
+PARTS_MAX: Final = 200_000  # each part takes hundreds of bytes once it is converted
 
 
 async def read(request: Message, function: Callable[..., T], *args: Any) -> T:

@@ -10,8 +10,8 @@ from google.protobuf.message import DecodeError
 
 from cloudless.errors import DeadlineExceeded, InvalidArgument
 
-STALL_S: Final = 30.0  # idle limit; the default deadline of a call
-TOTAL_S: Final = 120.0  # total limit; the longest deadline of a call
+STALL_S: Final = 30.0  # idle limit; equals the default deadline of a call
+TOTAL_S: Final = 120.0  # total limit; equals the longest deadline of a call
 
 
 def timed_out(limit_s: float) -> DeadlineExceeded:

@@ -75,7 +75,7 @@ _HEALTH_CHECKED: Final = sorted(
 
 
 class RpcServer:
-    """Binds both listeners, then serves. `api_address` and `enroll_address` are the real ones (port 0 picks one)."""
+    """Binds both listeners, then serves. `api_address` and `enroll_address` have the ports actually bound."""
 
     def __init__(self, backend: Backend, certificate: ServerCertificate) -> None:
         self._backend = backend
@@ -130,7 +130,7 @@ class RpcServer:
         self._gateway: Gateway | None = None
         self.api_address = ""
         self.enroll_address = ""
-        self.http_address = ""  # empty: off
+        self.http_address = ""  # empty if the HTTP listener is disabled
 
     async def start(self) -> None:
         """Binds and serves. Raises FailedPrecondition (PortInUse), InvalidArgument (BadSetting)."""

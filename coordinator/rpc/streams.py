@@ -25,8 +25,8 @@ BROKEN: Final = (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError)
 class GrpcMessageStream(Generic[Out, In]):
     """Adapts a server-side call. One task sends at a time and one receives at a time.
 
-    `peek` looks at the first message without consuming it, so that authorisation can read what the caller asks
-    for. Closing makes later sends fail; the call itself ends when its handler returns.
+    `peek` looks at the first message without consuming it, so that authorization can read the request. Closing makes
+    later sends fail; the call itself ends when its handler returns.
     """
 
     def __init__(self, context: Any) -> None:

@@ -1,8 +1,8 @@
 """Serves the API with grpcio's server, behind a proxy that terminates TLS.
 
 grpcio either requires a client certificate or never asks for one, so it cannot serve certificates and tokens on one
-port. The proxy relays each connection to a Unix socket in a private directory. Its own end has a unique name, by which
-a call finds the client's address and certificate.
+port. The proxy relays each connection to a Unix socket in a private directory. The proxy's end has a unique name, which
+a call uses to look up the client's address and certificate.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from cloudless.identity.channel import Option
 
 log = structlog.get_logger(__name__)
 
-_CLOSE_GRACE_S = 1.0  # for the last responses to pass through
+_CLOSE_GRACE_S = 1.0  # time for the last responses to pass through the proxy
 
 
 class ProxiedServer:

@@ -1,6 +1,6 @@
 """Validates administrative requests, and reports all violations at once with the request's field names.
 
-Workloads are validated by `cloudless.core.rules.validation`. Apply functions check again whatever the state's
+Workloads are validated by `cloudless.core.rules.validation`. Apply functions repeat the checks that the state's
 invariants depend on.
 """
 

@@ -17,7 +17,7 @@ from cloudless.errors import InvalidArgument
 T = TypeVar("T")
 
 
-# A message's `revision` is the one up to which all changes have been sent, so a broken watch can resume from it.
+# All changes up to a message's `revision` have been sent, so a broken watch can resume from that revision.
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Gone:
     revision: int
 
     def fields(self) -> dict[str, Any]:
-        """Of the watch response."""
+        """The fields of the watch response."""
         if isinstance(self.key, str):
             return {"revision": self.revision, "deleted_id": self.key}
         return {"revision": self.revision, "deleted_namespace": self.key[0], "deleted_name": self.key[1]}
@@ -57,13 +57,13 @@ async def watch(
     store: Store[State], collection: Collection[T], query: Query[T], *, from_revision: int
 ) -> AsyncIterator[Present[T] | Gone | Synced]:
     """Streams a collection. From revision 0: every matching item ordered by key, then `Synced`, then changes. From a
-    later revision (a list's, or that of an earlier watch's last message): the changes after it.
+    later revision (from a list, or from an earlier watch's last message): the changes after it.
 
     Items before `Synced` have revision 0, and only the last change of an entry has that entry's revision. A client that
     resumes from a message in between gets some duplicates, but misses nothing.
 
     Each change is reported once per batch, with the batch's state. A resumed watch may find that state released, and
-    uses the newest instead; later changes still follow, and `Gone` may name an item that never matched. Raises
+    then uses the newest state. Later changes still follow, and `Gone` may name an item that never matched. Raises
     Compacted if the revision is too old, and WatchLagged if the reader is too slow. The client must then list again.
     """
     if from_revision < 0:
@@ -114,7 +114,7 @@ def _namespace_of(key: Key) -> str:
 
 
 def _was_shown(collection: Collection[T], query: Query[T], before: State | None, key: Key, namespace: str) -> bool:
-    """Whether the watcher may know the item. Without the state before, its namespace decides."""
+    """Whether the watcher may know the item. If `before` is None, decides by the item's namespace."""
     if before is None:
         return query.visible(namespace)
     table: Any = collection.table(before)

@@ -43,25 +43,25 @@ class LeaderLoop(ABC):
         woken: asyncio.Event | None = None,
     ) -> None:
         """`name` labels metrics. `period_s` is the default delay between steps, and `first_s` the delay before the
-        first. A loop with a period keeps its schedule across terms, so that frequent elections cannot starve it; one
-        without steps when its role changes. `backoff` sets the delay after a failure, by default the period.
-        `prepare` runs before `lead`, and absorbs the wake-ups that it causes. Setting `woken` is the same as `wake`."""
+        first. A loop with a period keeps its schedule across terms, so that frequent elections cannot starve it. Other
+        loops run a step on each role change. `backoff` sets the delay after a failure (default: the period). `prepare`
+        runs before `lead`, and absorbs the wake-ups that it causes. Setting `woken` is the same as `wake`."""
         self.name = name
         self.term: int | None = None  # None on a follower
         self.period_s = period_s
         self.__store, self.__first_s, self.__backoff, self.__prepare = store, first_s, backoff, prepare
         self.__woken = woken or asyncio.Event()
         self.__due_s: float | None = 0.0  # by the event loop's clock; None: only when woken
-        self.__tasks: dict[asyncio.Task[None], bool] = {}  # whether the task ends with the term
+        self.__tasks: dict[asyncio.Task[None], bool] = {}  # task -> whether it ends with the term
         self.__context = contextvars.copy_context()  # a change of role may be reported within a user's call
         self.__stopped = False
         self.__fatal: asyncio.Queue[Exception] = asyncio.Queue()
 
-    # What a subclass implements
+    # Methods for a subclass to implement
 
     @abstractmethod
     async def lead(self, term: int) -> float | None:
-        """One step on the leader. Returns the seconds until the next; None: the period, or until `wake`."""
+        """One step on the leader. Returns the seconds until the next step, or None to wait for the period or `wake`."""
 
     async def follow(self) -> float | None:
         """One step on a follower. Returns as `lead` does."""
@@ -78,18 +78,18 @@ class LeaderLoop(ABC):
         return self.on_bug(error)
 
     def on_bug(self, error: Exception) -> float | None:
-        """Reports any other exception of a step, and that of a task. Returns the seconds until the next step; None:
-        the backoff. By default it raises, which ends `run` and with it the coordinator."""
+        """Reports any other exception from a step or a task. Returns the seconds until the next step; None: the
+        backoff. By default it raises, which ends `run` and with it the coordinator."""
         raise error
 
-    # What a subclass calls
+    # Methods for a subclass to call
 
     @property
     def leading(self) -> bool:
         return self.term is not None
 
     def wake(self) -> None:
-        """Requests a step without delay, after the one in progress."""
+        """Requests a step as soon as the current step, if any, has finished."""
         self.__woken.set()
 
     def spawn(self, work: Coroutine[Any, Any, None], *, ends_with_term: bool = True) -> asyncio.Task[None]:
@@ -100,7 +100,7 @@ class LeaderLoop(ABC):
         return task
 
     async def run(self) -> None:
-        """Runs until cancelled. Raises what `on_bug` raised."""
+        """Runs until cancelled. Propagates any exception from `on_bug`."""
         self.start()
         try:
             raise await self.__fatal.get()

@@ -56,7 +56,7 @@ class Proposer:
             await asyncio.sleep(backoff.fail())
 
     def close(self) -> None:
-        """Stops accepting and retrying proposals. Those that the engine already has may still be committed."""
+        """Stops accepting and retrying proposals. Proposals that the engine already has may still be committed."""
         self._closed = True
 
 

@@ -54,7 +54,7 @@ class SnapshotWriter(Generic[S]):
     seconds: Callable[[], float]
 
     def __post_init__(self) -> None:
-        self.stored_index = 0  # of the newest stored snapshot
+        self.stored_index = 0  # the index of the newest stored snapshot
         self.task: asyncio.Task[None] | None = None  # the write in progress, if any
         self._due_index = self.entries
         self._pauses = 0
@@ -62,7 +62,7 @@ class SnapshotWriter(Generic[S]):
         self._engine: ConsensusEngine | None = None  # stores the snapshots; None before `start`
 
     def start(self, engine: ConsensusEngine) -> None:
-        """Enables snapshots. None is written before this call."""
+        """Enables snapshots. No snapshot is written before this call."""
         self._engine = engine
         self._write_when_due()
 

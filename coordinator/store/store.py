@@ -74,10 +74,10 @@ APPLY_SECONDS = LoopHistogram(
     buckets=(0.00001, 0.000025, 0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.05, 0.25),
 )
 
-_HAND_OVER_S = 2.0  # after this, the transfer is left to the engine's `close`
+_HAND_OVER_S = 2.0  # after this timeout, the leadership transfer is left to the engine's `close`
 _ENGINES = ("raft", "single", "etcd")
 _EVENTS_FOR_TIME = 1000  # how many of a snapshot's events are searched for a leader's timestamp
-_THREADS = 4  # one each for the log, and for writing, receiving and sending a snapshot
+_THREADS = 4  # one thread for the log, and one each for writing, receiving and sending a snapshot
 _TABLE_READERS = 3
 
 
@@ -146,12 +146,12 @@ class Store(Generic[S]):
         """Locks the directory, recovers the state, and returns a store that accepts proposals.
 
         `engine` defaults to the single-member engine, regardless of the settings. `filesystem`, `run_blocking`,
-        `seconds` (a monotonic timer) and `random_bits` are the real ones unless a simulation gives its own. A
-        `filesystem` that simulates databases, too, has an `open_database`.
+        `seconds` (a monotonic timer) and `random_bits` default to real implementations; a simulation passes its own. A
+        `filesystem` that also simulates databases has an `open_database` method.
 
-        `propose_timeout_s`: see `propose`. Raises FailedPrecondition (DataDirectoryInUse), Corrupt (damage that
-        needs the operator; nothing was changed), DiskFull (not even an empty log fits), InvalidArgument (unknown
-        engine), and what the engine raises.
+        `propose_timeout_s`: see `propose`. Raises FailedPrecondition (DataDirectoryInUse), Corrupt (damage that needs
+        the operator; nothing was changed), DiskFull (not even an empty log fits), InvalidArgument (unknown engine), and
+        the engine's errors.
         """
         config = config or StoreConfig()
         if config.engine not in _ENGINES:
@@ -221,7 +221,7 @@ class Store(Generic[S]):
         try:
             return await engine(parts, self)
         except Corrupt as error:
-            # The engine fell back to an older snapshot or to none, and lacks the log for that. Name the first cause.
+            # The engine fell back to an older snapshot or none, and lacks the log to replay. Report the root cause.
             if self._tables_behind is not None and not self._snapshot.index:
                 raise self._tables_behind from error
             raise
@@ -242,7 +242,7 @@ class Store(Generic[S]):
 
     @property
     def snapshot(self) -> Snapshot[S]:
-        """The newest state that is applied here. A read of it is linearizable after `read_barrier`."""
+        """The newest state that is applied here. Reading it is linearizable after `read_barrier`."""
         return self._snapshot
 
     async def read_barrier(self) -> int:
@@ -250,7 +250,7 @@ class Store(Generic[S]):
         index that it has reached. Raises Unavailable (NoLeader), which may be retried."""
         return await self._running.read_index()
 
-    read_index = read_barrier  # the engine's name for it
+    read_index = read_barrier  # the engine's name for this method
 
     def watch(self, from_index: int | None = None) -> Watch[S]:
         """Watches every batch after `from_index` (None: from now on), in order. The caller must close the watch.
@@ -281,7 +281,7 @@ class Store(Generic[S]):
         self._time.heard(event.time_ms, wall_ms=wall_ms, monotonic_ms=monotonic_ms, following=following)
 
     def _learn_past(self) -> None:
-        """Reconstructs which index the log had reached at times that this process did not observe."""
+        """Estimates the log index at past times that this process did not observe."""
         at_s = self._seconds()
         self._timeline = IndexTimeline.by(self._machine.events(self._snapshot.state), now_ms=self.now_ms(), at_s=at_s)
         self._timeline.note(self._snapshot.index, at_s)
@@ -386,7 +386,7 @@ class Store(Generic[S]):
         engine = self._running
         return engine if isinstance(engine, Membership) else NotReplicated(engine.status().engine)
 
-    # As the engine's StateHost
+    # The StateHost methods, which the engine calls
 
     @property
     def applied_index(self) -> int:
@@ -474,7 +474,7 @@ class Store(Generic[S]):
         self._feed.close()
 
     async def close(self) -> None:
-        """Finishes the proposals under way, ends the watches, closes the files and frees the directory. Idempotent."""
+        """Finishes pending proposals, ends the watches, closes the files and unlocks the directory. Idempotent."""
         if self._closed is not None:
             await self._closed.wait()
             return

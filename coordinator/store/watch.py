@@ -22,14 +22,14 @@ from cloudless.errors import Compacted, Unavailable, WatchLagged
 
 WATCHERS = Gauge("cloudless_store_watchers", "Open watches of the store.")
 
-WATCH_BATCHES = 8192  # kept for watchers; one that falls further behind has lagged
+WATCH_BATCHES = 8192  # batches kept for watchers; a watcher further behind gets WatchLagged
 TAKEN_MAX = 256  # batches per `take_several`
-_RELEASE_EVERY = 64  # batches
+_RELEASE_EVERY = 64  # batches between two releases of old states
 
 
 @quick_frozen
 class Batch(Generic[S]):
-    """What the entry at `index` changed, and the state after it. Entries that changed nothing make no batch.
+    """The changes of the entry at `index`, and the state after it. An entry without changes has no batch.
 
     `kept` is that state, or None if it was released because no open watch needed it. Only a watch that starts from a
     past index sees such a batch. `traceparent`: the entry's trace context, or empty.
@@ -58,7 +58,7 @@ class Feed(Generic[S]):
         self._known_from = index  # every batch with a greater index is in the ring
         self._newest_index = index
         self._with_state_from = 0  # batches before this number have lost their states
-        self._watches: weakref.WeakSet[Watch[S]] = weakref.WeakSet()  # open ones
+        self._watches: weakref.WeakSet[Watch[S]] = weakref.WeakSet()  # the open watches
         self._waiting: dict[asyncio.Future[None], None] = {}  # woken in arrival order
         self._replaced_at = 0  # positions before this number were invalidated by an installed snapshot
         self._loop: asyncio.AbstractEventLoop | None = None  # the waiters' loop
@@ -88,7 +88,7 @@ class Feed(Generic[S]):
             self._oldest += 1
         if self._next % _RELEASE_EVERY == 0:
             self._release()
-        if self._waiting:  # in a run of entries, only the first finds waiters
+        if self._waiting:  # of consecutive entries, only the first finds waiters
             self.wake()
 
     def _release(self) -> None:
@@ -135,7 +135,7 @@ class Feed(Generic[S]):
         self.wake()
 
     def take(self, number: int) -> Batch[S] | None:
-        """The batch of this number, or None when it is yet to come. Raises WatchLagged, Compacted, Unavailable."""
+        """The batch with this number, or None if it does not exist yet. Raises WatchLagged, Compacted, Unavailable."""
         if number < self._replaced_at:
             raise Compacted(
                 f"this coordinator installed a snapshot of index {self._known_from}, "
@@ -184,12 +184,12 @@ class Watch(Generic[S], AsyncIterator[Batch[S]]):
 
     def __init__(self, feed: Feed[S], number: int) -> None:
         self._feed = feed
-        self.number = number  # of the next batch to be read
+        self.number = number  # the number of the next batch to read
         self._open = True
         WATCHERS.inc()
 
     def ready(self) -> Batch[S] | None:
-        """The next batch if it is there already. Raises as iteration does."""
+        """The next batch, if it is already available. Raises the same errors as iteration."""
         batch = self._feed.take(self.number)
         if batch is not None:
             self.number += 1
@@ -205,13 +205,13 @@ class Watch(Generic[S], AsyncIterator[Batch[S]]):
             await self._feed.wait()
 
     async def wait(self) -> None:
-        """Returns when a batch may be ready, without taking it. Raises as iteration does."""
+        """Returns when a batch may be ready, without taking it. Raises the same errors as iteration."""
         if self._feed.take(self.number) is None:
             await self._feed.wait()
 
     async def several(self) -> list[Batch[S]]:
-        """Waits for the next batch and returns those available; empty if the watch was closed. Raises the same errors
-        as iteration, and is much cheaper under load."""
+        """Waits for the next batch and returns all available batches; empty if the watch was closed. Raises the same
+        errors as iteration, and is much cheaper under load."""
         while self._open:
             batches = self._feed.take_several(self.number)
             if batches:

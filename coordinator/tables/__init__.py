@@ -8,7 +8,7 @@ Only `database` touches a real disk; `cloudless.testing.fakes.database` simulate
 do not run.
 
 The file fits a state if it has reached `State.rows_index`. It may be ahead of the state, as after a restart: it holds
-committed entries only, and skips those that are applied again.
+committed entries only, and skips entries that are applied again.
 
 May import: `wal`, `fsm` and `core`.
 """

@@ -1,4 +1,4 @@
-"""Copies of the table file on their way to and from other members and backups. They are never held in memory."""
+"""Copies of the table file for transfers between members and for backups. They are never held in memory."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class TableCopy:
         return cls(filesystem, path, index, size, crc32)
 
     def read(self, offset: int, length: int) -> bytes:
-        """Fewer bytes at the end. Blocks. Raises OSError."""
+        """Returns fewer bytes at the end of the file. Blocks. Raises OSError."""
         return self.filesystem.read(self.path, offset=offset, length=length)
 
 
@@ -53,7 +53,7 @@ class IncomingCopy:
             self._target = file.filesystem.open_append(path)
 
     def append(self, data: bytes) -> None:
-        """Syncs each piece: one large sync at the end would hold up those of the log."""
+        """Syncs each piece: one large sync at the end would delay the log's syncs."""
         with errors.translated(self._path):
             self._target.append(data)
             self._target.sync()

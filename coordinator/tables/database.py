@@ -1,4 +1,4 @@
-"""Where a SQLite database is stored: a protocol and its real implementation."""
+"""The storage of a SQLite database: a protocol and its real implementation."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, Protocol, cast
 
-_CACHE_KIB: Final = 4096  # of each connection; the system's page cache does the rest
-_JOURNAL_BYTES: Final = 16 * 2**20  # to which the write-ahead journal shrinks after a large transaction
-_STATEMENTS: Final = 16  # cached prepared statements; a multi-row one takes about 100 KiB
+_CACHE_KIB: Final = 4096  # cache size per connection; the system's page cache does the rest
+_JOURNAL_BYTES: Final = 16 * 2**20  # the write-ahead journal shrinks to this size after a large transaction
+_STATEMENTS: Final = 16  # cached prepared statements; a multi-row statement takes about 100 KiB
 _READER_STATEMENTS: Final = 64
 _IDLE_READERS_MAX: Final = 3
 JOURNAL_SUFFIXES: Final = ("-wal", "-shm", "-journal")
@@ -21,7 +21,7 @@ class Database(Protocol):
     """Every method may block, and raises sqlite3.Error or OSError. Connections are in autocommit mode, and may be used
     by any thread, one at a time."""
 
-    connection: sqlite3.Connection  # the only one that writes
+    connection: sqlite3.Connection  # the only connection that writes
 
     def commit(self, *, durable: bool) -> None:
         """Commits the open transaction. If `durable`, it and all earlier ones survive a power cut; otherwise the newest
@@ -33,7 +33,7 @@ class Database(Protocol):
         ...
 
     def copy(self, reader: sqlite3.Connection, target: Path) -> None:
-        """Writes what a reader sees to a new, self-contained file. It is not synced."""
+        """Writes a reader's view of the data to a new, self-contained file, without syncing it."""
         ...
 
     def close(self) -> None:
@@ -46,11 +46,11 @@ OpenDatabase = Callable[[Path], Database]
 
 
 class _Reader(sqlite3.Connection):
-    """`close` only ends the transaction, and keeps the connection for the next query: opening one and parsing the
-    schema costs several times as much as a lookup.
+    """`close` only ends the transaction, and keeps the connection for the next query: opening a connection and parsing
+    the schema costs several times as much as a lookup.
     """
 
-    idle: list[_Reader]  # of its database; threads share it, through single list operations
+    idle: list[_Reader]  # the database's idle readers; threads share the list through atomic operations
 
     def close(self) -> None:
         with suppress(sqlite3.Error):
@@ -85,7 +85,7 @@ class OsDatabase:
         self.connection.execute("COMMIT")
         if not durable:
             return
-        # SQLite syncs its journal only for a transaction that writes a page, and its level is fixed inside one.
+        # SQLite syncs its journal only if a transaction writes a page. The sync level cannot change in a transaction.
         self.connection.execute("PRAGMA synchronous = FULL")
         try:
             (version,) = self.connection.execute("PRAGMA user_version").fetchone()

@@ -52,7 +52,7 @@ def journal_left(path: Path) -> DiskFull:
 @contextmanager
 def translated(path: Path) -> Iterator[None]:
     """Raises DiskFull, Corrupt (TablesDamaged), Unavailable (DiskFailed) or DeadlineExceeded in place of the errors of
-    SQLite and the system. An error in a statement is a bug, and passes."""
+    SQLite and the system. An error in a statement is a bug, and propagates."""
     try:
         yield
     except OSError as error:

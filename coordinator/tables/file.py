@@ -31,8 +31,8 @@ EntryRows: TypeAlias = tuple[int, Sequence[RowChange]]  # the index of an entry,
 
 
 class TableFile:
-    """The file is created with the first row. Every method blocks, and raises what `errors.translated` does. One thread
-    at a time, except for `reader`, `copy`, `examine` and `remove`."""
+    """The file is created with the first row. Every method blocks, and raises as `errors.translated`. One thread at a
+    time, except for `reader`, `copy`, `examine` and `remove`."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class TableFile:
         """`directory` is the store's."""
         self.path = directory / DIRECTORY / name
         self.filesystem = filesystem
-        self.index = 0  # of the last entry whose changes are committed here
+        self.index = 0  # the index of the last entry whose changes are committed here
         self._tables = tables
         self._open_database = open_database
         self._database: Database | None = None  # None: there is no file, or it is closed
@@ -56,7 +56,7 @@ class TableFile:
         return self._database is not None
 
     def scratch(self) -> TableFile:
-        """A temporary file beside this one, which does not exist yet. `close` and `remove` it when done."""
+        """A temporary table file in the same directory, not created yet. `close` and `remove` it when done."""
         directory, name = self.path.parent.parent, f"scratch{TEMPORARY}"
         other = TableFile(
             directory, self._tables, filesystem=self.filesystem, open_database=self._open_database, name=name
@@ -66,7 +66,7 @@ class TableFile:
 
     def open(self) -> None:
         """Opens and migrates the file, if there is one. On a full disk it only reads the index; the next `write` opens
-        it. Raises FailedPrecondition (CoordinatorTooOld), too."""
+        it. Also raises FailedPrecondition (CoordinatorTooOld)."""
         if self.path.name not in self._names():
             return
         try:
@@ -96,7 +96,7 @@ class TableFile:
         return database
 
     def write(self, batch: Sequence[EntryRows], *, durable: bool = False) -> None:
-        """Commits the changes of these entries together with the last one's index; skips entries that the file has. If
+        """Commits the changes of these entries and the last entry's index, skipping entries that the file has. If
         `durable`, the whole file survives a power cut afterwards. May be repeated after an error."""
         last = batch[-1][0] if batch else 0
         if last <= self.index and not (durable and self.index):
@@ -105,7 +105,7 @@ class TableFile:
 
         def commit(write: Callable[[sqlite3.Connection, list[RowChange]], None]) -> int:
             with errors.translated(self.path), _transaction(database, durable=durable) as connection:
-                found = index_of(connection, self.path)  # after a failed sync, it is above `self.index`
+                found = index_of(connection, self.path)  # may exceed `self.index` after a failed sync
                 write(connection, [change for index, rows in batch if index > found for change in rows])
                 if last > found:
                     connection.execute("UPDATE _log SET applied_index = ?", (last,))
@@ -130,8 +130,8 @@ class TableFile:
             return None if self._database is None else self._database.reader()
 
     def copy(self, reader: sqlite3.Connection, target: Path) -> None:
-        """Writes what a reader sees to a new file, and closes the reader. The structure is checked first, so that
-        damage spreads neither to other members nor to backups."""
+        """Writes a reader's view to a new file, and closes the reader. The structure is checked first, so that damage
+        spreads neither to other members nor to backups."""
         assert self._database is not None
         with closing(reader):
             with errors.translated(self.path):

@@ -2,7 +2,7 @@
 
     python -m cloudless.coordinator.tables.offline DATA_DIR/log [--force]
 
-gives up a damaged file, so that the coordinator starts again, with its state but without the rows. Everything blocks.
+sets a damaged file aside, so that the coordinator starts with its state but without the rows. All functions block.
 """
 
 from __future__ import annotations
@@ -70,8 +70,8 @@ class _Replaying(FabricMachine):
 
 @contextmanager
 def replayed(directory: Path, *, trust_domain: str) -> Iterator[tuple[State, int, int, Path | None]]:
-    """As `Inspector.newest`, and a temporary table file to which all entries lead; None if there are no rows. The
-    coordinator's own file gets no entry, because the last ones may not be committed. Raises Corrupt, DiskFull."""
+    """As `Inspector.newest`, plus a temporary table file with all entries applied (None if there are no rows). The
+    coordinator's own file is unchanged, because the last entries may be uncommitted. Raises Corrupt, DiskFull."""
     own = table_file(directory)
     scratch = own.scratch()
     try:
@@ -93,7 +93,7 @@ def replayed(directory: Path, *, trust_domain: str) -> Iterator[tuple[State, int
 
 
 def reset(directory: Path, *, force: bool = False) -> Path:
-    """Replaces the tables with empty ones that fit the newest snapshot. Returns the new path of the old ones.
+    """Replaces the table file with an empty file that fits the newest snapshot. Returns the old file's new path.
 
     Raises Corrupt, NotFound, FailedPrecondition (DataDirectoryInUse, OtherCoordinators), OSError.
     """

@@ -19,8 +19,8 @@ from cloudless.coordinator.core.disk_table import (
 )
 
 _TYPES: Final = {int: ("INTEGER", "0"), str: ("TEXT", "''"), bytes: ("BLOB", "x''")}
-# Rows are inserted many to a statement. Each statement gives up the GIL, and under load gets it back only after a
-# switch interval: with one row each, the writer could not keep up with the event loop.
+# Each statement inserts many rows. A statement releases the GIL, and under load regains it only after a switch
+# interval. With one row per statement, the writer could not keep up with the event loop.
 _ROWS_PER_STATEMENT: Final = 256
 _VALUES_PER_STATEMENT: Final = 32_766 if sqlite3.sqlite_version_info >= (3, 32) else 999
 
@@ -59,7 +59,7 @@ def bounds(table: DiskTable, *comparisons: tuple[str, RowKey]) -> tuple[str, lis
 
 
 def select(table: DiskTable, condition: str, *, reverse: bool) -> str:
-    """Takes the condition's parameters, then a limit."""
+    """A SELECT statement whose parameters are the condition's parameters, then a limit."""
     order = ", ".join(f'"{name}" {"DESC" if reverse else "ASC"}' for name in table.key)
     return f'SELECT {quoted(table.columns)} FROM "{table.name}" WHERE {condition} ORDER BY {order} LIMIT ?'  # noqa: S608
 

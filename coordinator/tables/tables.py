@@ -30,8 +30,8 @@ QUEUED_BYTES = LoopGauge("cloudless_tables_queued_bytes", "Estimated size of the
 INDEX = LoopGauge("cloudless_tables_index", "Index of the last log entry whose changes are in the table file.")
 
 QUEUE_BYTES_MAX: Final = 8 * 2**20
-CHANGE_BYTES: Final = 256  # counted for each change, on top of its entry's size
-BATCH_DELAY_S: Final = 0.1  # to collect changes, unless a query waits for them or the queue fills up
+CHANGE_BYTES: Final = 256  # queue size counted per change, in addition to its entry's size
+BATCH_DELAY_S: Final = 0.1  # time to collect changes, unless a query waits for them or the queue fills up
 FULL_RETRY_S: Final = 1.0
 ADMIT_TIMEOUT_S: Final = 5.0
 QUERY_TIMEOUT_S: Final = 30.0
@@ -57,7 +57,7 @@ class Tables:
         self._queued_bytes = 0
         self._writing = asyncio.Lock()
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_due_s = 0.0  # with uvloop, a timer that is due at once has no `when`
+        self._timer_due_s = 0.0  # stored because a uvloop timer that is due at once has no `when`
         self._tasks: set[asyncio.Task[Any]] = set()
         self._progress = asyncio.Event()  # replaced each time that it is set
         self._drain_callbacks: list[Callable[[], None]] = []
@@ -76,7 +76,7 @@ class Tables:
         self._schedule(BATCH_DELAY_S)
 
     def add(self, index: int, rows: Sequence[RowChange], entry_bytes: int) -> None:
-        """Queues the changes of the next entry. This is all that a row costs the event loop."""
+        """Queues the changes of the next entry. Rows cause no other work on the event loop."""
         if index <= self.file.index:
             return
         self._queue.append((index, rows))
@@ -111,7 +111,7 @@ class Tables:
 
     def _due(self) -> None:
         self._timer = None
-        if not self._writing.locked():  # else its holder schedules the next write
+        if not self._writing.locked():  # otherwise the lock's holder schedules the next write
             self._spawn(self._exclusively(self._write))
 
     def _spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
@@ -124,7 +124,7 @@ class Tables:
     def _ended(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
-            task.exception()  # reported to whoever waits for it, and by `_write`
+            task.exception()  # already reported to the task's waiter, and by `_write`
 
     async def _exclusively(self, work: Callable[[], Awaitable[T]]) -> T:
         try:
@@ -140,7 +140,7 @@ class Tables:
             self._schedule(0 if self._queued_bytes >= self.queue_bytes_max // 4 else BATCH_DELAY_S)
 
     async def _write(self, *, durable: bool = False) -> None:
-        """Writes all that is queued when it is called."""
+        """Writes every change that is queued at the time of the call."""
         batch, size = self._queue.copy(), self._queued_bytes
         try:
             await self.run_writer(lambda: self.file.write(batch, durable=durable))
@@ -177,7 +177,7 @@ class Tables:
             raise Unavailable("the store is closed", reason="StoreClosed")
 
     async def sync(self) -> None:
-        """Makes every change that was added durable, so that the log may be cut. Raises DiskFull, Unavailable,
+        """Makes every change that was added durable, so that the log may be compacted. Raises DiskFull, Unavailable,
         Corrupt."""
         if self._queue or self.file.index:
             await asyncio.shield(self._spawn(self._exclusively(lambda: self._write(durable=True))))
@@ -216,8 +216,8 @@ class Tables:
         after `Store.read_barrier`, which a `READ` method has passed. Split long work into pages: a query is stopped
         after `timeout_s`, and when its caller is cancelled.
 
-        Raises DeadlineExceeded, DiskFull (the file cannot catch up), Corrupt (TablesDamaged), Unavailable, and what
-        `query` raises.
+        Raises DeadlineExceeded, DiskFull (the file cannot catch up), Corrupt (TablesDamaged), Unavailable, and the
+        errors of `query`.
         """
         if not self.file.is_open:
             await self.sync()  # opens a file that a full disk kept closed
@@ -260,13 +260,13 @@ class Tables:
         return self._spawn(run())
 
     def temporary(self) -> Path:
-        """An unused name beside the file. What a crash leaves under it is removed at the next start."""
+        """An unused name beside the file. A file that a crash leaves there is removed at the next start."""
         return self.file.path.with_name(f"{self.file.path.stem}-{next(self._temporaries)}{TEMPORARY}")
 
     async def copy(self, capture: Callable[[], T]) -> tuple[T, TableCopy | None]:
-        """Copies the tables to a temporary file, while writing continues. Returns what `capture` returned at the moment
-        for which the copy was made, and the copy, which the caller must `discard`; None if there are no tables. Raises
-        DiskFull, Corrupt, Unavailable."""
+        """Copies the tables to a temporary file, while writing continues. Returns the result of `capture` as of the
+        copy, and the copy itself (None if there are no tables). The caller must `discard` the copy. Raises DiskFull,
+        Corrupt, Unavailable."""
         target = self.temporary()
 
         def write_copy(reader: sqlite3.Connection, index: int) -> TableCopy:
@@ -307,8 +307,8 @@ class Tables:
             self._reading(lambda: self.file.remove(path))
 
     async def install(self, copy: Path) -> None:
-        """Replaces the file with another member's, a synced `temporary` file, unless its own is further. The
-        file is durable afterwards, and the copy is gone. Raises Corrupt, DiskFull, Unavailable."""
+        """Replaces the file with another member's synced `temporary` copy, unless the local file is at least as new.
+        Afterwards the file is durable and the copy is gone. Raises Corrupt, DiskFull, Unavailable."""
 
         async def replace(index: int) -> None:
             if index <= self.file.index:
@@ -338,7 +338,7 @@ class Tables:
         await asyncio.shield(self._spawn(install()))
 
     async def close(self) -> None:
-        """Writes what is queued, if it can: the log has it in any case. Stops the queries."""
+        """Writes the queued changes if possible; the log has them in any case. Stops the queries."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()

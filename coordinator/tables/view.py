@@ -23,7 +23,7 @@ class Page:
 
 
 class View:
-    """The tables as of one log entry: `index` is the last one that changed them. Every method blocks. Valid only
+    """The tables as of one log entry: `index` is the last entry that changed them. Every method blocks. Valid only
     inside the function that was given to `Tables.read`."""
 
     def __init__(self, connection: sqlite3.Connection | None, index: int) -> None:
@@ -47,9 +47,9 @@ class View:
         parameters: Sequence[Any] = (),
         reverse: bool = False,
     ) -> Page:
-        """Up to `limit` rows (1 to `PAGE_ROWS_MAX`) with `start` <= key < `stop`, in key order or its reverse, that
-        come after the key `after` in that order. `where` is an SQL condition on the columns. It must be a constant of
-        the program: pass values as `parameters`, one for each `?`."""
+        """Up to `limit` rows (1 to `PAGE_ROWS_MAX`) with `start` <= key < `stop`, in ascending or descending key order,
+        starting after the key `after`. `where` is an SQL condition on the columns. It must be a constant of the
+        program: pass values as `parameters`, one for each `?`."""
         limit = max(1, min(limit, PAGE_ROWS_MAX))
         condition, bound = statements.bounds(table, ("<" if reverse else ">", after or ()), (">=", start), ("<", stop))
         statement = statements.select(table, f"{condition} AND ({where})", reverse=reverse)
@@ -74,5 +74,5 @@ class View:
 
     def query(self, statement: str, parameters: Sequence[Any] = ()) -> list[Row]:
         """Any SELECT with a bounded result, such as an aggregate. Before the first row was written to any table, the
-        result is empty, even that of an aggregate."""
+        result is empty, even for an aggregate."""
         return [] if self._connection is None else self._connection.execute(statement, parameters).fetchall()

@@ -37,7 +37,7 @@ class AppendFile(Protocol):
 
     def sync(self) -> None:
         """fdatasync: once this returns, the contents and size survive a power failure. After an error it is unknown
-        which earlier writes are on disk, and a retry does not show that, so the caller must give up (fsyncgate, LWN
+        which earlier writes are on disk, even if a retry succeeds. The caller must therefore give up (fsyncgate, LWN
         752063)."""
         ...
 
@@ -60,8 +60,8 @@ class Filesystem(Protocol):
         ...
 
     def open_append(self, path: Path, *, at: int | None = None) -> AppendFile:
-        """Opens the file for writing at its end, or at the offset `at`, after which there must be only the reserved
-        tail. Creates it if necessary (mode 0600)."""
+        """Opens the file for writing at its end, or at the offset `at`. Only the reserved tail may follow `at`. Creates
+        the file if necessary (mode 0600)."""
         ...
 
     def read(self, path: Path, *, offset: int = 0, length: int | None = None) -> bytes:
@@ -83,8 +83,8 @@ class Filesystem(Protocol):
     def free_bytes(self, directory: Path) -> int: ...
 
     def lock(self, path: Path) -> DirectoryLock:
-        """Takes the exclusive lock that this file stands for; the kernel drops it when the process ends.
-        Raises FailedPrecondition (DataDirectoryInUse) at once when another holds it."""
+        """Takes an exclusive lock on this file; the kernel releases it when the process exits. Raises
+        FailedPrecondition (DataDirectoryInUse) at once if the lock is already held."""
         ...
 
 
@@ -104,7 +104,7 @@ class OsAppendFile:
 
     def append(self, data: bytes) -> None:
         written = os.write(self.descriptor, data)
-        if written != len(data):  # a full disk, or a signal; the next call tells which
+        if written != len(data):  # a full disk or a signal; the next call distinguishes them
             view = memoryview(data)
             while written < len(data):
                 written += os.write(self.descriptor, view[written:])
@@ -188,7 +188,7 @@ class OsFilesystem:
             raise
         try:
             os.ftruncate(fd, 0)
-            os.pwrite(fd, f"{os.getpid()}\n".encode("ascii"), 0)  # only for the message above
+            os.pwrite(fd, f"{os.getpid()}\n".encode("ascii"), 0)  # the pid is used only in the error message above
         except OSError as error:
             if error.errno not in NO_SPACE:  # a full disk must not keep a coordinator from starting
                 os.close(fd)

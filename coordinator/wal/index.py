@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from cloudless.errors import Compacted
 
-Place = tuple[int, int, int]  # segment, start and end of the record in it
+Place = tuple[int, int, int]  # (segment, the record's start offset, its end offset)
 
 
 class Index:
@@ -31,7 +31,7 @@ class Index:
         return tuple(self._terms)
 
     def begin(self, index: int, term: int) -> None:
-        """Forgets every entry; the next one follows this index and term."""
+        """Forgets every entry; the next entry follows this index and term."""
         self.base_index, self.base_term = self.last_index, self.last_term = index, term
         del self._starts[:], self._ends[:]
         self._terms, self._segments = [], []
@@ -53,7 +53,7 @@ class Index:
     def drop_from(self, index: int, *, term_before: int) -> None:
         """Drops the entry at `index` and all later ones."""
         keep = index - self.base_index - 1
-        if keep < 0:  # the entries before were in segments that are compacted away
+        if keep < 0:  # the earlier entries were in compacted segments
             self.base_index, self.base_term, keep = index - 1, term_before, 0
         del self._starts[keep:], self._ends[keep:]
         self._terms = [run for run in self._terms if run[0] < index]

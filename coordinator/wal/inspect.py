@@ -34,10 +34,10 @@ class SegmentReport:
     file: str
     bytes: int  # excluding the reserved tail
     entries: int
-    first_index: int  # 0: it holds no entry
+    first_index: int  # 0 if the segment holds no entry
     last_index: int
-    torn_bytes: int  # at its end; recovery would truncate them
-    damage: str  # empty: none
+    torn_bytes: int  # the length of the torn tail, which recovery would truncate
+    damage: str  # empty if the segment is undamaged
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Report:
     damage: str = ""
     first_index: int = 0
     last_index: int = 0
-    last_term: int = 0  # of the last entry; with its index, it tells which of several logs is the newest
+    last_term: int = 0  # the last entry's term; together with its index, it identifies the newest of several logs
     term: int = 0
     vote: str = ""
     state_hash: str = ""
@@ -249,7 +249,7 @@ def inspect(directory: Path, machine: Machine[S], *, filesystem: Filesystem | No
 
 
 def fabric_inspector(directory: Path, *, trust_domain: str) -> Inspector[State]:
-    """For a coordinator's directory. The trust domain is that of a snapshot where there is one."""
+    """An inspector for a coordinator's directory. A snapshot's trust domain takes precedence."""
     machine = FabricMachine(trust_domain)
     snapshots = Snapshots(ReadOnlyFilesystem(OsFilesystem()), directory / "snapshots")
     reached = _RebuiltState(machine)
@@ -296,7 +296,7 @@ def _text(report: Report) -> str:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """0: good; 1: a coordinator would refuse to start, or snapshot and log disagree."""
+    """Returns 0 if the directory is healthy; 1 if a coordinator would not start, or snapshot and log disagree."""
     parser = argparse.ArgumentParser("cloudless.coordinator.wal.inspect", description=(__doc__ or "").split("\n")[0])
     parser.add_argument("directory", type=Path, help="the directory that contains wal/ and snapshots/")
     parser.add_argument("--entries", action="store_true", help="print one line of JSON for each log entry")

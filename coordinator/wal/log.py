@@ -10,7 +10,7 @@ file size. A closed segment ends at its last record; after a kill, the tail rema
 Failures:
 - Disk full: the write is undone and `DiskFull` is raised. The log stays usable, and writes succeed once there is space.
 - Any other write or sync error: the file's state is unknown and a second fsync could falsely succeed, so every later
-  call raises `Unavailable` (DiskFailed). The process should exit; a restart recovers what is actually on disk.
+  call raises `Unavailable` (DiskFailed). The process should exit; a restart recovers the data that reached the disk.
 
 Only one thread may write at a time. `entries`, `term_at` and `compact` may run concurrently in other threads.
 """
@@ -39,7 +39,7 @@ from cloudless.observe.histograms import LoopHistogram
 
 log = structlog.get_logger(__name__)
 
-ROOM_BYTES = 256 * 2**10  # so that the file size changes only once per hundreds of entries
+ROOM_BYTES = 256 * 2**10  # the reserved tail; the file size then changes only once per hundreds of entries
 
 FSYNC_SECONDS = LoopHistogram(
     "cloudless_raft_fsync_duration_seconds",
@@ -69,7 +69,7 @@ class Log:
         self._filesystem = filesystem
         self._directory = directory
         self._segment_bytes = segment_bytes
-        self._roll_bytes = segment_bytes  # the size from which an append starts the next segment
+        self._roll_bytes = segment_bytes  # at this size, the next append starts a new segment
         self._salt = salt
         self._seconds = seconds
         self._guard = threading.Lock()
@@ -100,7 +100,7 @@ class Log:
         seconds: Callable[[], float] = time.perf_counter,
         content: LogContent | None = None,
     ) -> Log:
-        """Reads the log and makes it ready for writing; creates an empty one where there is none.
+        """Reads the log and makes it ready for writing; creates an empty log if there is none.
 
         `salt` gives a random 32-bit number per segment, `seconds` the time for the fsync metric. `content`: the result
         of `read_log`, if this process has already called it. A torn tail is truncated, with a warning. Raises Corrupt
@@ -123,7 +123,7 @@ class Log:
         return self
 
     def _resume(self, segment: Segment) -> None:
-        """Makes the newest segment the active one, after making its surviving records durable."""
+        """Makes the newest segment's surviving records durable, then makes it the active segment."""
         self._sequence = segment.head.sequence
         self._size = segment.end
         if segment.torn is not None:
@@ -146,7 +146,7 @@ class Log:
 
     def _written_anew(self, segment: Segment) -> AppendFile | None:
         """Rewrites the segment's valid bytes to a new file of the same name. If a sync failed in the previous process,
-        the page cache shows bytes that are not on disk and that no later sync writes (fsyncgate, LWN 752063), so they
+        the page cache may hold bytes that are not on disk. No later sync writes them (fsyncgate, LWN 752063), so they
         cannot be trusted. Returns None, leaving the file unchanged, if the disk is full."""
         temporary = segment.path.with_suffix(TEMPORARY)
         file: AppendFile | None = None
@@ -208,8 +208,8 @@ class Log:
             return self._index.term_at(index)
 
     def entries(self, from_index: int, to_index: int) -> list[LogEntry]:
-        """Entries `from_index` up to, not including, `to_index`; fewer at the end of the log. Read from the file,
-        with their checksums. Raises Compacted when the first is gone, Corrupt."""
+        """Reads the entries from `from_index` to before `to_index` from disk, and verifies their checksums. Returns
+        fewer at the end of the log. Raises Compacted if the first entry is gone, or Corrupt."""
         with self._guard:
             where = self._index.places(from_index, to_index)
             salts = dict(self._salts)
@@ -311,7 +311,7 @@ class Log:
         LAST_LOG_INDEX.value = self.last_index
 
     def sync(self) -> None:
-        """fdatasync, when something was written since the last one."""
+        """Calls fdatasync if anything was written since the last sync."""
         if self._failure is not None:
             raise self._failure
         if self._synced == self._size:
@@ -342,9 +342,9 @@ class Log:
         self._synced = self._size
 
     def compact(self, to_index: int) -> int:
-        """Removes the segments whose entries are all at or below `to_index`, oldest first, except the active one. A
+        """Removes the segments whose entries are all at or below `to_index`, oldest first, except the active segment. A
         durable snapshot must cover `to_index`. Returns the number of files removed. A file that cannot be removed
-        causes a warning, and is left for the next call together with the later ones. Idempotent."""
+        causes a warning, and is left for the next call together with all later files. Idempotent."""
         removed = 0
         while True:
             removed += self._remove_void()
@@ -360,7 +360,7 @@ class Log:
             self._void.append(oldest)
 
     def end_segment(self) -> None:
-        """Makes the next append start a new segment, so that `compact` can remove the present one. Any thread."""
+        """Makes the next append start a new segment, so that `compact` can remove the current one. Thread-safe."""
         self._roll_bytes = 0
 
     def is_purged(self, index: int) -> bool:
@@ -390,7 +390,7 @@ class Log:
         return False
 
     def close(self) -> None:
-        """Syncs what is not yet durable and closes the file, which ends at its last record then; safe to call twice."""
+        """Syncs pending writes, removes the reserved tail and closes the file. Safe to call twice."""
         if self._file is None:
             return
         try:
@@ -404,7 +404,7 @@ class Log:
             self._failure = self._failure or Unavailable("the log is closed", reason="StoreClosed")
 
     def _remove(self, path: Path, *, durably: bool = False) -> bool:
-        """Whether the file is gone. A full copy-on-write file system may refuse even this; nothing depends on it."""
+        """Whether the file is gone. A full copy-on-write file system may refuse the removal, which is harmless."""
         try:
             with contextlib.suppress(FileNotFoundError):
                 self._filesystem.unlink(path)
@@ -483,7 +483,7 @@ class Log:
             raise self._full(error) from error
         try:
             self._filesystem.fsync_dir(self._directory)
-        except OSError as error:  # the new name is there; the old segment must not be written any more
+        except OSError as error:  # the new segment exists, so the old segment must not be written any more
             file.close()
             raise self._fail("start a segment of", error) from error
         if self._file is not None:

@@ -74,23 +74,23 @@ class Machine(Protocol[S]):
 
 @runtime_checkable
 class TableMachine(Protocol):
-    """A `Machine` with on-disk tables. What its `apply` returns also has `rows`, a sequence of `RowChange`."""
+    """A `Machine` with on-disk tables. The result of its `apply` also has `rows`, a sequence of `RowChange`."""
 
     def disk_tables(self) -> Sequence[DiskTable]: ...
 
     def rows_index(self, state: Any) -> int:
-        """The last entry that had `rows`; 0: none."""
+        """The index of the last entry that had `rows`; 0 if there is none."""
         ...
 
 
 class FabricMachine:
-    """The fabric's state machine. `trust_domain` applies to a new fabric; a stored one keeps its own. `member`: this
+    """The fabric's state machine. `trust_domain` applies to a new fabric; a stored fabric keeps its own. `member`: this
     coordinator's id. `schema`: the newest log schema that it understands, writes and announces (`core.versions`).
     `audited(command, request_id, actor)` returns the audit record that an entry carries.
 
     `apply` and `decode` raise FailedPrecondition (CoordinatorTooOld) as soon as the fabric uses a schema that this
-    machine does not understand, as after a downgrade. Skipping an entry that the others applied would make the state
-    diverge, and its snapshots would pass that on to a newer version.
+    machine does not understand, as after a downgrade. Skipping an entry that other members applied would make the state
+    diverge. Snapshots would then pass the diverged state on to a newer version.
     """
 
     def __init__(
@@ -164,12 +164,12 @@ class FabricMachine:
         announced support, so the announcements precede the first entry that this machine would have to skip."""
         own = state.coordinators.get(self._member)
         if own is not None and own.removed:
-            return  # it stops anyway, because it was removed
+            return  # this coordinator was removed, so it stops anyway
         if (behind := versions.too_old(state, self._member, schema=self.schema)) is not None:
             raise behind
 
 
 def _yield_gil() -> None:
-    """Yields the GIL to a waiting event loop. That would otherwise wait a millisecond each time (`gc_tuning`), and it
-    needs the GIL several times per write."""
+    """Yields the GIL to a waiting event loop. The loop needs the GIL several times per write, and would otherwise wait
+    a millisecond each time (`gc_tuning`)."""
     time.sleep(0)

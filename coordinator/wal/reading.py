@@ -4,8 +4,8 @@ Valid segments are numbered without gaps. Earlier files are obsolete, left behin
 file is obsolete if it is:
 
 - before a segment that a `reset` started, which replaced the whole log;
-- before a gap whose missing entries are all covered by a snapshot. The log then equals one that was compacted up to the
-  gap: the later entries, plus the term and vote, which every segment repeats.
+- before a gap whose missing entries are all covered by a snapshot. The log then looks as if compacted up to the gap:
+  the later entries, plus the term and vote, which every segment repeats.
 
 Any other gap means that a file was lost, with entries that may have been acknowledged.
 """
@@ -33,7 +33,7 @@ from cloudless.errors import Corrupt
 
 @dataclass(slots=True)
 class LogContent:
-    """`salts`: of each valid segment, by ascending number. `internal`: the engine's own entries (`record.INTERNAL`).
+    """`salts`: one per valid segment, in ascending order. `internal`: the engine's own entries (`record.INTERNAL`).
     `newest`: the segment to continue, or None if there is no log. `void`: the numbers of the obsolete files, ascending.
     """
 

@@ -38,7 +38,7 @@ from cloudless.core.quick import quick_frozen
 MAGIC = b"\xc1\x0dL1"
 FORMAT = 1
 PAYLOAD_BYTES_MAX = 64 * 2**20
-FLAG_RESET = 1  # the log before this segment is void: a snapshot took its place
+FLAG_RESET = 1  # a snapshot replaced the log before this segment
 
 _HEADER = struct.Struct("<4sB3xIIIQQ")
 _CRC = struct.Struct("<I")

@@ -97,7 +97,7 @@ def read_head(filesystem: Filesystem, path: Path) -> SegmentHead:
 def _head(path: Path, data: bytes) -> tuple[SegmentHead, int]:
     """The head, and the offset after it."""
     try:
-        # It was synced under a temporary name before the file got this one: it is never torn.
+        # The head is never torn: it was synced under a temporary name before the file was renamed.
         head, offset = record.decode_segment_head(data)
     except BadRecord as bad:
         raise corrupt(path, bad) from None
@@ -107,7 +107,7 @@ def _head(path: Path, data: bytes) -> tuple[SegmentHead, int]:
 
 
 def read_segment(filesystem: Filesystem, path: Path, *, newest: bool) -> Segment:
-    """Reads a whole segment. Raises Corrupt, naming file and offset, for what a crash cannot explain."""
+    """Reads a whole segment. Raises Corrupt, naming file and offset, for damage that a crash cannot explain."""
     data = filesystem.read(path)
     head, offset = _head(path, data)
     parts: list[Entries | Record] = []

@@ -1,8 +1,8 @@
 """Snapshot files: each holds the state at one index, with a checksum. The newest two are kept.
 
 A snapshot is created atomically: written under a temporary name, synced and renamed, then the directory is synced. If
-the newest is corrupt, the older one and the log after it replace it. The log is therefore compacted only up to the
-older snapshot (`Snapshots.compactable_index`).
+the newest snapshot is corrupt, recovery uses the older snapshot and the log after it. The log is therefore compacted
+only up to the older snapshot (`Snapshots.compactable_index`).
 
     offset  size  field (little-endian)
          0     8  magic
@@ -53,7 +53,7 @@ _PIECE_BYTES = 2 * 2**20
 
 @dataclass(frozen=True, slots=True)
 class StoredSnapshot:
-    """`configuration`: the engine's own, opaque here."""
+    """`configuration` belongs to the engine, and is opaque here."""
 
     index: int
     term: int
@@ -62,7 +62,7 @@ class StoredSnapshot:
 
 
 def encode_head(snapshot: StoredSnapshot) -> bytes:
-    """What precedes the body in the file."""
+    """Encodes the part of the file that precedes the body."""
     rest = _BODY_HEAD.pack(snapshot.index, snapshot.term, len(snapshot.body))
     version = 1
     if snapshot.configuration:
@@ -139,10 +139,10 @@ class Snapshots:
     def __init__(self, filesystem: Filesystem, directory: Path) -> None:
         self._filesystem = filesystem
         self._directory = directory
-        self._guard = threading.Lock()  # protects the next two; held only briefly
-        self._good: dict[int, int] = {}  # index -> bytes, of files that were read or written whole by this process
+        self._guard = threading.Lock()  # protects `_good` and `_held`; held only briefly
+        self._good: dict[int, int] = {}  # index -> size, for files that this process has fully read or written
         self._held: Counter[int] = Counter()
-        self._publishing = threading.Lock()  # while names change
+        self._publishing = threading.Lock()  # held while files are renamed or removed
 
     @property
     def directory(self) -> Path:
@@ -153,7 +153,7 @@ class Snapshots:
         return self._filesystem
 
     def indexes(self) -> tuple[int, ...]:
-        """Indexes of the files that are there, newest first, good or not."""
+        """The indexes of all snapshot files, newest first, including damaged files."""
         found = (
             int(name.removesuffix(SUFFIX))
             for name in self._filesystem.list_names(self._directory)
@@ -169,7 +169,7 @@ class Snapshots:
         return found
 
     def good(self) -> Iterator[StoredSnapshot]:
-        """The readable snapshots, newest first; damaged ones are passed over with a warning."""
+        """The readable snapshots, newest first; damaged files are skipped with a warning."""
         for index in self.indexes():
             try:
                 yield self.read(index)
@@ -182,13 +182,13 @@ class Snapshots:
             self._good.pop(index, None)
 
     def newest(self) -> int:
-        """Index of the newest one that was read or written whole; 0: none."""
+        """The index of the newest snapshot that this process has fully read or written; 0 if there is none."""
         with self._guard:
             return max(self._good, default=0)
 
     def compactable_index(self) -> int:
-        """The index up to which the log may be compacted: that of the oldest of the `KEEP` newest valid snapshots, or
-        of an older held one. 0 while there are fewer than `KEEP`."""
+        """The index up to which the log may be compacted: the lowest index among the held snapshots and the `KEEP`
+        newest valid snapshots. It is 0 while fewer than `KEEP` are valid."""
         with self._guard:
             newest = sorted(self._good, reverse=True)[:KEEP]
             return min((newest[-1], *self._held)) if len(newest) == KEEP else 0
@@ -205,7 +205,7 @@ class Snapshots:
                 del self._held[index]
 
     def file_size(self, index: int) -> int:
-        """Bytes of the whole file. Raises KeyError unless this process has read or written it whole."""
+        """The file's size in bytes. Raises KeyError unless this process has fully read or written the file."""
         with self._guard:
             return self._good[index]
 
@@ -214,8 +214,8 @@ class Snapshots:
         return self._filesystem.read(self._directory / file_name(index), offset=offset, length=length)
 
     def save(self, snapshot: StoredSnapshot) -> int:
-        """Writes a snapshot durably and removes all but the newest good ones. Returns its size in bytes. One thread at
-        a time. Raises DiskFull (what was there is unchanged), OSError."""
+        """Writes a snapshot durably and keeps only the newest valid snapshots. Returns its size in bytes. One thread at
+        a time. Raises DiskFull (existing files are unchanged), OSError."""
         self._filesystem.make_dir(self._directory)
         temporary = (self._directory / file_name(snapshot.index)).with_suffix(TEMPORARY)
         head = encode_head(snapshot)
@@ -237,8 +237,8 @@ class Snapshots:
         return size
 
     def publish(self, temporary: Path, index: int, size_bytes: int) -> None:
-        """Durably renames a complete, synced file, then removes all snapshots but the newest valid ones and those held.
-        A file that cannot be removed is left for the next call."""
+        """Durably renames a complete, synced file, then keeps only the newest valid snapshots and any held snapshots. A
+        file that cannot be removed is left for the next call."""
         with self._publishing:
             self._filesystem.rename(temporary, self._directory / file_name(index))
             self._filesystem.fsync_dir(self._directory)
@@ -252,8 +252,8 @@ class Snapshots:
             self._filesystem.fsync_dir(self._directory)
 
     def remove(self, name: str) -> None:
-        """Removes a file from the directory, if it exists. A full copy-on-write file system may refuse even this;
-        nothing depends on it."""
+        """Removes a file from the directory, if it exists. A full copy-on-write file system may refuse the removal,
+        which is harmless."""
         try:
             self._filesystem.unlink(self._directory / name)
         except FileNotFoundError:

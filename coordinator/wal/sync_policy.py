@@ -25,7 +25,7 @@ class SyncPolicy:
 
     def __init__(self, limit_s: float) -> None:
         self._limit_s = limit_s
-        self._slow = 2**_REMEMBERED - 1  # one bit for each of the last syncs
+        self._slow = 2**_REMEMBERED - 1  # one bit per recent sync, set if the sync was slow
         self._slowest_s = 0.0
 
     def took(self, sync_s: float) -> None:

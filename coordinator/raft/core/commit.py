@@ -46,7 +46,7 @@ def advance_leader(step: Step) -> None:
 
 
 def advance_follower(step: Step) -> None:
-    """Advances to the leader's commit index, as far as the local log is known to match the leader's and is durable.
+    """Advances to the leader's commit index, but only over durable entries that are known to match the leader's.
     Durability is stricter than §3.5 requires: it keeps the applied state from being ahead of the log after a crash."""
     index = min(step.leader_commit, step.verified_index, step.durable_index)
     if index > step.commit_index:

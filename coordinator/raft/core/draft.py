@@ -69,8 +69,8 @@ class MutableState:
 class Step(MutableState):
     """One step: the draft, the time, and the effects for the shell.
 
-    Every message causes a step, so fields are not copied one by one: the draft copies the state's `__dict__` and hands
-    it to the next state. Attributes that belong only to the step are in slots.
+    Every message causes a step, so fields are not copied one by one: the draft copies the state's `__dict__` and passes
+    the copy to the next state. Attributes that belong only to the step are in slots.
     """
 
     __slots__ = (

@@ -15,8 +15,8 @@ class Persist:
     """Write and sync this, in the order of `number`, then feed `Persisted`. Several may share one sync.
 
     First truncate the log from `truncate_from` (0: no truncation), then write `hard_state` (None: unchanged) and append
-    the entries. Those are either `entries` or, on a leader, the next `proposals` queued proposals, numbered from
-    `first_index` in `term`; never both.
+    the entries. They come from `entries` or, on a leader, from the next `proposals` queued proposals, never from both.
+    Proposals are numbered from `first_index` in `term`.
     """
 
     number: int
@@ -55,7 +55,7 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class RoleChanged:
-    """Role, term or known leader changed. The new ones are in the state."""
+    """The role, term or known leader changed. The state has the new values."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class ConfigurationChanged:
 
 @dataclass(frozen=True, slots=True)
 class ReadAnswered:
-    """`index` 0: no leader could confirm it; the caller may try again."""
+    """`index` is 0 if no leader could confirm the read; the caller may retry."""
 
     id: int
     index: int
@@ -73,7 +73,7 @@ class ReadAnswered:
 
 @dataclass(frozen=True, slots=True)
 class ChangeAnswered:
-    """The result of a membership change or leadership transfer. `reason` is "" on success, else one of those in
+    """The result of a membership change or leadership transfer. `reason` is "" on success, else a reason from
     `engine.interface.Membership`: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent,
     TransferFailed."""
 

@@ -29,7 +29,7 @@ def tick(step: Step) -> None:
 
 
 def request_vote(step: Step, sender: str, message: RequestVote) -> None:
-    """Grants one vote per term, to a candidate whose log is at least as up to date as this one (§3.6.1). Grants none
+    """Grants one vote per term, to a candidate whose log is at least as up to date as the local log (§3.6.1). Refuses
     while in contact with a leader, except for a leadership transfer (§4.2.3). The candidate may be unknown here,
     because its configuration may be newer (§4.1)."""
     term = message.term
@@ -114,8 +114,8 @@ def _leader_lost(step: Step) -> None:
 
 
 def _may_stand(step: Step) -> bool:
-    """Whether this member may be a candidate. Voters may, and so may one whose removal is uncommitted: its log may be
-    the only one that is new enough (§4.2.2, figure 4.6). It does not count its own vote then."""
+    """Whether this member may be a candidate. Besides voters, a member whose removal is uncommitted may campaign,
+    as it may have the only up-to-date log (§4.2.2, figure 4.6). It does not count its own vote then."""
     if snapshots.replacing_log(step):
         return False
     if step.id in step.voters:

@@ -17,7 +17,7 @@ class Tick:
 
 @quick_frozen
 class Received:
-    """A message from an authenticated member, which this one may not know yet."""
+    """A message from an authenticated member, which may not be in the local configuration yet."""
 
     sender: str
     message: Message
@@ -26,8 +26,8 @@ class Received:
 @quick_frozen
 class Propose:
     """The shell has `count` entries to append. A leader with no transfer in progress responds with one Persist that
-    gives their first index; otherwise the event is ignored. `forwarded`: some came from another member, whose callers
-    are answered once that member has the entries."""
+    gives their first index; otherwise the event is ignored. `forwarded`: some entries came from another member, which
+    answers its callers once it has received them."""
 
     count: int
     forwarded: bool = False
@@ -71,7 +71,7 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """§3.10. `member` "": the voter with the longest log."""
+    """§3.10. An empty `member` selects the voter with the longest log."""
 
     id: int
     member: str = ""
@@ -79,7 +79,7 @@ class Transfer:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """§6.4: answered with ReadAnswered of the same id. Any role."""
+    """§6.4: a read on a member in any role. It is answered by a ReadAnswered with the same id."""
 
     id: int
 

@@ -14,8 +14,8 @@ from cloudless.core.quick import quick_frozen
 
 @dataclass(frozen=True, slots=True)
 class RequestVote:
-    """§3.4, §9.6. `pre`: a pre-vote, whose `term` is the one that the sender would campaign in. `transfer`: the leader
-    asked the sender to campaign (§3.10), so contact with a leader is no reason to refuse (§4.2.3)."""
+    """§3.4, §9.6. `pre`: a pre-vote, for the `term` in which the sender would campaign. `transfer`: the leader asked
+    the sender to campaign (§3.10), so contact with a leader is no reason to refuse (§4.2.3)."""
 
     term: int
     last_index: int
@@ -36,8 +36,8 @@ class VoteResponse:
 @quick_frozen
 class AppendEntries:
     """§3.5. Without entries, it is a heartbeat or a probe. `round` numbers the leader's broadcasts within a term. The
-    response echoes it, which proves for ReadIndex (§6.4) and CheckQuorum (§6.2) that the sender was still leader after
-    the round began."""
+    response echoes it. For ReadIndex (§6.4) and CheckQuorum (§6.2), the echo proves that the sender was still leader
+    after the round began."""
 
     term: int
     previous_index: int
@@ -50,7 +50,7 @@ class AppendEntries:
 @quick_frozen
 class AppendResponse:
     """On success, `match_index` is the newest entry that is known to match the leader's and is durable on the sender.
-    On a mismatch, `refused_index` is the request's `previous_index`, and `hint_index` and `hint_term` give the sender's
+    On a mismatch, `refused_index` is the request's `previous_index`. `hint_index` and `hint_term` give the sender's
     newest entry with a term of at most `previous_term`, where the logs may match (§3.5, last paragraph)."""
 
     term: int

@@ -33,9 +33,9 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The cluster's membership (§4). `cluster_id` distinguishes clusters that share a CA, as when one was restored from
-    a backup of the other. `index`: the entry that holds it; 0 if it was supplied instead of replicated. `removed`: the
-    ids of former members, which cannot be reused."""
+    """The cluster's membership (§4). `cluster_id` distinguishes clusters that share a CA, such as a cluster and its
+    restored backup. `index`: the entry that holds this configuration; 0 if it was supplied instead of replicated.
+    `removed`: the ids of former members, which cannot be reused."""
 
     cluster_id: str = ""
     members: tuple[Member, ...] = ()  # sorted by id
@@ -51,7 +51,7 @@ class Configuration:
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """Encodes it as an entry's data. `index` is the entry's position, and is not encoded."""
+    """Encodes the configuration as an entry's data. `index` is the entry's position, and is not encoded."""
     document = {
         "cluster": configuration.cluster_id,
         "members": [[m.id, m.address, m.voter] for m in configuration.members],
@@ -76,7 +76,7 @@ def decode_configuration(data: bytes, *, index: int) -> Configuration:
 @quick_frozen
 class LogShape:
     """The log's indexes and their terms, stored as runs of equal terms: one per election since the last compaction.
-    `base_*`: the entry before the first.
+    `base_*`: the entry that precedes the log.
     """
 
     base_index: int = 0
@@ -107,7 +107,7 @@ class LogShape:
         return LogShape(self.base_index, self.base_term, self.last_index + count, runs)
 
     def truncated(self, from_index: int) -> LogShape:
-        """Without the entries from this one on."""
+        """A copy without the entry at this index and all later entries."""
         assert self.base_index < from_index <= self.last_index + 1, (self, from_index)
         runs = tuple(run for run in self.runs if run[0] < from_index)
         return LogShape(self.base_index, self.base_term, from_index - 1, runs)
@@ -126,7 +126,7 @@ class LogShape:
         return LogShape(to_index, term, self.last_index, tuple(later))
 
     def newest_at_most(self, index: int, term: int) -> int:
-        """The newest index, not above `index`, whose entry's term is not above `term`; at least the base (§3.5)."""
+        """The newest index up to `index` whose entry has a term of at most `term`; never below the base (§3.5)."""
         at = min(index, self.last_index)
         for first, run_term in reversed(self.runs):
             if at >= first and run_term <= term:
@@ -197,7 +197,7 @@ class Progress:
 
     def told(self, commit_index: int) -> Progress:
         """A copy that records `commit_index` as sent."""
-        return Progress(  # written out: `replace` costs three times as much, and this is done for each commit
+        return Progress(  # written out: `replace` costs three times as much, and this runs for each commit
             self.match_index,
             self.next_index,
             self.mode,
@@ -237,8 +237,8 @@ class PendingRead:
 
 @dataclass(frozen=True, slots=True)
 class ReadQueue:
-    """A leader's reads (§6.4). `asked` is ordered by round, and `round` is its oldest (0 if it is empty). `waiting`
-    joins the next round."""
+    """A leader's reads (§6.4). `asked` is ordered by round, and `round` is its oldest round (0 if it is empty). The
+    reads in `waiting` join the next round."""
 
     round: int = 0
     asked: tuple[PendingRead, ...] = ()
@@ -247,7 +247,7 @@ class ReadQueue:
 
 @dataclass(frozen=True, slots=True)
 class ForwardedRead:
-    """A read that this follower asked its leader about, under the number `serial`."""
+    """A read that this follower forwarded to its leader, with the request id `serial`."""
 
     serial: int
     id: int
@@ -302,9 +302,9 @@ class State:
     """One member's state. Immutable by convention, like a `quick_frozen` class, but without slots, which `draft`
     requires.
 
-    `leader`: the leader of this term, possibly this member, or "". `due_ms`: when the next Tick is due. `written` is
-    the number of the newest Persist issued, and `durable` of the newest one completed; the log and the disk differ by
-    those in between.
+    `leader`: the leader of this term, possibly this member, or "". `due_ms`: when the next Tick is due. `written`
+    numbers the newest issued Persist, and `durable` the newest completed Persist. The writes between the two are not on
+    disk yet.
     """
 
     id: str
@@ -320,21 +320,21 @@ class State:
     durable: int = 0
     due_ms: float = 0.0
     # The disk. `durable_index`: the last durable entry. `cut_by`: the newest Persist that truncated the log. `hard_by`:
-    # the newest one that carries the term and vote.
+    # the newest Persist that carries the term and vote.
     durable_index: int = 0
     cut_by: int = 0
     hard_by: int = 0
     snapshot_index: int = 0
     snapshot_term: int = 0
-    # The configurations that a truncation could restore, ordered by index: the newest one at or below the log's base,
-    # and those in the log. `configuration` is the last of them, and `voters` its voters.
+    # The configurations that a truncation could restore, ordered by index: the newest at or below the log's base, then
+    # all in the log. `configuration` is the last of them, and `voters` lists its voters.
     configurations: tuple[Configuration, ...] = ()
     voters: tuple[str, ...] = ()
-    # Time. `election_ms`: the timeout as stretched by what was measured (§9.3).
+    # Time. `election_ms`: the election timeout, adapted to the measured latency (§9.3).
     election_ms: float = 0.0
     election_due_ms: float = 0.0
-    contact_ms: float = 0.0  # when the leader was heard from last
-    # A follower. `verified_index`: up to there the log is known to agree with the leader's.
+    contact_ms: float = 0.0  # the time of the last message from the leader
+    # A follower. `verified_index`: the log is known to match the leader's up to this index.
     verified_index: int = 0
     leader_commit: int = 0
     forwarded: tuple[ForwardedRead, ...] = ()

@@ -55,7 +55,7 @@ def begin_round(step: Step) -> None:
 
 
 def join_round(step: Step) -> None:
-    """Adds the waiting reads to the round that just began. The leader must know the commit index, which they return
+    """Adds the waiting reads to the round that just began. The leader must know the commit index: the reads return it
     once a majority has responded. On a high-latency link several rounds overlap, so a read waits for one round trip and
     one heartbeat interval, not for the previous round to end."""
     reads = step.reads
@@ -98,7 +98,7 @@ def _ask(step: Step, origin: str, read_id: int) -> None:
     reads = step.reads
     pending = PendingRead(origin, read_id, step.now_ms + read_timeout_ms(step))
     step.reads = ReadQueue(reads.round, reads.asked, (*reads.waiting, pending))
-    # A new leader does not know what is committed before an entry of its own term is (§6.4, step 1).
+    # A new leader knows the commit index only after it commits an entry of its own term (§6.4, step 1).
     if not reads.round and step.commit_index >= step.term_start:
         begin_round(step)
 

@@ -40,7 +40,7 @@ def append_response(step: Step, sender: str, message: AppendResponse) -> None:
 
 def unreachable(step: Step, event: Unreachable) -> None:
     """Returns the peer to probing, because messages in flight may be lost; the next heartbeat probes. If the peer has
-    not responded in this term, its match index is unknown, so probing resumes at `next_index` instead of at the start
+    not responded in this term, its match index is unknown. Probing then resumes at `next_index` instead of at the start
     of the log."""
     progress = step.progress.get(event.member)
     if step.role is Role.LEADER and progress is not None:
@@ -64,7 +64,7 @@ def _agreed(step: Step, sender: str, progress: Progress, message: AppendResponse
         if in_flight and in_flight[0] <= match_index:
             in_flight = tuple([end for end in in_flight if end > match_index])
     if mode is Mode.SNAPSHOT:
-        if match_index >= step.log.base_index:  # it needs no snapshot (any more)
+        if match_index >= step.log.base_index:  # the peer does not need a snapshot
             mode = Mode.PROBE
             next_index = match_index + 1
     elif message.round >= progress.probe_round:

@@ -132,7 +132,7 @@ def tell_commit(step: Step) -> None:
     """Sends the commit index to idle peers. A peer with a batch in flight gets it after it responds."""
     commit = step.commit_index
     for peer, progress in step.progress.items():
-        news = progress.sent_commit < commit and progress.sent_commit < progress.next_index - 1  # for entries it has
+        news = progress.sent_commit < commit and progress.sent_commit < progress.next_index - 1  # peer has the entries
         if news and progress.mode is Mode.REPLICATE and not progress.in_flight:
             heartbeat(step, peer, progress)
 

@@ -125,7 +125,7 @@ def snapshot_stored(step: Step, event: SnapshotStored) -> None:
     elif receiving.stored < event.offset <= receiving.end:
         step.receiving = replace(receiving, stored=event.offset)
         if event.offset == receiving.total:
-            return  # the answer follows when it is installed
+            return  # the response is sent once the snapshot is installed
     if step.leader == event.leader and step.term == event.term:
         offset = max(event.offset, 0)
         step.send(event.leader, SnapshotResponse(step.term, event.index, offset, False, receiving.round))

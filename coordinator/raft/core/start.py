@@ -21,8 +21,8 @@ def initial(
     jitter: float,
 ) -> State:
     """Builds the state from the disk's contents, which must all be synced: the term and vote, the log, and every
-    configuration that could take effect again. Those are the newest snapshot's (or the supplied one), then the log's,
-    by index. The snapshot is committed; later entries wait for a leader's commit index (§3.8).
+    configuration that could take effect again. The newest snapshot's (or the supplied) configuration comes first, then
+    the log's in index order. The snapshot is committed; later entries wait for a leader's commit index (§3.8).
 
     `jitter` (0 to 1) also seeds the read ids, so that they differ from those of the previous process.
     """

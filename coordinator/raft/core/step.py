@@ -88,6 +88,6 @@ _MESSAGES: Final[dict[type, Callable[[Step, str, Any], None]]] = {
     messages.ReadRequest: reads.read_request,
     messages.ReadResponse: reads.read_response,
 }
-# Messages that are ignored from a removed member. A removed leader's are accepted: it may still have to send the commit
-# index.
+# Messages that are ignored from a removed member. A removed leader's messages are accepted, because it may still have
+# to send the commit index.
 _OF_MEMBERS: Final = frozenset(_MESSAGES) - {messages.AppendEntries, messages.SnapshotChunk}

@@ -8,10 +8,10 @@ from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.events import Measured
 from cloudless.coordinator.raft.core.model import Role, Timing
 
-# An election takes two round trips (pre-vote, vote) and the sync of a vote on both sides, and the first heartbeat half
-# a round trip: an election timeout has to be well above that.
+# An election takes two round trips (pre-vote, vote) and a vote sync on both sides. The first heartbeat adds half a
+# round trip. The election timeout must be well above that total.
 _ROUNDS_PER_ELECTION: Final = 5
-_SHRINK: Final = 0.8  # per measurement, so that one fast sample among slow ones does not restore the short timeout
+_SHRINK: Final = 0.8  # factor per measurement, so that a single fast sample does not restore the short timeout
 _HEARTBEATS_PER_ELECTION: Final = 5
 
 
@@ -29,7 +29,7 @@ def heartbeat_ms(timing: Timing) -> float:
 
 
 def read_timeout_ms(step: Step) -> float:
-    """Long enough for an election in between."""
+    """The read timeout, which is long enough to span an election."""
     return 2 * step.election_ms
 
 

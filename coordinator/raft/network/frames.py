@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, Final, cast
 
 HELLO_BYTES_MAX: Final = 4_096  # a small limit, because a peer is unauthenticated until its hello is read
-WRITE_BYTES: Final = 256 * 1024  # handed to TLS at once
+WRITE_BYTES: Final = 256 * 1024  # bytes passed to TLS per write
 _LENGTH: Final = struct.Struct(">I")
 _LENGTH_BYTES: Final = _LENGTH.size
 
@@ -53,7 +53,7 @@ class FrameConnection(asyncio.Protocol):
 
     @property
     def peer_certificate_der(self) -> bytes:
-        """b"" before the handshake is over."""
+        """b"" until the TLS handshake completes."""
         tls = self._transport.get_extra_info("ssl_object") if self._transport else None
         return (tls.getpeercert(binary_form=True) if isinstance(tls, ssl.SSLObject) else None) or b""
 
@@ -71,7 +71,7 @@ class FrameConnection(asyncio.Protocol):
         return self._out_bytes + self._transport.get_write_buffer_size()
 
     def send(self, message: bytes) -> None:
-        """Never waits; without effect on a connection that is closed or about to be."""
+        """Never blocks. Does nothing if the connection is closed or closing."""
         if self.closed or self._finishing:
             return
         size = len(message)
@@ -160,8 +160,8 @@ class FrameConnection(asyncio.Protocol):
             self._first.set_exception(cause or ConnectionResetError("the connection was closed"))
         if not self._ended.done():
             self._ended.set_result(None)
-        # Break the reference cycle with the owner. It would keep both objects and the TLS buffers alive until a full
-        # garbage collection, which a coordinator rarely runs.
+        # Break the reference cycle with the owner. The cycle would keep both objects and the TLS buffers alive until a
+        # full garbage collection, which a coordinator rarely runs.
         on_closed, self._on_closed, self.on_frame = self._on_closed, _nothing, None
         on_closed(cause)
 

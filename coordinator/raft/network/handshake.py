@@ -187,8 +187,8 @@ def failure(error: BaseException, *, secured: bool) -> tuple[str, str]:
 def close_at_expiry(
     connection: FrameConnection, info: CertificateInfo, clock: Clock, again: Callable[[], None]
 ) -> asyncio.TimerHandle | None:
-    """Closes the connection if the peer's certificate has expired. Otherwise schedules `again` for the expiry, or
-    earlier."""
+    """Closes the connection if the peer's certificate has expired. Otherwise schedules `again` for no later than the
+    expiry."""
     left_s = (info.expires_at_ms - clock.now_ms()) / 1000
     if left_s <= 0:
         connection.abort(ConnectionAbortedError("its certificate has expired"))
@@ -200,7 +200,7 @@ def tune(sock: Any, timing: TransportTiming) -> None:
     """Disables Nagle's algorithm, and enables keepalives to detect a dead link."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (  # not every system has each
+    for name, value in (  # some systems lack some of these options
         ("TCP_KEEPIDLE", max(1, round(timing.silence_s / 2))),
         ("TCP_KEEPINTVL", 1),
         ("TCP_KEEPCNT", max(1, round(timing.silence_s / 2))),

@@ -9,7 +9,7 @@ from cloudless.aio.waiting import outcome
 
 
 class Resolver:
-    """Reuses a pending lookup instead of starting another. Each unanswered lookup blocks one of the few resolver
+    """Reuses a pending lookup instead of starting a new lookup. Each unanswered lookup blocks one of the few resolver
     threads, and the rest must stay free for the other members' names."""
 
     def __init__(self) -> None:
@@ -17,7 +17,7 @@ class Resolver:
         self._asked: asyncio.Future[list[str]] | None = None
 
     async def find(self, host: str, port: int) -> list[str]:
-        """Its IP addresses, in the order in which to try them. Raises OSError."""
+        """The host's IP addresses, in the order in which to try them. Raises OSError."""
         if self._asked is None or self._name != (host, port):
             self._name = host, port
             self._asked = asyncio.ensure_future(_ask(host, port))
@@ -32,6 +32,6 @@ class Resolver:
 async def _ask(host: str, port: int) -> list[str]:
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except UnicodeError as error:  # `c2..lan`, or a part of over 63 characters
+    except UnicodeError as error:  # such as `c2..lan`, or a label of over 63 characters
         raise OSError(f"{host!r} is not a valid host name") from error
     return list(dict.fromkeys(str(address[0]) for *_, address in found))

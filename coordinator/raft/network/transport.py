@@ -8,7 +8,7 @@ is used only after both sides are authenticated:
 - both belong to the same cluster (or one does not know its cluster yet), and neither was removed.
 
 A peer that fails these checks is rejected and reported. A connection closes when its certificate expires; the next
-connection uses the renewed one.
+connection uses the renewed certificate.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ log = structlog.get_logger(__name__)
 
 class TlsTransport:
     """`link.Transport`. The constructor binds `listen` (host:port, port 0 for any; see `address`) and raises
-    FailedPrecondition (PortInUse), InvalidArgument (BadSetting); nobody is answered before `start`.
+    FailedPrecondition (PortInUse), InvalidArgument (BadSetting); no peer is served before `start`.
 
     `cluster_id` returns "" as long as this member does not know its cluster. `on_refused` is called on the event loop
     for every rejected connection. `random_float`: jitter, from [0, 1)."""
@@ -112,7 +112,7 @@ class TlsTransport:
         for member in [m for m, peer in self._peers.items() if members.get(m) != peer.address]:
             was_connected = self._peers[member].connection is not None
             self._peers.pop(member).stop()
-            if was_connected and member in members:  # it moved
+            if was_connected and member in members:  # the member's address changed
                 asyncio.get_running_loop().call_soon(self.lost, member)
         for member, address in members.items():
             if member != self.handshaker.member_id and member not in self._peers:
@@ -206,7 +206,7 @@ class TlsTransport:
                 await asyncio.sleep(self.timing.retry_s_min)
                 continue
             if len(self._pending) >= self.timing.pending_max:
-                # A real member needs only milliseconds, so the slowest handshake is unlikely to be one.
+                # A real member needs only milliseconds, so the slowest handshake is unlikely to be a member's.
                 task, slowest = next(iter(self._pending.items()))
                 slowest.evicted = True
                 del self._pending[task]
@@ -220,7 +220,7 @@ class TlsTransport:
         self._pending.pop(task, None)
 
     def admit(self, caller: _Inbound) -> None:
-        """Replaces the member's previous connection: it would not have dialled again if that one still worked."""
+        """Replaces the member's previous connection, because a member redials only after a connection breaks."""
         before = self._callers.get(caller.member)
         self._callers[caller.member] = caller
         if before is not None:
@@ -336,7 +336,7 @@ class _Outbound:
         self._awake = asyncio.Event()
         self._broken = asyncio.Event()
         self._stopped = False
-        self._failure = ""  # the last one that was logged
+        self._failure = ""  # the last logged failure
         self._expiry: asyncio.TimerHandle | None = None
 
     def start(self) -> None:

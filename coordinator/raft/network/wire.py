@@ -37,7 +37,7 @@ except ImportError:  # the installation had no compiler or no Python headers
     read_append = write_append = write_response = no_codec
 
 MESSAGE_BYTES_MAX: Final = 32 * 2**20
-ENTRIES_MAX: Final = 65_536  # per message
+ENTRIES_MAX: Final = 65_536  # maximum entries per message
 TEXT_CHARACTERS_MAX: Final = 4_096  # for human-readable reasons; ids and addresses are far shorter
 _INDEX_MAX: Final = 2**64 - 1
 _RECENT_KEPT: Final = 2  # one message for the current followers, and one for a lagging follower

@@ -23,7 +23,7 @@ from cloudless.transcoding.statuses import TOO_LARGE
 WITHOUT_BODY: Final = ("GET", "HEAD", "DELETE")
 LARGE_BYTES: Final = 32 * 1024
 _JSON_BYTES_MAX: Final = 2 * MAX_MESSAGE_BYTES  # JSON is larger than the protobuf encoding
-_YAML_BYTES_MAX: Final = 2**20  # takes a second to read; hundreds of workloads
+_YAML_BYTES_MAX: Final = 2**20  # enough for hundreds of workloads; takes a second to parse
 
 
 async def filled(
@@ -69,10 +69,10 @@ def _check_length(length: int, bytes_max: int) -> None:
 
 
 async def _send_continue(request: web.BaseRequest) -> None:
-    """Sends 100 Continue to a client that waits for it (RFC 9110, 10.1.1). An unauthorized one never sends its body."""
+    """Sends 100 Continue to a client that waits for it (RFC 9110, 10.1.1). Unauthorized clients never send a body."""
     if request.version >= HttpVersion11 and request.headers.get("Expect", "").lower() == "100-continue":
         await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        request.writer.output_size = 0  # the answer has not begun
+        request.writer.output_size = 0  # the response has not started
 
 
 def _filled(

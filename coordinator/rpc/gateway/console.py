@@ -1,5 +1,5 @@
-"""The coordinator as the console's host. A session's credential is a bearer token, and its calls take the same pipeline
-as any other, from the browser's address. A browser's client certificate is never passed on."""
+"""The coordinator as the console's host. A session's credential is a bearer token, and its calls pass through the
+normal pipeline, with the browser's address. A browser's client certificate is never passed on."""
 
 from __future__ import annotations
 

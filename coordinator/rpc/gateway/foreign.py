@@ -1,7 +1,7 @@
 """Serves the routes of other products' APIs, below a prefix and with their own bodies.
 
 A route only translates. It reaches the coordinator through `Exchange.call`, which makes an ordinary call of the
-pipeline with the request's credentials, so authentication, roles, limits, metrics and the audit log are those of gRPC.
+pipeline with the request's credentials, so authentication, roles, limits, metrics and the audit log work as for gRPC.
 """
 
 from __future__ import annotations
@@ -59,9 +59,9 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class ForeignRoute:
-    """`path` is below the prefix, with variables in braces. `rpc` is an RPC, `Service/Method`, that streams nothing for
-    an empty request: a caller who may not make it in the namespace gets its error before `handle` runs. None is for a
-    login, whose body has the credential. Query parameters outside `query` are refused."""
+    """`path` is below the prefix, with variables in braces. The caller must be allowed to call `rpc` (`Service/Method`)
+    in the namespace before `handle` runs. That RPC must stream nothing for an empty request. `rpc` is None for a login,
+    whose body has the credential. Query parameters outside `query` are refused."""
 
     verb: str
     path: str
@@ -96,7 +96,7 @@ def _pattern(path: str) -> re.Pattern[str]:
 
 
 class Exchange:
-    """One HTTP request. `variables` are those of its path, decoded."""
+    """One HTTP request. `variables` are its decoded path variables."""
 
     def __init__(
         self, request: web.BaseRequest, context: HttpContext, pipeline: Pipeline, variables: Mapping[str, str]
@@ -114,7 +114,7 @@ class Exchange:
         return await bodies.received(self._request, self.bytes_max)
 
     async def json(self) -> dict[str, Any]:
-        """The body, which must be an object; an empty body or null counts as an empty one."""
+        """The body, which must be an object; an empty body or null counts as an empty object."""
         body = await self.body()
         return await work_pool.compute(self.namespace, _object, body, size_bytes=len(body))
 
@@ -141,7 +141,7 @@ class Exchange:
 def _object(body: bytes) -> dict[str, Any]:
     try:
         tree = bounded_json.loads(body) if body.strip() else None
-        bounded_json.dumps(_STRICT, tree).encode()  # no message can hold NaN or half a surrogate
+        bounded_json.dumps(_STRICT, tree).encode()  # no message can hold NaN or a lone surrogate
     except bounded_json.TooManyValues as error:
         raise InvalidArgument(f"the body is too large: {error}", reason="BadJson") from None
     except (ValueError, RecursionError) as error:

@@ -54,7 +54,7 @@ _HANDSHAKE_S: Final = 10  # bounds how long an unauthenticated client holds a co
 
 
 class Gateway:
-    """Serves until stopped. `address` is the real one (port 0 picks one)."""
+    """Serves until stopped. `address` is the bound address (port 0 picks a free port)."""
 
     def __init__(
         self,
@@ -92,10 +92,10 @@ class Gateway:
         self.address = addresses.joined(host, self._server.sockets[0].getsockname()[1])
 
     async def stop(self, *, grace_s: float) -> None:
-        """Stops accepting requests, and gives those in progress `grace_s`."""
+        """Stops accepting requests, and gives running requests `grace_s` to finish."""
         if self._server is not None:
             self._server.close()
-        self._protocol.pre_shutdown()  # closes idle connections, of which browsers keep several
+        self._protocol.pre_shutdown()  # closes idle connections; browsers keep several open
         if self._console is not None:
             await self._console.close()
         await self._protocol.shutdown(grace_s)

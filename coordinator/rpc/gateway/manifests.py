@@ -56,8 +56,8 @@ def fill_workloads(
     message: Message, body: bytes, parameters: Sequence[tuple[str, str]], warnings: list[str] | None = None
 ) -> list[tuple[str, str]]:
     """Fills a request's `workloads` from all documents. Returns the parameters other than `namespace`, which is the
-    default for manifests without one. Adds to `warnings`. Raises InvalidArgument (`BadManifest`) with every problem and
-    its line."""
+    default for manifests that specify no namespace. Adds to `warnings`. Raises InvalidArgument (`BadManifest`) with
+    every problem and its line."""
     if _FIELD not in message.DESCRIPTOR.fields_by_name:
         raise InvalidArgument(
             f"{message.DESCRIPTOR.name} does not accept manifests",
@@ -94,7 +94,7 @@ def _only_names_a_workload(document: Document) -> bool:
 
 
 def warning_headers(warnings: Sequence[str]) -> list[tuple[str, str]]:
-    """In the form that Kubernetes' API uses (RFC 7234, section 5.5)."""
+    """Formats warnings as the Kubernetes API does (RFC 7234, section 5.5)."""
     shown = [warning[:_WARNING_LENGTH_MAX] for warning in warnings[:_PROBLEMS_SHOWN]]
     if len(warnings) > len(shown):
         shown.append(f"... and {len(warnings) - len(shown)} more")

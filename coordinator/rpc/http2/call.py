@@ -36,7 +36,7 @@ class Link(Protocol):
 
     loop: asyncio.AbstractEventLoop
     peer: str
-    anonymous: bool  # it has shown no credential yet
+    anonymous: bool  # the connection has presented no credential yet
     identity: Mapping[str, list[bytes]]
     message_bytes_max: int  # limit on a received message, after decompression
     answer_bytes_max: int
@@ -82,7 +82,7 @@ class ServerCall(msgspec.Struct, eq=False):
     _code: grpc.StatusCode = _OK
     _details: str = ""
     _trailers: Iterable[tuple[str, str | bytes]] = ()
-    _messages: deque[bytes] = _NONE  # received, but not read yet
+    _messages: deque[bytes] = _NONE  # messages that were received but not read yet
     _unread_bytes: int = 0
     _held: bool = False
     _ended: bool = False
@@ -121,7 +121,7 @@ class ServerCall(msgspec.Struct, eq=False):
         return self._head.metadata
 
     def time_remaining(self) -> float | None:
-        """Seconds until the caller's deadline; None: it has none."""
+        """Seconds until the caller's deadline; None if there is no deadline."""
         if self._until_s is None:
             return None
         return max(0.0, self._until_s - self._link.loop.time())
@@ -280,7 +280,7 @@ class ServerCall(msgspec.Struct, eq=False):
         self._over = True
         if self._reader is not None:
             self._wake_reader()
-        self.task = None  # its context variables hold the call
+        self.task = None  # the task's context variables reference the call
         self._link.calls.pop(self._stream, None)
 
     def _expire(self) -> None:

@@ -64,7 +64,7 @@ class Connection(asyncio.Protocol):
         self._session: Session | None = None
         self._transport: asyncio.Transport
         self.calls: dict[int, ServerCall] = {}
-        self._records: deque[Record] = deque()  # not processed yet
+        self._records: deque[Record] = deque()  # records that are not processed yet
         self._partial = PartialMessages()
         self._draining: dict[asyncio.Future[None], int] = {}  # future -> stream
         self._scheduled = self._paused = self._leaving = self._reading_paused = False
@@ -73,7 +73,7 @@ class Connection(asyncio.Protocol):
         # `done`: both sides have finished sending. `closed`: the socket is closed, which some clients are slow to do.
         self.done: asyncio.Future[None] = self.loop.create_future()
         self.closed: asyncio.Future[None] = self.loop.create_future()
-        self.anonymous = False  # TLS without a client certificate, until a call has had a valid token
+        self.anonymous = False  # true on TLS without a client certificate, until a call presents a valid token
         self._anonymous_header_bytes = 0
         self.peer = ""
         self.identity: Mapping[str, list[bytes]] = {}
@@ -278,8 +278,8 @@ class Connection(asyncio.Protocol):
             self._transport.close()
 
     def check(self) -> None:
-        """Called every `CHECK_S`. Pings an idle peer, drops one that stays silent, times out incomplete requests, and
-        cleans up calls whose streams were closed during sending."""
+        """Called every `CHECK_S`. Pings an idle peer, drops a silent peer, times out incomplete requests, and cleans up
+        calls whose streams were closed during sending."""
         if self._session is None:
             return
         self._silent_checks += 1
@@ -295,7 +295,7 @@ class Connection(asyncio.Protocol):
         """A stream that is idle between two messages has no limit."""
         partial = self._partial.streams
         for stream, waiting in self.calls.items():
-            if waiting.task is None and stream not in partial:  # its only request has not even begun
+            if waiting.task is None and stream not in partial:  # the call's only request has not started to arrive
                 partial[stream] = PartialMessage()
         self._forget_closed(current)
         for stream, message in list(partial.items()):
@@ -320,7 +320,7 @@ class Connection(asyncio.Protocol):
             del partial[stream]
 
     def leave(self) -> None:
-        """Stops accepting calls, and closes once the peer has the responses to those in progress."""
+        """Stops accepting calls, and closes once the peer has the responses to all running calls."""
         if self._session is not None and not self._leaving:
             self._leaving = True
             self._session.leave()

@@ -1,8 +1,8 @@
 """Tracks the streams of a connection that are in the middle of a message.
 
-The session reports complete messages only, so a stream that has stopped within a message looks like an idle one. This
-module tells them apart from the lengths of frames (RFC 9113, 4.1 and 6.1) and of gRPC messages. It validates nothing
-and keeps no payload: it sees only bytes that the session has accepted.
+The session reports complete messages only, so a stream that stalls within a message looks idle. This module
+distinguishes the two by the lengths of frames (RFC 9113, 4.1 and 6.1) and of gRPC messages. It validates nothing and
+keeps no payload: it sees only bytes that the session has accepted.
 """
 
 from __future__ import annotations
@@ -18,30 +18,30 @@ _STREAM_MASK: Final = 2**31 - 1
 _DATA: Final = 0
 _END_STREAM: Final = 1
 _PADDED: Final = 8
-_PREFIX_BYTES: Final = 5  # of a message: the compression flag and the length
+_PREFIX_BYTES: Final = 5  # a message's prefix: the compression flag and the length
 
 
 @dataclass(slots=True)
 class PartialMessage:
-    """A message that has begun or is due. Times are sums of the connection's check intervals, so a coordinator that was
-    suspended times out no client."""
+    """A message that is partly received or still expected. Times are sums of the connection's check intervals, so a
+    coordinator that was suspended times out no client."""
 
     prefix: bytes = b""
     missing_bytes: int = 0  # known once the prefix is complete
     age_s: float = 0.0
-    stalled_s: float = 0.0  # since its last byte
+    stalled_s: float = 0.0  # time since the message's last byte arrived
     refused: bool = False
 
 
 class PartialMessages:
-    """`streams` has the incomplete message of each stream. Its owner removes those of closed streams."""
+    """`streams` has the incomplete message of each stream. Its owner removes the entries of closed streams."""
 
     def __init__(self) -> None:
         self.streams: dict[int, PartialMessage] = {}
-        self._rest = b""  # of a frame header
-        self._stream = 0  # of the current DATA frame
-        self._payload_bytes = 0  # still to come in the current frame
-        self._skipped_bytes = _PREFACE_BYTES  # after the payload: padding, or a frame of another type
+        self._rest = b""  # the received part of an incomplete frame header
+        self._stream = 0  # the stream of the current DATA frame
+        self._payload_bytes = 0  # payload bytes still expected in the current frame
+        self._skipped_bytes = _PREFACE_BYTES  # bytes to skip after the payload: padding, or a non-DATA frame
 
     def feed(self, data: bytes) -> None:
         if self._rest:

@@ -60,7 +60,7 @@ class Http2Server:
         self._checking = asyncio.create_task(self._check(), name="rpc.check_connections")
 
     async def stop(self, grace_s: float | None) -> None:
-        """Stops accepting calls, gives those in progress `grace_s`, then ends them. Safe to call twice."""
+        """Stops accepting calls, gives running calls `grace_s`, then ends them. Safe to call twice."""
         self._sockets.close()
         for listener in self._listeners:
             listener.close()

@@ -23,7 +23,7 @@ KIND: Final = 0xFF
 LAST: Final = 0x100
 COMPRESSED: Final = 0x200
 
-STREAMS_MAX: Final = 1024  # per connection
+STREAMS_MAX: Final = 1024  # maximum concurrent streams per connection
 _WINDOW_BYTES: Final = 2 * 2**20  # the flow control window of a stream
 
 Record = tuple[int, int, Any]  # (kind and flags, stream, payload); the payload is bytes, or a pair of them for UNARY
@@ -63,7 +63,7 @@ class Session(Protocol):
     def ping(self) -> None: ...
 
     def leave(self) -> None:
-        """Sends GOAWAY: the peer opens no more streams, and the open ones continue."""
+        """Sends GOAWAY: the peer opens no more streams, and open streams continue."""
         ...
 
 

@@ -235,7 +235,7 @@ def _outcome(error: BaseException) -> str:
 
 
 def _certified(call: Call) -> str:
-    """The actor of a call that was not authenticated: TLS may have verified a certificate that is revoked."""
+    """The actor of an unauthenticated call. TLS may still have verified its certificate, such as a revoked one."""
     pems = call.context.auth_context().get("x509_pem_cert")
     return _holder(pems[0]) if pems else ANONYMOUS.actor
 

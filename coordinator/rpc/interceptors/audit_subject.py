@@ -23,7 +23,7 @@ _NOUNS: Final = sorted(
     {*(kind.name for kind in KINDS), "ApiToken", "Coordinator", "Node", "Replica", "Token", "User", "Workload"},
     key=lambda noun: (-len(noun), noun),
 )
-# Fields that hold a name, in order of preference, and its kind where that is not the method's.
+# Fields that hold a name, in order of preference. Each maps to its resource kind, if that differs from the method's.
 _NAME_FIELDS: Final = {
     "metadata": "",
     "name": "",
@@ -43,14 +43,14 @@ _DETAIL_FIELDS: Final = ("key", "token_id", "container", "port", "upload", "repl
 
 class Subject(NamedTuple):
     namespace: str
-    resources: tuple[str, ...]  # at least one
+    resources: tuple[str, ...]  # never empty
     detail: str
 
 
 class Subjects:
     def __init__(self, rpc: MethodDescriptor, rule: Rule) -> None:
         field = rpc.input_type.fields_by_name.get("start")
-        start = None if field is None else field.message_type  # a `start` that is a number opens no stream
+        start = None if field is None else field.message_type  # a numeric `start` field is not a stream's start message
         fields = (rpc.input_type if start is None else start).fields_by_name
         service = re.sub(r"Service$", "", rpc.containing_service.name)
         candidates = ("Replica" if rpc.name.endswith("Replica") else "", service, rpc.name)

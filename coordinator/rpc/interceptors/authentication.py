@@ -26,12 +26,12 @@ REFUSED = Counter("cloudless_auth_failed_total", "Calls and enrolments whose cal
 
 _CACHE_SIZE = 20_000
 _SWEEP_SIZE_MIN = 256
-# Certificates have whole seconds, entries have milliseconds.
+# Certificate times are in whole seconds, and log entry times in milliseconds.
 _ROUNDING_MS = 2000
 
 
 class _CachedCertificate:
-    """A parsed certificate. `principal`: the user that it resolved to, valid while the state has these `users`."""
+    """A parsed certificate. `principal`: its user, valid while the state's `users` are unchanged."""
 
     __slots__ = ("certificate", "principal", "root_sha256", "users")
 
@@ -45,7 +45,7 @@ class _CachedCertificate:
 class Authentication:
     """Sets `call.principal`. Raises Unauthenticated with a reason: CertificateMissing, CertificateInvalid,
     CertificateExpired (TLS checks it at the handshake only), WrongTrustDomain, UserRevoked, UserUnknown, NodeRemoved,
-    CertificateSuperseded, CoordinatorRemoved; or that of a token's verifier. A token takes precedence over a
+    CertificateSuperseded, CoordinatorRemoved; or a token verifier's reason. A token takes precedence over a
     certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
 
     After a CA rotation, a certificate of a retired root is refused (CertificateRetired) on open connections too. `saw`
@@ -249,7 +249,7 @@ def _removed(name: str) -> Unauthenticated:
 
 
 def is_superseded(principal: Principal, node: Node) -> bool:
-    """Whether the certificate belongs to an earlier device, after another one was enrolled under the node's name."""
+    """Whether the certificate belongs to an earlier device, after a new device was enrolled under the node's name."""
     # The earlier device's certificate may not have expired yet. A key rotated by renewal differs too, but its
     # certificate is newer than the enrollment.
     earlier = principal.issued_at_ms + _ROUNDING_MS < node.enrolled_at_ms
@@ -271,8 +271,8 @@ def _node(state: State, principal: Principal) -> Node:
 
 
 def _check_coordinator(state: State, name: str) -> None:
-    """Rejects a removed coordinator. An unknown one passes: it has a certificate of the fabric, and this coordinator
-    may not have applied its enrollment yet."""
+    """Rejects a removed coordinator. An unknown coordinator passes, because it has a fabric certificate and its
+    enrollment may not be applied here yet."""
     record = state.coordinators.get(name)
     if record is not None and record.removed:
         raise Unauthenticated(

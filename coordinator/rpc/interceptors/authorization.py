@@ -56,7 +56,7 @@ class Authorization:
     """Raises PermissionDenied (NotForThisCaller, CertificateRequired, RoleRequired), or ResourceExhausted
     (TooManyStreams) if the caller has too many streams.
 
-    A stream outlives its authorization check, so `watch_streams` ends those whose caller lost access.
+    A stream outlives its authorization check, so `watch_streams` ends streams whose caller lost access.
     """
 
     def __init__(
@@ -74,8 +74,8 @@ class Authorization:
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         declared, streaming = self._methods.get(method.name), method.streaming
         rule = _NOBODY if declared is None else declared.access
-        # Caches the last allowed caller and namespaces, because the next call usually has the same. A role change
-        # creates a new principal, which invalidates this.
+        # Caches the last allowed caller and namespaces, because the next call usually repeats them. A role change
+        # creates a new principal, which invalidates the cache.
         last: tuple[Principal | None, Iterable[str] | None] = None, None
 
         def authorize(call: Call, request: Any) -> Awaitable[Any]:
@@ -115,9 +115,8 @@ class Authorization:
 
     async def watch_streams(self, *, interval_s: float = 1.0) -> None:
         """Runs until cancelled. Checks open streams whenever users, nodes or coordinators change or a certificate
-        expires: a stream ends with Unauthenticated when its caller was revoked or removed or its certificate expired
-        without renewal, and with PermissionDenied when the caller lost the role. Streams with a token are checked in
-        every round."""
+        expires. A revoked or removed caller, or an expired and unrenewed certificate, ends a stream with
+        Unauthenticated. A lost role ends it with PermissionDenied. Streams with a token are checked in every round."""
         seen: tuple[Any, ...] = ()
         while True:
             await asyncio.sleep(interval_s)
@@ -231,7 +230,7 @@ class Authorization:
 
 
 def _who(caller: Principal) -> str:
-    """A token may lack a role that its owner has."""
+    """Names the token in a denial, because a token may lack a role that its owner has."""
     return f"this token of {caller.actor}" if caller.token_id else caller.actor
 
 

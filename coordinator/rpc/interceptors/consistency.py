@@ -4,7 +4,7 @@ A `READ` method first waits until this coordinator has caught up with the leader
 `cloudless-consistency: stale` skips the barrier, so any coordinator answers from its own state, even without a leader.
 On a single coordinator the barrier costs nothing.
 
-Other methods do not wait. If a follower rejects such a call because of something it may not have applied yet, it runs
+Other methods do not wait. If a follower rejects such a call for a reason that replication lag could explain, it runs
 the call once more after the barrier.
 """
 

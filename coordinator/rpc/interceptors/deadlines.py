@@ -1,4 +1,4 @@
-"""Deadlines of unary calls: applies the default if the client sets none, and caps longer ones."""
+"""Deadlines of unary calls: applies the default if the client sets none, and caps longer deadlines."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class _Limit:
             del task  # avoids a reference cycle through this frame
 
     def _uncancel(self, task: asyncio.Task[Any]) -> bool:
-        """Undoes the cancellation of an expired call, like `asyncio.timeout`. Returns whether it was the only one."""
+        """Undoes the cancellation of an expired call, like `asyncio.timeout`. False if others are pending."""
         if task not in self._expired:
             return False
         self._expired.remove(task)

@@ -19,8 +19,8 @@ log = structlog.get_logger(__name__)
 
 
 class ConcurrencyLimit:
-    """Refuses excess calls with Unavailable (TooManyCalls), which devices retry automatically. Those behind one router
-    may all call at once after a power outage."""
+    """Refuses excess calls with Unavailable (TooManyCalls), which devices retry automatically. Devices behind one
+    router may all call at once after a power outage."""
 
     def __init__(self, *, per_address: int, total: int) -> None:
         self._per_address = per_address

@@ -1,6 +1,6 @@
 """Rate-limits failed authentications by source address.
 
-A credential is verified before the limit is consulted, so a valid one always passes, whatever else comes from its
+A credential is verified before the limit is consulted, so a valid credential always passes, even from a limited
 address. Tokens are too long to guess; the limit bounds the work that failures cause, such as read barriers.
 """
 
@@ -20,7 +20,7 @@ from cloudless.errors import ResourceExhausted, Unauthenticated
 
 TOO_MANY_FAILURES: Final = "TooManyFailures"
 BURST: Final = 100
-INTERVAL_MS: Final = 1000  # between failures, once the burst is used up
+INTERVAL_MS: Final = 1000  # minimum time between failures, once the burst is used up
 SOURCES_MAX: Final = 10_000
 
 log = structlog.get_logger(__name__)
@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 
 class FailureLimit:
     """A leaky bucket for each source. As an interceptor, it counts the calls that end with Unauthenticated, except
-    those that present only a certificate: TLS has verified that, and agents act on the reason of a refusal."""
+    calls with only a certificate. TLS has verified the certificate, and agents need the refusal's real reason."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

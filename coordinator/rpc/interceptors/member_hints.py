@@ -18,8 +18,8 @@ from cloudless.identity.channel import (
 
 
 class MemberHints:
-    """Sends the current coordinator addresses to a caller whose digest of them differs. `addresses` returns the same
-    object while they are unchanged. `root_of` returns the root of a call's certificate, or "" if it has none."""
+    """Sends the current coordinator addresses to a caller whose address digest is outdated. `addresses` returns the
+    same object while they are unchanged. `root_of` returns the root of a call's certificate, or "" if it has none."""
 
     def __init__(
         self,

@@ -36,7 +36,7 @@ DURATION = LoopHistogram(
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.rpc")
 
-# Statuses that matter to the operator. The others concern only the caller, and are logged at debug level.
+# Statuses that matter to the operator. Other statuses concern only the caller, and are logged at debug level.
 _SERVER_FAULTS = frozenset({"INTERNAL", "UNKNOWN", "DATA_LOSS", "UNAVAILABLE"})
 _REFUSALS = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED"})
 _LOGGED_ONCE = frozenset({"ShuttingDown", "TooManyCalls"})  # logged once by the refusing component, not per call
@@ -65,8 +65,8 @@ def _read_request_id(call: Call, at_s: float) -> None:
 
 
 class Observation:
-    """Gives the call a request id and reports its outcome. The id is the caller's if that is well-formed, and otherwise
-    random, so that even the refusal of a bad id can be found in the log."""
+    """Gives the call a request id and reports its outcome. It uses the caller's id if that is well-formed. Otherwise
+    the id is random, so that even the refusal of a bad id can be found in the log."""
 
     def __init__(self) -> None:
         # Ids must be unique, not secret. Asking the operating system for each would cost ten times as much.
@@ -106,8 +106,8 @@ class Observation:
         return observe
 
     async def _traced(self, call: Call, request: Any, proceed: Proceed) -> Any:
-        """Runs the call in a span, under the caller's span if it names one. A stream never starts a trace: an agent's
-        lasts for weeks and carries many unrelated operations."""
+        """Runs the call in a span, as a child of the caller's span, if any. A stream never starts a trace: an agent's
+        stream lasts for weeks and carries many unrelated operations."""
         parent = call.metadata.get(tracing.TRACEPARENT)
         if parent is None and call.streaming:
             return await proceed(call, request)

@@ -104,7 +104,7 @@ class Admissions:
         await self._record(violation(denial.what, namespace, denial.findings, denial.message))
 
     async def report_audits(self, what: str, namespace: str, findings: Sequence[PolicyFinding]) -> None:
-        """For a write whose command does not carry its findings: one event, with the first. Best effort."""
+        """Records the first finding as an event, for a command that does not carry its findings. Best effort."""
         event = violation(what, namespace, findings, format_finding(findings[0]))
         await self._record(replace(event, type="security.policy_audit"))
 

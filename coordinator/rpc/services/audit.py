@@ -58,7 +58,7 @@ class AuditService(BaseHandlers):
     async def ExportAuditLog(
         self, request: pb.ExportAuditLogRequest, context: Any
     ) -> AsyncIterator[pb.ExportAuditLogResponse]:
-        """Raises Unavailable (AuditLogPruned) if pruning overtakes it."""
+        """Raises Unavailable (AuditLogPruned) if records are pruned before they are exported."""
         backend, store = self._backend, self._backend.store
         signed = True
         await backend.audit_recorder.commit(counts=True)

@@ -97,7 +97,7 @@ class Authorities(BaseHandlers):
                 reason="RotationNotReady",
                 remedy=f"start the coordinators that {_STATUS} names",
             )
-        caller = current().caller  # its new certificate may not be recorded yet
+        caller = current().caller  # the caller's new certificate may not be recorded yet
         moved = caller.public_key_sha256 if caller.root_sha256 == authority.signing else None
         blocking = (each.member for each in dependents(state) if each.blocking and each.public_key_sha256 != moved)
         names = list(dict.fromkeys(blocking))
@@ -133,7 +133,7 @@ class Authorities(BaseHandlers):
     async def ReissueCertificate(
         self, request: pb.ReissueCertificateRequest, context: Any
     ) -> pb.ReissueCertificateResponse:
-        read_csr(request.csr_der)  # before any work is done for an anonymous caller
+        read_csr(request.csr_der)  # validates the CSR before any work is done for an anonymous caller
         await self._backend.store.read_barrier()
         issued = await reissue(self._backend, request.csr_der)
         if issued is None:

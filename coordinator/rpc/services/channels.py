@@ -43,7 +43,7 @@ async def frames(channel: Channel) -> AsyncIterator[session_pb2.ChannelRequest]:
 
 @contextlib.asynccontextmanager
 async def uploading(upload: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
-    """Runs the client's side of a channel while the block runs the node's, and ends it with the block. If the channel
+    """Runs the client's side of a channel for the duration of the block, which runs the node's side. If the channel
     broke because the client's side failed, that failure is raised as the root cause."""
     task = asyncio.create_task(upload)
     try:
@@ -75,8 +75,8 @@ async def relay_port(stream: Any, channel: Channel, method: str, response_type: 
 
 
 async def forward_data(stream: Any, channel: Channel, method: str, *, whole: bool = False) -> None:
-    """Forwards bytes until the client ends its side. Closes the channel on an unexpected message or, if the data is
-    only valid as a `whole`, when the stream ends without `data_end`."""
+    """Forwards bytes until the client ends its side. Closes the channel on an unexpected message. With `whole`, also
+    closes it if the stream ends without `data_end`."""
     ended = False
     async for message in stream:
         kind = message.WhichOneof("message")

@@ -79,7 +79,7 @@ class Cluster:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        # With and without the hash, so that the cheap answer does not wait for the expensive one.
+        # Separate caches with and without the hash, so that a cheap call does not wait for an expensive call.
         self._counted = {hashed: _Counts() for hashed in (False, True)}
         self._counting = {hashed: asyncio.Lock() for hashed in (False, True)}
         self._backups = Backups(backend.store, lambda: read_identity(backend.config.data_dir), backend.clock)
@@ -175,7 +175,7 @@ class Cluster:
     async def RemoveCoordinator(
         self, request: pb.RemoveCoordinatorRequest, context: Any
     ) -> pb.RemoveCoordinatorResponse:
-        """Removes it from the engine's members, then marks it as removed. Safe to retry after an interruption at any
+        """Removes the coordinator from the engine, then marks it as removed. Safe to retry after an interruption at any
         step."""
         backend, name = self._backend, required(request.id, "id")
         await backend.store.read_barrier()  # another coordinator may have admitted it just now
@@ -337,7 +337,7 @@ SERVICER: Final = Servicer(
     pb.DESCRIPTOR.services_by_name["ClusterService"],
     Cluster,
     (
-        # A coordinator calls it to compare its log with what the leader has recorded for it.
+        # A coordinator calls this to compare its own log with the leader's record of its progress.
         Method("GetStatus", Rule(frozenset({USER, COORDINATOR})), LOCAL, "GET /v1/status"),
         # Returns only addresses: agents and users discover the other coordinators with it.
         Method("ListCoordinators", Rule(frozenset({NODE, USER})), LOCAL, "GET /v1/coordinators"),

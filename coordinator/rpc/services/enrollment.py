@@ -117,9 +117,9 @@ class Enrollment:
         return pb.ReadmitResponse(certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms)
 
     def _approval(self, node: Node) -> JoinToken | None:
-        """The token that approves the node's readmission. If the last response was probably lost (the node is not
-        ready, and the certificate issued then is still valid), that is the token it already used; otherwise an unused
-        one."""
+        """The token that approves the node's readmission. Normally it is an unused token. The token that the node
+        already used counts if the last response was probably lost: the node is not ready, and the certificate issued
+        then is still valid."""
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         last = state.tokens.get(node.token_id)
         if last is not None and last.node_pattern == node.id and not last.revoked:
@@ -129,7 +129,7 @@ class Enrollment:
         return approving_token(state, node.id, now_ms=now_ms)
 
     async def _report_approval_needed(self, node: Node) -> None:
-        """Records the event once per expired certificate, however often and whichever coordinator the device asks."""
+        """Records the event once per expired certificate, across all retries and coordinators."""
         asked = (node.id, node.certificate_expires_at_ms)
         if asked in self._reported:
             return
@@ -176,7 +176,7 @@ class Enrollment:
         )
 
     def _check_joining(self, command: EnrollCoordinator) -> None:
-        """Checks the token before proposing, so that an invalid one cannot make this coordinator sign a certificate."""
+        """Checks the token before proposing, so that a bad token cannot make this coordinator sign a certificate."""
         state = self._backend.state
         token = state.tokens.get(command.token_id)
         if token is None or enrolled(state, command) is not None:
@@ -207,7 +207,7 @@ class Enrollment:
         return claims
 
     def _is_retry(self, request_id: str, name: str, key: str) -> bool:
-        """Whether this same enrollment admitted the device, and it is still the node with this name."""
+        """Whether this enrollment already admitted the device, and the device still holds this node name."""
         state = self._backend.state
         node = state.nodes.get(name)
         return request_id in state.results and node is not None and node.public_key_sha256 == key

@@ -25,7 +25,7 @@ from cloudless.coordinator.sessions.channels import Channel
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
 
 PROGRESS_BYTES: Final = 4 * 2**20
-IMAGES_MAX: Final = 5000  # limit on one node's response
+IMAGES_MAX: Final = 5000  # maximum images in one node's response
 
 ImportStream = GrpcMessageStream[pb.ImportImageResponse, pb.ImportImageRequest]
 
@@ -100,7 +100,7 @@ class _Upload:
         try:
             await self._forward(channel)
         except CloudlessError:
-            await channel.close()  # the node discards what it has
+            await channel.close()  # the node discards the partial archive
             raise
 
     async def _forward(self, channel: Channel) -> None:

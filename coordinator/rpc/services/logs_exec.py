@@ -52,7 +52,7 @@ class LogsAndExec(Replicas):
                     yield pb.LogsResponse(position=frame.ready.log_position)
 
     def _log_source(self, request: pb.LogsRequest) -> tuple[str, session_pb2.OpenChannel]:
-        """The node that has the log, and what to ask it."""
+        """The id of the node that has the log, and the channel request to send to it."""
         shared: dict[str, Any] = {
             "namespace": namespace_or_default(request.namespace),
             "follow": request.follow,

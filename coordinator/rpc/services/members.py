@@ -68,7 +68,7 @@ class Members(BaseHandlers):
 
     async def RelayChannel(self, stream: RelayCall, context: Any) -> None:
         """A channel to a node that is connected here. The coordinator that the user called has already checked the
-        user's permissions. Raises what `SessionHub.open_channel_here` does."""
+        user's permissions. Raises the errors of `SessionHub.open_channel_here`."""
         start = await start_message(stream, "RelayChannel")
         node_id = required(start.node_id, "node_id")
         call = current()

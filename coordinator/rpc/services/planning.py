@@ -43,7 +43,7 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
 
-AWAY_BELOW: Final = 0.5  # a device that is online less often than this at the given hour counts as offline
+AWAY_BELOW: Final = 0.5  # a device counts as offline if its availability at the given hour is below this
 _HOUR_MS: Final = 3_600_000
 # A kind's package is a layer above this one, so its command is found in the registry.
 _PUT_VOLUME: Final[Any] = next(command for command in COMMANDS if command.__name__ == "PutVolume")
@@ -112,7 +112,7 @@ class Planning:
 
     @staticmethod
     def _replica(state: State, record: WorkloadRecord, text: str) -> Replica:
-        """By id or unique prefix, of this workload. Raises NotFound, InvalidArgument."""
+        """Finds a replica of this workload by id or unique prefix. Raises NotFound, InvalidArgument."""
         found = listing.by_prefix(REPLICAS, state, text, namespace=record.metadata.namespace)
         if found.workload != record.metadata.name:
             raise NotFound(
@@ -236,7 +236,7 @@ SERVICER: Final = Servicer(
     Planning,
     (
         Method("ExplainPlacement", view(in_namespace), READ, "GET /v1/workloads/{name}/placement"),
-        # A plan shows which other workloads would move, so it needs the role that applying it needs.
+        # A plan shows which other workloads would move, so planning requires the same role as applying.
         Method("PlanWorkloads", operate(_in_plan), READ, "POST /v1/workloads:plan"),
         Method("Simulate", CLUSTER_VIEWER, READ, "POST /v1/nodes:simulate"),
     ),

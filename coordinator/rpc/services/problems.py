@@ -30,7 +30,7 @@ class Problems:
         self._backend = backend
         self._servicers = {method.name: (servicer, method) for servicer in servicers for method in servicer.methods}
         self._handlers: dict[str, Any] = {}
-        # Each call scans the state. With a single lock, a share that waits for the pool would stall the others.
+        # Each call scans the state. With a single lock, one share waiting for the pool would stall all other shares.
         self._gathering = work_pool.Turns()
 
     async def ListProblems(self, request: pb.ListProblemsRequest, context: Any) -> pb.ListProblemsResponse:

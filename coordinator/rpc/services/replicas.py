@@ -48,7 +48,7 @@ class Replicas(BaseHandlers):
                 yield pb.WatchReplicasResponse(**event.fields())
 
     def _replica(self, namespace: str, text: str) -> Replica:
-        """By id or unique prefix, within a namespace. Raises NotFound, InvalidArgument."""
+        """Finds a replica in a namespace by id or unique prefix. Raises NotFound, InvalidArgument."""
         return listing.by_prefix(
             REPLICAS, self._backend.state, required(text, "replica id"), namespace=namespace_or_default(namespace)
         )

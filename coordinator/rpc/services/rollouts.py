@@ -62,7 +62,7 @@ class Rollouts(BaseHandlers):
 
 
 def run_started(record: WorkloadRecord, number: str) -> JobRun:
-    """The run whose number the apply result gives, or a reconstruction if it has already left the history."""
+    """The run with the number in the apply result. It is reconstructed if it has already left the history."""
     wanted = int(number) if number.isascii() and number.isdigit() else record.last_run
     known = next((run for run in record.runs if run.number == wanted), None)
     return known or JobRun(number=wanted, generation=record.generation, phase=RunPhase.RUNNING, manual=True)

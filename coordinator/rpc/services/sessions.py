@@ -38,10 +38,10 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 ReachStream = GrpcMessageStream[pb.ReachReplicaResponse, pb.ReachReplicaRequest]
 BlobStream = GrpcMessageStream[pb.FetchBlobResponse, pb.FetchBlobRequest]
-# A transfer that stalls this long is aborted, because it holds a slot that others wait for.
+# A transfer that stalls this long is aborted, because it holds a slot that other transfers need.
 _STALL_S: Final = 60.0
 _EVENT_TIMEOUT_S: Final = 2.0
-REACHED_MAX: Final = 64  # connections of one node to replicas on others
+REACHED_MAX: Final = 64  # maximum connections from one node to replicas on other nodes
 
 
 class Sessions:
@@ -79,14 +79,14 @@ class Sessions:
                     raise_failure(frame.end)
                     raise Unavailable(f"node {source.node_id} ended the blob early", reason="ChannelBroken")
                 await stream.send(pb.FetchBlobResponse(data_end=True))
-                # Let both nodes end their calls. Ending one here would cause an error on a node that is still writing.
+                # Let both nodes end their calls. Ending a call here would fail a node that is still writing.
                 with contextlib.suppress(CloudlessError):
                     await _unless_stalled(received(source.channel))
                     await _unless_stalled(ended.wait())
 
     async def ReachReplica(self, stream: ReachStream, context: Any) -> None:
-        """Tunnels a connection from a node that has no path to other nodes, only to replicas that the source namespace
-        may connect to."""
+        """Tunnels a connection from a node that has no path to other nodes. The source namespace must be allowed to
+        connect to the replica."""
         node_id, wanted = current().caller.name, await start_message(stream, "ReachReplica")
         replica = tunnel_access.admit(
             self._backend.state, node_id, namespace=wanted.namespace, replica_id=wanted.replica_id, port=wanted.port
@@ -118,8 +118,8 @@ class Sessions:
                 await self._backend.store.propose(event, actor=f"node/{node_id}", request_id=once)
 
     async def RenewCertificate(self, request: pb.RenewCertificateRequest, context: Any) -> pb.RenewCertificateResponse:
-        """Signs for the caller's own id only (InvalidArgument CsrIdMismatch otherwise); recorded before it is given
-        out, so that every certificate of a node is in the log."""
+        """Signs only for the caller's own id; otherwise raises InvalidArgument (CsrIdMismatch). Records the certificate
+        before returning it, so that every certificate of a node is in the log."""
         backend, name = self._backend, current().caller.name
         issued = backend.authority.sign_csr(
             request.csr_der,
@@ -152,7 +152,7 @@ async def _unless_stalled(work: Awaitable[T]) -> T:
 
 
 async def _acknowledge(stream: BlobStream, channel: Channel, ended: asyncio.Event) -> None:
-    """Forwards the receiver's acknowledgements. When it ends its side, closes the channel."""
+    """Forwards the receiver's acknowledgements, and closes the channel when the receiver ends its side."""
     try:
         async for message in stream:
             if message.WhichOneof("message") == "received_bytes":

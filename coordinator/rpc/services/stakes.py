@@ -1,4 +1,4 @@
-"""Gathers what nodes report about stored data for `at_stake`, and refuses the changes that would erase it."""
+"""Gathers the nodes' reports on stored data for `at_stake`, and refuses changes that would erase the data."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cloudless.core.model import Replica, RolloutAction
 from cloudless.errors import CloudlessError
 
 _REPORTING_SCHEMA: Final = 14  # from this schema on, agents report image volumes
-_IMAGE_VOLUMES_MAX: Final = 64  # of one container, as on the agent
+_IMAGE_VOLUMES_MAX: Final = 64  # maximum per container, as on the agent
 _PATH_MAX: Final = 1024
 # The object store's package is a layer above this one, so its table is found in the registry.
 _STORAGE_HEALTH: Final[Any] = next(table.record for table in TABLES if table.record.__name__ == "StorageHealth")
@@ -54,7 +54,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
             what_if.apply(command)
         except CloudlessError:
             return []
-        asked = {"", *(replica.id for replica in exposed)}  # others are preempted, which is not this caller's choice
+        asked = {"", *(replica.id for replica in exposed)}  # omits preempted replicas: not the caller's choice
         return [each for each in _listed(state, what_if.forecast(), reports, away) if each.replica_id in asked]
 
     return await asyncio.to_thread(predict)
@@ -67,7 +67,7 @@ async def refuse_erasure(backend: Backend, command: Any) -> None:
 
 
 def _exposed(state: State, command: Any) -> Iterable[Replica]:
-    """The replicas that the command may end."""
+    """The replicas that the command may terminate."""
     match command:
         case commands.PutWorkload(metadata=metadata, spec=spec):
             key = metadata.namespace, metadata.name

@@ -17,7 +17,7 @@ from cloudless.core.model import Replica
 from cloudless.errors import CloudlessError, ResourceExhausted
 
 USAGE_INTERVAL_MS: Final = 500
-USAGE_TIMEOUT_S: Final = 5.0  # for a measurement over USAGE_INTERVAL_MS; a longer interval extends it
+USAGE_TIMEOUT_S: Final = 5.0  # allows for a measurement over USAGE_INTERVAL_MS; longer intervals extend it
 NODES_AT_ONCE: Final = 256
 CONTAINERS_MAX: Final = 20_000
 
@@ -25,9 +25,9 @@ CONTAINERS_MAX: Final = 20_000
 @dataclass(frozen=True, slots=True)
 class NodeAnswer:
     node_id: str
-    replica_ids: frozenset[str]  # the replicas that it was asked about
+    replica_ids: frozenset[str]  # the replicas that the node was asked about
     containers: Sequence[session_pb2.ContainerUsage] = ()
-    failure: str = ""  # why it did not respond; empty on success
+    failure: str = ""  # why the node did not respond; empty on success
 
 
 async def usage_by_node(

@@ -80,7 +80,7 @@ class Users(BaseHandlers):
         name = current().caller.name
         issued = self._sign(request.csr_der, name, current().caller.certificate_ttl_ms)
         _log_issued(issued, name)
-        # Record it under the caller's current root, because this response may be lost.
+        # Record the certificate under the caller's current root, because this response may be lost.
         await record_issued(self._backend.store, read_certificate(issued.chain_pem), current().caller.root_sha256)
         return pb.RenewUserCertificateResponse(
             certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms

@@ -95,7 +95,7 @@ class Workloads(BaseHandlers):
     async def UpdateWorkload(
         self, request: pb.UpdateWorkloadRequest | Update, context: Any
     ) -> pb.UpdateWorkloadResponse | ChangeResponse:
-        """`request` is an `Update`, and the response is `ChangeResponse`; or both are messages."""
+        """Takes an `Update` and returns a `ChangeResponse`, or takes and returns protobuf messages."""
         state = self._backend.state
         asked, metadata, spec = (
             _updated(request, state) if isinstance(request, Update) else await read(request, _updated, state)
@@ -118,8 +118,8 @@ class Workloads(BaseHandlers):
 
     def _default_expected_revision(self, state: State, key: tuple[str, str]) -> int | None:
         """The expected revision for an update that names none: EXISTS, which apply checks, because the workload may be
-        deleted concurrently or created by an earlier attempt of this call. While an older coordinator lacks support for
-        that, checks the local state instead."""
+        deleted concurrently or created by an earlier attempt of this call. While an older coordinator does not support
+        EXISTS, checks the local state instead."""
         if versions.schema_of_all(state) >= schemas.EXISTS_SCHEMA:
             return EXISTS
         if key not in state.workloads and not self._backend.remembers():
@@ -285,7 +285,7 @@ def _with_defaults(
     if stored is not None and stored.spec.step is not None:
         violations = (_owned_by_run(stored.spec.step.run), *violations)
     if small and not violations and not metadata.annotations:
-        return metadata, spec, ()  # names and labels alone do not make it large
+        return metadata, spec, ()  # names and labels alone do not make a request large
     size_bytes = len(encode(asked.metadata, spec_pb2.Metadata)) + len(data)
     if size_bytes > WORKLOAD_BYTES_MAX:
         large = Violation("spec", f"the workload has {size_bytes} bytes", f"use at most {WORKLOAD_BYTES_MAX}")
@@ -294,7 +294,7 @@ def _with_defaults(
 
 
 def _gets_image_volumes(state: State, stored: WorkloadRecord | None, spec: WorkloadSpec) -> bool:
-    """Whether a Compose service gets volumes for its image's VOLUMEs. That alone must not replace its replicas."""
+    """Whether a Compose service gets volumes for its image's VOLUMEs. Adding them must not replace its replicas."""
     if spec.type is not WorkloadType.SERVICE or versions.schema_of_all(state) < image_volumes.SCHEMA:
         return False
     return stored is None or template_of(stored.spec) != template_of(spec)
