@@ -89,8 +89,8 @@ class Coordinator:
 
     @classmethod
     async def start(cls, config: CoordinatorConfig, *, clock: Clock) -> Coordinator:
-        """Returns a coordinator that is listening. A sole voter is ready by then; any other becomes ready once it knows
-        a leader and has caught up (`wait_ready`). A coordinator that joins waits here until it is admitted.
+        """Returns a coordinator that is listening. A sole voter is ready by then; other members are ready once they
+        know a leader and have caught up (`wait_ready`). A joining coordinator waits here until it is admitted.
 
         Raises the errors of its components (see `exit_code`), after stopping those already started.
         """
@@ -113,7 +113,7 @@ class Coordinator:
         join.check_id(config)
         await clone_detection.refuse_second(config)
         restored = await asyncio.to_thread(restore.restore_if_asked, config)
-        if restored is None:  # a restored fabric joins no other one, even if join_token_file is still set
+        if restored is None:  # a restored fabric never joins another, even if join_token_file is still set
             await join.join_if_asked(config, clock, jitter=self._random.random)
         self.config = config = await asyncio.to_thread(with_trust_domain, config, clock)
         self.identity = identity = bootstrap.open_identity(config, clock)

@@ -112,8 +112,8 @@ def check_addresses(config: CoordinatorConfig) -> None:
 
 
 def check_log(config: CoordinatorConfig) -> None:
-    """Raises Corrupt (LogMissing) if a former member has no log. With an empty log it would forget the entries it
-    acknowledged and its vote; snapshots record neither."""
+    """Raises Corrupt (LogMissing) if a former member has no log. It would have forgotten its vote and the entries that
+    it acknowledged; snapshots record neither."""
     if config.store.engine == "etcd" or not join.log_begun(config):  # etcd has the log
         return
     files = log_directory(config) / "wal"

@@ -12,8 +12,8 @@ import os
 import cloudless.aio.interrupts  # noqa: F401 (for what it does)
 
 # gRPC reads these once, on import. Its log lines would be mixed into the JSON log. The default listener of version 1.80
-# passes incoming data between threads; the older one handles it in the polling thread, which makes a call a fifth
-# cheaper.
+# passes incoming data between threads; the older listener handles the data in the polling thread, which makes a call a
+# fifth cheaper.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_listener")
 

@@ -9,7 +9,7 @@ from typing import Final
 from cloudless.coordinator.core.state import State
 from cloudless.resources import KINDS
 
-# Scheduled snapshots change frequently, like objects and runs. The backup interval bounds their loss.
+# Scheduled snapshots are left out: like objects and runs, they change often. The backup interval bounds their loss.
 _IMPORTANT: Final = frozenset(kind.singular for kind in KINDS if kind.name != "VolumeSnapshot")
 DOWNLOADED: Final = "cluster.backup_downloaded"
 GAP_MS_MIN: Final = 2_500
@@ -19,8 +19,8 @@ _DUTY_FACTOR: Final = 20  # early backups take at most a twentieth of the time
 
 @dataclass(frozen=True, slots=True)
 class BackupCopy:
-    """The newest backup in one place. `current_at_ms`: when it was last known to be current. `fabric_changed_at_ms`:
-    it holds the important changes up to this time."""
+    """The newest backup in one place. It was last known to be current at `current_at_ms`, and holds the important
+    changes up to `fabric_changed_at_ms`."""
 
     place: str
     current_at_ms: int
@@ -55,7 +55,7 @@ class BackupThrottle:
     """Spaces early backups: the first follows a change at once, and the gap doubles while changes keep coming."""
 
     gap_ms: int = GAP_MS_MIN
-    not_before_ms: int = 0  # monotonic
+    not_before_ms: int = 0  # on the monotonic clock
 
     def after_backup(self, *, now_ms: int, took_ms: int) -> BackupThrottle:
         quiet = now_ms - took_ms - self.not_before_ms > GAP_MS_MAX

@@ -3,7 +3,7 @@ format.
 
 The coordinator keeps serving: the state is immutable, and is encoded, hashed and chunked in threads. The tables are
 copied to a temporary file at the state's entry, and streamed from there. While a coordinator catches up after a restart
-or a snapshot, they may contain later committed entries as well.
+or a snapshot, the tables may contain later committed entries as well.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Contents:
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """A backup that can be read once: the concatenated `pieces` are the file of `total_bytes`."""
+    """A backup that can be read once. The concatenated `pieces` form the file, whose size is `total_bytes`."""
 
     info: BackupInfo
     total_bytes: int
@@ -116,8 +116,8 @@ async def read_contents(
     store: Store[State], read_identity: ReadIdentity, clock: Clock, *, with_tables: bool = True
 ) -> AsyncIterator[Contents]:
     """Yields the latest locally applied state, valid within the block. Call `store.read_barrier` first to include all
-    writes that any coordinator has acknowledged. Raises OSError if the identity cannot be read, and what `Tables.copy`
-    raises."""
+    writes that any coordinator has acknowledged. Raises OSError if the identity cannot be read, and the errors of
+    `Tables.copy`."""
     taken, copy = await store.tables.copy(lambda: store.snapshot) if with_tables else (store.snapshot, None)
     try:
         yield await _contents(taken, None if copy is None else copy.path, store.status().engine, read_identity, clock)

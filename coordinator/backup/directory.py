@@ -25,7 +25,7 @@ from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.errors import Corrupt, DiskFull
 from cloudless.host import disk_room
 
-RESTORED_FILE: Final = "restored-at"  # in the data directory; its modification time is that of the restore
+RESTORED_FILE: Final = "restored-at"  # in the data directory; its modification time is the restore time
 _TIME: Final = "%Y%m%dT%H%M%SZ"
 _ROOT: Final = "ca/root.pem"
 
@@ -51,7 +51,7 @@ class BackupDirectory:
 
     `ahead_ms` is the backup interval. A file dated further than that in the future was named under a wrong clock, and
     counts as oldest. `restored_at_ms` gives the time of a restore that an admin has not accepted yet, or None.
-    Retention then spares the files from before it, some of which are newer than the restored one.
+    Retention then spares the files from before the restore, because some may be newer than the restored backup.
     """
 
     def __init__(
@@ -96,15 +96,15 @@ class BackupDirectory:
         return path
 
     def surplus(self, names: Iterable[str], *, newest: str, keep: int, now_ms: int) -> list[str]:
-        """Returns this coordinator's backups in excess of `keep`. Those taken within the interval after another go
-        first, so that a day of many changes does not displace the backups of earlier days. `newest` is in the
+        """Returns this coordinator's backups in excess of `keep`. A backup taken within one interval of the previous
+        one goes first, so that a busy day does not displace the backups of earlier days. `newest` is in the
         directory."""
         others = sorted((one for one in self._parsed(names) if one.path.name != newest), key=self._age_order(now_ms))
         try:
             founded_at_ms = _founded_at_ms(self.directory / newest) if len(others) >= keep else 0
         except Corrupt:
             return []  # delete nothing if the newest backup is damaged
-        if founded_at_ms <= now_ms:  # else one of the two clocks was wrong
+        if founded_at_ms <= now_ms:  # otherwise one of the two clocks was wrong
             # Older files belong to a previous fabric with the same settings, and may be its only remaining copies.
             others = [one for one in others if one.made_at_ms >= founded_at_ms]
         if (restored_at_ms := self._restored_at_ms()) is not None:
@@ -129,7 +129,7 @@ class BackupDirectory:
             try:
                 made_at = datetime.strptime(match[1], _TIME).replace(tzinfo=UTC)
             except ValueError:
-                continue  # not a valid time, so not our file
+                continue  # the name has no valid time, so the file is not a backup
             found.append(StoredBackup(self.directory / name, int(made_at.timestamp()) * 1000))
         return found
 
@@ -158,7 +158,7 @@ class BackupDirectory:
 
 
 def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
-    """Whether this file is intact and has exactly this state and identity or, with `or_newer`, a later state of the
+    """Whether this file is intact and has exactly this state and identity. `or_newer` also accepts a later state of the
     same fabric. The tables need no comparison: the state records the last entry that changed them. Blocks."""
     try:
         info, identity = _read_identity(path)

@@ -46,7 +46,7 @@ log = structlog.get_logger(__name__)
 
 
 def begin_if_asked(config: CoordinatorConfig) -> None:
-    """Turns a request for recovery into one for a restore. Blocks; call it with the data directory locked.
+    """Turns a recovery request into a restore request. Blocks; call it with the data directory locked.
 
     Raises Corrupt, DiskFull, OSError; FailedPrecondition: NothingToRecover, OldCoordinatorsRun, MemberRemoved,
     CoordinatorTooOld. On these errors the directory is unchanged.

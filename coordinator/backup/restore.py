@@ -15,9 +15,9 @@ restore.backup and .restored/ are then deleted. The directory now looks like a f
 its last step, so `bootstrap` finishes it and writes the admin context.
 
 The snapshot gets an index far above the backup's. Agents ignore assignments with a lower revision than they have, and
-clients resume watches by index. At the backup's own index, the restored fabric would reuse indexes that the lost fabric
-gave to other changes, and both would mistake old data for new. No agent or client is expected to be more than
-`REVISION_GAP` entries ahead of the backup. The state is bit-identical to the backup's, and the term is kept.
+clients resume watches by index. At the backup's own index, the restored fabric would reuse the lost fabric's indexes,
+so agents and clients would mistake old data for new. No agent or client is expected to be more than `REVISION_GAP`
+entries ahead of the backup. The state is bit-identical to the backup's, and the term is kept.
 
 The store has no member configuration, so its first start creates a new cluster, whose id keeps the old coordinators
 out. The restore is refused while they run (`cluster.stale_members`). If they return later, they learn that they were
@@ -187,11 +187,11 @@ def _publish(data_dir: Path) -> None:
 async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, data_dir: Path) -> None:
     """Removes the old coordinators from the restored fabric and records an event, once this coordinator has announced
     itself. The restored coordinator runs it in the background; the next start repeats it if it is interrupted. Raises
-    what `Store.propose` raises."""
+    as `Store.propose` does."""
     await _announced(store, own_id)
     actor = f"coordinator/{own_id}"
-    # Request ids must be stable across retries, but differ from those of an earlier restore, whose results the state
-    # may still cache.
+    # Request ids must be stable across retries. They must also differ between restores, because the state may still
+    # cache an earlier restore's results.
     origin = f"restore/{info.state_hash[:32]}/{info.created_at_ms}"
     known = store.snapshot.state.coordinators
     for name in sorted(known):

@@ -86,7 +86,7 @@ class ScheduledBackups:
         self._place = DISK
         self._pace = coverage.BackupThrottle()
         self._failure = ""
-        self._failures = 0  # in a row
+        self._failures = 0  # consecutive failures
         self._retry_at_ms = 0  # monotonic
 
     @property
@@ -96,7 +96,7 @@ class ScheduledBackups:
         return BackupStatus(self._interval_ms, self._last_at_ms, self._failure or self._uploads.failure, copies)
 
     def _in_bucket(self) -> coverage.BackupCopy | None:
-        """The newest backup once it is uploaded; until then, the previously uploaded one."""
+        """The newest backup that has been uploaded."""
         if self._newest is not None and self._uploads.uploaded == self._newest:
             return coverage.BackupCopy(BUCKET, self._last_at_ms, self._covered_ms)
         return self._uploaded
@@ -143,15 +143,15 @@ class ScheduledBackups:
                 return
 
     async def purge(self, index: int, *, delete: bool) -> list[str]:
-        """Writes a new backup. With `delete`, then deletes those in the data directory that were taken up to this
-        entry. Returns descriptions of the copies that the operator must delete. Raises CloudlessError, OSError."""
+        """Writes a new backup. With `delete`, also deletes the data directory's backups up to this entry. Returns
+        descriptions of the copies that the operator must delete. Raises CloudlessError, OSError."""
         async with self._writing:
             default, own = (self._data_dir / FOLDER).resolve(), self._directory.directory.resolve()
             inside = {default, own} if own.is_relative_to(self._data_dir.resolve()) else {default}
             old = [path for each in inside for path in await asyncio.to_thread(purge.backups_up_to, each, index)]
             elsewhere = [] if own in inside else await asyncio.to_thread(purge.backups_up_to, own, index)
             if old or elsewhere:
-                # File names have a resolution of one second; avoid the name of a file that will be deleted.
+                # File names have a resolution of one second. Do not reuse the name of a file that will be deleted.
                 newest = await self._find_newest()
                 now_ms = max(self._clock.now_ms(), newest.made_at_ms + 1000 if newest else 0)
                 async with read_contents(self._store, self._read_identity, self._clock) as made:
@@ -243,7 +243,7 @@ class ScheduledBackups:
         cause = error.message if isinstance(error, CloudlessError) else str(error) or type(error).__name__
         remedy = error.remedy if isinstance(error, CloudlessError) else ""
         SCHEDULED.labels("failed").inc()
-        # Once for each cause: a disk may be full for days.
+        # Warn once per cause: a disk may be full for days.
         write_log = log.debug if cause == self._failure else log.warning
         write_log("backup.failed", cause=cause, remedy=remedy, retry_in_ms=retry_ms)
         self._failure = cause

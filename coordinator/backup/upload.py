@@ -56,7 +56,7 @@ class BackupUploads:
         announce: Callable[[str], Awaitable[None]],
     ) -> None:
         self.failure = ""  # why the last attempt failed, or empty
-        self.uploaded: Path | None = None  # the newest backup that is known to be in the bucket; set by its thread
+        self.uploaded: Path | None = None  # the newest backup known to be in the bucket; set by the upload thread
         self._s3 = settings.s3
         self._directory = directory
         self._clock = clock
@@ -92,7 +92,7 @@ class BackupUploads:
 
     def _upload(self) -> None:
         s3, now_ms = self._s3, self._clock.now_ms()
-        # Read each time, so that new keys need no restart.
+        # Read the credentials each time, so that new keys need no restart.
         destination = remote_backup.destination(
             endpoint=s3.endpoint,
             bucket=s3.bucket,
@@ -118,7 +118,7 @@ class BackupUploads:
 
 
 async def _in_daemon_thread(work: Callable[[], None]) -> None:
-    """An endpoint that hangs must not keep the process from exiting, as the loop's own threads would."""
+    """The loop's own threads are joined at exit, so a hanging endpoint would keep the process alive."""
     done: concurrent.futures.Future[None] = concurrent.futures.Future()
 
     def run() -> None:

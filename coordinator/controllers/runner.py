@@ -41,17 +41,17 @@ RUNS = Counter("cloudless_reconcile_total", "Reconciles by result.", ["loop", "r
 
 BACKOFF_MS_MIN = 100
 BACKOFF_MS_MAX = 30_000
-# Bounds on the wake-up delay: a wall-clock jump must not cause an endless sleep, nor a past deadline a busy loop.
+# Bounds on the wake-up delay. They prevent an endless sleep after a clock jump, and a busy loop on a past deadline.
 WAKE_MS_MIN = 20
 WAKE_MS_MAX = 60_000
 # After this many consecutive plans with changes, a key is considered to be oscillating. Plans are bounded in size
 # (core.reconcile.plan_builder), so a workload on 100 000 nodes legitimately takes several hundred.
 UNSETTLED_PLANS = 2000
-CONCURRENCY = 8  # most keys with proposals in flight at once
+CONCURRENCY = 8  # maximum number of keys with proposals in flight
 _KEYS_PER_TURN = 2000
 _SHORT_S = 0.005  # no pause follows a plan that took at most this long
 _REST = 3.0  # after a longer plan, yield to a busy event loop for up to this multiple of its duration
-_PROBE_S = 0.001  # a sleep of this length that takes less than `_SHORT_S` shows an idle event loop
+_PROBE_S = 0.001  # the event loop is idle if a sleep of this length returns within `_SHORT_S`
 _LONG_S = 0.02
 _REST_SETTLED = 8.0  # a key whose empty plan took over `_LONG_S` waits this multiple of that duration
 
@@ -105,8 +105,8 @@ class ReconcileLoop(LeaderLoop, Generic[S, K]):
     ) -> None:
         """`dirty` returns the keys that a batch may affect and `all_keys` all keys of a state, both in processing
         order. `rng` supplies seeds and jitter. `actor` is written to the log (`system/reconciler`). `name` labels
-        metrics and log lines. `seconds` defaults to the store's timer. `describe` returns a plan's span attributes. No
-        other plan is made until an `exclusive` one is applied, because they would conflict."""
+        metrics and log lines. `seconds` defaults to the store's timer. `describe` returns a plan's span attributes. An
+        `exclusive` plan would conflict with others, so planning waits until it is applied."""
         super().__init__(store, name)
         self._store = store
         self._dirty_of = dirty
@@ -200,7 +200,7 @@ class _WorkQueue(Generic[S, K]):
                 await self._list_and_watch()
             except (WatchLagged, Compacted) as error:
                 log.warning("reconcile.relist", loop=self._owner.name, cause=error.message)
-            except Unavailable:  # the store closed or failed; its owner also stops this loop
+            except Unavailable:  # the store closed or failed; the store's owner also stops this loop
                 return
             except Exception as error:
                 log.error("reconcile.watch_failed", loop=self._owner.name, exc_info=error)
@@ -246,8 +246,8 @@ class _WorkQueue(Generic[S, K]):
             await (self._until_idle(_REST * took_s) if took_s > _SHORT_S else asyncio.sleep(0))
 
     async def _rest(self, key: K, rest_s: float) -> None:
-        """Throttles one key, so that changes meanwhile (such as a report for each of thousands of replicas) coalesce
-        into one plan. Other keys are not delayed."""
+        """Throttles one key, so that its changes coalesce into one plan, even if thousands of replicas report. Other
+        keys are not delayed."""
         await asyncio.sleep(rest_s)
         self._busy.discard(key)
         self._resume(key)

@@ -26,7 +26,7 @@ class MemberCertificate:
     root_sha256: str = ""
     expires_at_ms: int = 0
     ttl_ms: int = 0
-    reissuable: bool = False  # it was valid when its root was replaced
+    reissuable: bool = False  # the certificate was valid when its root was replaced
     revision: int = 0
 
 
@@ -34,7 +34,7 @@ class MemberCertificate:
 class StartAuthorityRotation(Command):
     current: AuthorityRoot = AuthorityRoot()
     next: AuthorityRoot = AuthorityRoot()
-    step: int = 0  # in each command: the step that the proposer saw
+    step: int = 0  # every command carries the step that its proposer saw
 
 
 @quick_frozen
@@ -105,8 +105,8 @@ def changes_record(state: State, certificate: MemberCertificate) -> bool:
 
 
 def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCertificate | None:
-    """The record that entitles this key to a new certificate, until the key is seen with a certificate from the signing
-    root."""
+    """The record that entitles this key to a new certificate. The entitlement ends once the key is seen with a
+    certificate from the signing root."""
     known = recorded(state, member, public_key_sha256)
     if known is None or known.public_key_sha256 != public_key_sha256 or not known.reissuable:
         return None
@@ -114,7 +114,7 @@ def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCerti
 
 
 def is_certified(state: State, member: str, public_key_sha256: str, *, now_ms: int) -> bool:
-    """Whether a user's key has a valid certificate from the signing root. Other copies of its context may lack it."""
+    """Whether a user's key has a valid certificate from the signing root. Other copies of the context may be older."""
     known = recorded(state, member, public_key_sha256) if member.startswith("user/") else None
     if known is None or known.root_sha256 != authority_of(state).signing:
         return False
@@ -130,7 +130,7 @@ class Dependent:
 
 
 def dependents(state: State) -> list[Dependent]:
-    """The members that have not moved to the signing root. After a rotation, those that may still return."""
+    """The members that have not moved to the signing root. After a rotation, only members that may still return."""
     authority = authority_of(state)
     found = []
     if authority.phase != STABLE:

@@ -22,14 +22,14 @@ class BoundedLog(Generic[T]):
     same end. A log can therefore be read in one thread while another appends. Only one thread may append: a second
     thread that applies entries needs its own state, decoded from a snapshot.
 
-    Which entries are kept depends on their sequence alone, never on where parts begin: a member that started from a
-    snapshot drops the same entries as one that applied everything.
+    Eviction depends only on the sequence of entries, never on part boundaries. A member that started from a snapshot
+    thus drops the same entries as a member that applied the whole log.
     """
 
     limit: int  # 1 or more
     parts: tuple[list[T], ...] = field(default_factory=lambda: ([],))
-    first: int = 0  # where this log begins in its first part
-    end: int = 0  # where it ends in its last part
+    first: int = 0  # the start offset in the first part
+    end: int = 0  # the end offset in the last part
     length: int = 0
 
     def __len__(self) -> int:
@@ -64,7 +64,7 @@ class BoundedLog(Generic[T]):
 
     @property
     def is_last(self) -> bool:
-        """Whether no other log has been extended from this one's end."""
+        """Whether no other log has been extended from this log's end."""
         return len(self.parts[-1]) == self.end
 
     def appended(self, entry: T) -> BoundedLog[T]:

@@ -21,5 +21,5 @@ class CommandType(Generic[C]):
     apply: Callable[[Transition, C], ApplyResult]  # deterministic; rejects a command by raising a CloudlessError
     _: KW_ONLY
     since: int  # the log schema that introduced the command
-    needs: Callable[[C], int] | None = None  # the schema that its content requires, if later schemas added fields
+    needs: Callable[[C], int] | None = None  # the schema that a command needs, if later schemas added fields
     remembered: bool = True  # False: a retry is harmless, so the result is not kept in the deduplication cache

@@ -30,7 +30,7 @@ from cloudless.core.policy import Admission
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
 
-EXISTS: Final = -1  # as an expected revision
+EXISTS: Final = -1  # the expected revision that accepts any existing resource
 
 
 class Command:
@@ -82,7 +82,7 @@ class UpdateNode(Command):
     """Changes a node's operator settings. None or empty leaves a field unchanged. Draining cordons; uncordoning ends a
     drain.
 
-    A taint replaces the one of the same key and effect; `remove_taints` names keys.
+    A taint replaces any taint with the same key and effect; `remove_taints` names keys.
     """
 
     node_id: str = ""
@@ -120,7 +120,7 @@ class ReportNode(Command):
 @quick_frozen
 class PutWorkload(Command):
     """Creates or replaces a workload; defaults are filled in. An `expected_revision` of 0 requires that it does not
-    exist, and `EXISTS` that it exists at any revision.
+    exist, and `EXISTS` requires that it exists at any revision.
 
     `admission`, here and below: the basis on which the policies admitted the command; None if there has never been a
     policy.
@@ -150,8 +150,8 @@ class DeleteWorkload(Command):
 
 @quick_frozen
 class AmendGeneration(Command):
-    """Replaces the spec of a generation, and stops the replicas that cannot run the new one. A new generation would
-    leave the incomplete one for `rollout undo` to return to."""
+    """Replaces the spec of a generation, and stops the replicas that cannot run the new one. With a new generation
+    instead, `rollout undo` could return to the incomplete spec."""
 
     namespace: str = ""
     name: str = ""
@@ -174,14 +174,14 @@ class RestartWorkload(Command):
 
 @quick_frozen
 class PlannedReplica:
-    """A new replica or a pending one, and where it goes. A placement without a node leaves it pending."""
+    """A new or pending replica and its placement. A placement without a node leaves the replica pending."""
 
     replica_id: str = ""
     generation: int = 0
     placement: PlacementDecision = PlacementDecision()
     attempt: int = 0
     run: int = 0
-    shares_host_ports: bool = False  # with other replicas of its workload, on a node that supports it
+    shares_host_ports: bool = False  # shares them with its workload's other replicas, if the node supports that
     replaces: str = ""  # new replicas only: the id of the replica that it replaces
     ordinal: int | None = None  # new replicas only
 
@@ -266,7 +266,7 @@ class VolumeGrowth:
 
 @quick_frozen
 class ReportVolumes(Command):
-    """What a node reports of its volumes, where that differs from the records."""
+    """A node's volume observations that differ from the records."""
 
     node_id: str = ""
     volumes: tuple[VolumeObservation, ...] = ()
@@ -337,7 +337,7 @@ class RecordEvent(Command):
 @quick_frozen
 class ReportNetwork(Command):
     """A node's overlay network report. A node without a subnet gets the lowest free one in `replicas`, the fabric's
-    network. `subnet`: the one that its operator configured; if that is not allowed, it is empty and `subnet_refused`
+    network. `subnet`: the operator's configured subnet. If that is not allowed, `subnet` is empty and `subnet_refused`
     gives the reason (schema 11). `held`: the subnets in which its replicas still have addresses."""
 
     node_id: str = ""

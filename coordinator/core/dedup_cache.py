@@ -16,12 +16,12 @@ _KNOWN: Final = 16_384  # answers per dictionary; evicted answers are freed a wh
 class DedupCache:
     """An immutable mapping from request id to answer, for the last `log.limit` answers, in order.
 
-    Instances derived from each other share their dictionaries, so a dictionary may hold answers that this instance has
-    evicted, or that were added later. A lookup excludes those by their log index, which ascends.
+    Instances derived from each other share their dictionaries, so a dictionary may hold evicted or later answers. A
+    lookup excludes these answers by their ascending log index.
     """
 
     log: BoundedLog[RememberedResult]
-    known: tuple[dict[str, RememberedResult], ...] = ()  # the newest one last
+    known: tuple[dict[str, RememberedResult], ...] = ()  # oldest first
 
     def __len__(self) -> int:
         return len(self.log)

@@ -2,9 +2,8 @@
 
 The deduplication cache is bounded by count, not by age. A client that retries reports how long ago it first sent the
 request; no entry that was in the log by then can be an earlier attempt. The new entry records the index after which an
-earlier attempt may exist (`Entry.since_index`), so every member reaches the same decision on whether the response would
-still be cached. Wall clocks are used only for periods that a coordinator did not observe itself, which it derives from
-the events in the state.
+earlier attempt may exist (`Entry.since_index`), so all members agree on whether the response would still be cached.
+Wall clocks are used only for periods that a coordinator did not observe; their times come from the events in the state.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ _MARKS_MAX: Final = 8192  # covers at least half an hour; earlier times count as
 
 
 class IndexTimeline:
-    """Records which index the log had reached when. One per store; times are seconds of its monotonic timer."""
+    """Records the log's index over time. One per store; times are seconds of the store's monotonic timer."""
 
     def __init__(self) -> None:
-        self._marks: deque[tuple[float, int]] = deque(maxlen=_MARKS_MAX)  # ascending in both
+        self._marks: deque[tuple[float, int]] = deque(maxlen=_MARKS_MAX)  # (time, index), both ascending
         self._next_s = float("-inf")
 
     @classmethod

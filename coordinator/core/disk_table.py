@@ -23,7 +23,7 @@ from cloudless.core.quick import quick_frozen
 SNAPSHOT_SCHEMA: Final = 9  # the snapshot schema of a state whose log has changed rows
 
 Row: TypeAlias = tuple[Any, ...]  # one value for each column, in their order; never None
-RowKey: TypeAlias = tuple[Any, ...]  # one value for each key column; as a bound, a prefix of that
+RowKey: TypeAlias = tuple[Any, ...]  # one value per key column; a bound may be a prefix
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,62}")
 
@@ -33,8 +33,8 @@ class DiskTable:
     """`columns` have the type int (signed, 64 bits), str or bytes. Rows are ordered by `key`, text and bytes bytewise.
     Each of `indexes` names the columns of a secondary index.
 
-    Migration is declarative: a later release may add columns at the end, and indexes. A file gets them when it is
-    opened, and existing rows read as 0 or empty there. Names, types and the key never change.
+    Migration is declarative: a later release may append columns and add indexes. They are added when a file is opened,
+    and existing rows get 0 or empty values. Names, types and the key never change.
 
     `derive(last, item)` makes the row of an `AppendRow` in the writer thread. `last` is the row with the highest key,
     or None in an empty table. It must be pure, and return the same row in every release, because members run it
@@ -62,7 +62,7 @@ class DiskTable:
 
 @quick_frozen
 class PutRow:
-    """Inserts a row, or replaces the one with its key."""
+    """Inserts a row, or replaces the row that has the same key."""
 
     table: DiskTable
     row: Row
@@ -70,7 +70,7 @@ class PutRow:
 
 @quick_frozen
 class AppendRow:
-    """Puts the row that `table.derive` makes of `item`, which must be immutable. Its key must be above all others."""
+    """Puts the row that `table.derive` builds from the immutable `item`. The row's key must be above all others."""
 
     table: DiskTable
     item: Any
@@ -86,8 +86,8 @@ class DeleteRow:
 
 @quick_frozen
 class DeleteRowUnlessNewer:
-    """Deletes the row with this key if its integer `column` is at most `seen`. With a column that holds the index of
-    the row's entry, a deletion based on an earlier query spares a row that was put again since."""
+    """Deletes the row with this key if its integer `column` is at most `seen`. If that column holds the log index of
+    the row's last write, the deletion spares a row that was rewritten after the query."""
 
     table: DiskTable
     key: RowKey
@@ -98,7 +98,7 @@ class DeleteRowUnlessNewer:
 @quick_frozen
 class DeleteRange:
     """Deletes the rows with `start` <= key < `stop`. An empty bound is open. The range is deleted in one transaction,
-    while later changes wait: keep it to some 100,000 rows. With a `limit`, only so many are deleted, lowest first."""
+    while later changes wait: keep it to some 100,000 rows. With a `limit`, only that many are deleted, lowest first."""
 
     table: DiskTable
     start: RowKey = ()

@@ -38,9 +38,9 @@ def has_leader_time(event: Event) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class ClockStability:
-    """`since_ms`: since when fabric time has run on this member without a jump beyond FAR_MS; 0 if unknown.
-    `before_ms`: the start and end of the period before that jump; None if this member saw no jump, though another
-    coordinator may have."""
+    """`since_ms`: the start of this member's current period without a jump beyond FAR_MS; 0 if unknown. `before_ms`:
+    the start and end of the period before that jump; None if this member saw no jump, though another coordinator may
+    have."""
 
     since_ms: int = 0
     before_ms: tuple[int, int] | None = None
@@ -61,11 +61,11 @@ class FabricTime:
         self._time_ms = 0
         self._at_ms: int | None = None  # monotonic time of `_time_ms`; None before the first call
         self._passed_ms = 0  # elapsed time not yet used for slewing
-        self._behind: tuple[int, int] | None = None  # the skew of a leader that may be behind, and since when
+        self._behind: tuple[int, int] | None = None  # (skew, time first seen) of a leader that may be behind
         self.clock_stability = ClockStability()
 
     def now_ms(self, *, wall_ms: int, monotonic_ms: int) -> int:
-        """The fabric's time. Goes back only where it was more than FAR_MS ahead of the wall clock."""
+        """The fabric time. It goes back only if it was more than FAR_MS ahead of the wall clock."""
         if monotonic_ms == self._at_ms and -FAR_MS <= wall_ms - self._time_ms <= FAR_MS:
             return self._time_ms  # a repeated call within one millisecond
         if self._at_ms is None:
@@ -86,8 +86,8 @@ class FabricTime:
         return self._time_ms
 
     def heard(self, time_ms: int, *, wall_ms: int, monotonic_ms: int, following: bool) -> None:
-        """Observes a time that a leader wrote. `following`: another coordinator is leader and may have just written it,
-        which is not the case during log replay."""
+        """Observes a time that a leader wrote. `following`: another coordinator is leader and may have just written the
+        time. It is False during log replay."""
         now_ms = self.now_ms(wall_ms=wall_ms, monotonic_ms=monotonic_ms)
         skew_ms = time_ms - wall_ms  # the leader's clock offset, underestimated if the entry was delayed
         if abs(skew_ms) > FAR_MS:

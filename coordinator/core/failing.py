@@ -11,7 +11,7 @@ from cloudless.core.translated import image_volumes
 
 CRASH_LOOP: Final = "CrashLoopBackOff"
 _ON_A_NODE: Final = (ReplicaPhase.PREPARING, ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
-# The reasons with which an agent reports progress or a wait. Any other names an error that it retries.
+# An agent reports progress or a wait with these reasons. Any other reason is an error that the agent retries.
 _TRANSIENT: Final = frozenset(
     {
         "",
@@ -33,7 +33,7 @@ _TRANSIENT: Final = frozenset(
 
 
 def failing_reason(replica: Replica) -> str:
-    """Such as CrashLoopBackOff or ImagePullBackOff; empty if it does not keep failing."""
+    """The reason, such as CrashLoopBackOff or ImagePullBackOff; empty if the replica does not keep failing."""
     status = replica.status
     if status.phase not in _ON_A_NODE:
         return ""

@@ -16,7 +16,7 @@ from cloudless.core.model import ReplicaPhase as P
 
 _REPORTED: Final = frozenset({P.PREPARING, P.STARTING, P.RUNNING, P.READY, P.STOPPING, P.SUCCEEDED, P.FAILED})
 
-# From the recorded phase to the phases that a node may report next. A restart in place leads back to Starting or
+# Maps the recorded phase to the phases that a node may report next. A restart in place leads back to Starting or
 # Preparing. A terminated replica never restarts: the reconciler replaces it.
 REPLICA: Final[dict[P, frozenset[P]]] = {
     P.PENDING: frozenset(),

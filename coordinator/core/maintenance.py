@@ -40,7 +40,7 @@ class Maintenance:
     scrubs: tuple[ScrubResult, ...] = ()
 
     def suspended(self, index: int) -> bool:
-        """Whether, at this log index, a restore has happened since collection was last resumed."""
+        """Whether collection is suspended at this log index, because no admin has resumed it since the last restore."""
         return restored_since(self.resumed, index)
 
 

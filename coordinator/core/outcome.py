@@ -25,7 +25,7 @@ class ApplyResult:
 
 @quick_frozen
 class RememberedResult:
-    """The first result for a request id, which every retry gets too. `index` is the entry that produced it."""
+    """The first result for a request id; every retry gets the same result. `index` is the entry that produced it."""
 
     request_id: str = ""
     index: int = 0
@@ -34,11 +34,11 @@ class RememberedResult:
 
 @quick_frozen
 class Change:
-    """An object that an entry created, updated or deleted. It identifies what to read again, not what changed.
+    """An object that an entry created, updated or deleted. It names the object, not the changed fields.
 
     `key` is the id or name, and `namespace` is empty for cluster-wide kinds. `workload` names a replica's owner, even
     after the replica is deleted. For workloads, `metadata_only` means that only labels and annotations changed, and
-    `priority_fell` that more workloads may now preempt it.
+    `priority_fell` means that more workloads may now preempt it.
     """
 
     kind: str  # node, workload, replica, token, user, coordinator, or a `Table.kind`

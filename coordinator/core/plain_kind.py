@@ -25,7 +25,7 @@ class PlainKind(Generic[R]):
     plural: str
     records_max: int = 1000  # every coordinator holds all records in memory
     limit_remedy: str = ""
-    # Gets the stored record, if any, and its changed successor. Returns the record to store, or raises to reject it.
+    # Takes the stored record, if any, and the new record. Returns the record to store, or raises to reject it.
     prepare: Callable[[Transition, R | None, R], R] = lambda t, before, record: record
 
     def put(self, t: Transition, command: Any) -> ApplyResult:

@@ -6,8 +6,8 @@ from typing import Final, Protocol
 
 from cloudless.errors import Conflict
 
-# The reason of a conflict in which the proposer prepared a command on a state that has changed since. The proposer
-# prepares the command again and retries.
+# The conflict reason for a command that was prepared on an outdated state. The proposer prepares the command again and
+# retries.
 DECIDED_BEFORE: Final = "DecidedBefore"
 
 

@@ -2,7 +2,7 @@
 
 A log schema is a version of the entry format. Each entry carries the oldest schema that can represent it, so members of
 different versions agree on which entries they understand. `versions` keeps a command out of the log until every member
-supports its schema. From schema 17 on, it follows from the declarations of the fields (`cloudless.core.since`).
+supports its schema. From schema 17 on, field declarations determine the schema (`cloudless.core.since`).
 """
 
 from __future__ import annotations
@@ -30,26 +30,26 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
 from cloudless.core.spec_schema import spec_schema_of
 
-SCHEMA: Final = 17  # the newest that this software understands
+SCHEMA: Final = 17  # the newest schema that this software understands
 DEVICE_SHARE_SCHEMA: Final = 14  # devices that report their spec schema, or lend disk space, paths or devices
 AUTO_GRACE_SCHEMA: Final = 13  # workloads with `offlineGrace: auto`, and the absences of nodes
-REPEATS_SCHEMA: Final = 12  # entries that give the index from which an earlier attempt may be in the log
+REPEATS_SCHEMA: Final = 12  # entries that carry the earliest possible index of an earlier attempt
 EXISTS_SCHEMA: Final = 12  # puts that require the workload to exist
 SET_BACK_SCHEMA: Final = 11  # plans that reset `scheduled_until_ms` to an earlier time
-# From this schema on, apply keeps the results and version of runs. Entries do not show this, so members decide it from
-# the schemas that all coordinators have announced in the log (`versions.keep_runs`).
+# From this schema on, apply keeps the results and version of runs. Entries carry no flag for this, so members go by the
+# schemas that all coordinators have announced in the log (`versions.keep_runs`).
 KEPT_RUNS_SCHEMA: Final = 11
-# Likewise: apply accepts plans that reset run times which a wrong clock wrote.
+# As for KEPT_RUNS_SCHEMA. Apply accepts plans that reset run times written by a wrong clock.
 CORRECTED_TIMES_SCHEMA: Final = 12
-# Likewise: apply stops no ready replica for a plan that counted on replicas since lost with their device or its
-# capacity.
+# As for KEPT_RUNS_SCHEMA. Apply stops no ready replica if the plan counted on replicas that have since been lost with
+# their device or its capacity.
 RECOUNTED_SCHEMA: Final = 12
 
-# Likewise: apply writes the reworded texts of some events and refusals (`versions.reworded`).
+# As for KEPT_RUNS_SCHEMA. Apply writes the reworded texts of some events and refusals (`versions.reworded`).
 REWORDED_SCHEMA: Final = 17
 
 # The commands that form a cluster. Every member of a cluster supports them, because a schema 1 coordinator always runs
-# alone. `versions` depends on them, so it cannot hold them back.
+# alone. `versions` relies on these commands, so it never blocks them.
 FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinator, RemoveCoordinator})
 
 
@@ -123,7 +123,7 @@ def of_workload(command: PutWorkload) -> int:
 
 
 def of_token(command: CreateToken) -> int:
-    return 2 if command.token.coordinator_id else 1  # schema 1 would take it for a node's token
+    return 2 if command.token.coordinator_id else 1  # schema 1 would mistake it for a node's token
 
 
 def _uses_schema_3(spec: WorkloadSpec) -> bool:

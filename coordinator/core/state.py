@@ -59,14 +59,14 @@ R = TypeVar("R")
 
 _NO_RECORDS: Final[Map[Key, Any]] = Map()
 
-_LINKS_MAX: Final = 8192  # a chain keeps between this many links and twice as many
+_LINKS_MAX: Final = 8192  # a chain keeps at least this many links, and at most twice as many
 
 
 class Touched:
     """A link in the chain of changes: the key of a node, workload or replica, and the previous link.
 
-    A cache finds the changes since its state by following a later state's links back to its own. Old links are dropped;
-    if its link is not found, anything may have changed.
+    A cache finds the changes since its state by following a later state's links back to its own. Old links are dropped.
+    If the cache's link is gone, anything may have changed.
     """
 
     __slots__ = ("before", "key", "length")
@@ -118,27 +118,27 @@ class State:
     replicas: Map[str, Replica]
     tokens: Map[str, JoinToken]
     users: Map[str, User]
-    coordinators: Map[str, Coordinator]  # removed ones too: their ids are never used again
+    coordinators: Map[str, Coordinator]  # includes removed coordinators, whose ids are never reused
     events: BoundedLog[Event]
     results: DedupCache
     tables: Map[type, TableContents[Any]]  # by record type; no entry: no records, and epoch 0
     # Indexes
-    replicas_by_node: Map[str, Ids]  # no entry: none
+    replicas_by_node: Map[str, Ids]  # nodes without replicas have no entry
     replicas_by_workload: Map[WorkloadKey, Ids]
-    making_room: Map[str, Ids]  # per node, the replicas that were preempted and have not stopped yet; no entry: none
-    pending: Map[WorkloadKey, int]  # the number of unplaced replicas; no entry: none
-    system_workloads: Map[WorkloadKey, bool]  # those of type system
-    near_workloads: Map[WorkloadKey, bool]  # those with required affinity or start dependencies
+    making_room: Map[str, Ids]  # preempted replicas that have not stopped yet, by node; no empty entries
+    pending: Map[WorkloadKey, int]  # the number of unplaced replicas; no zero entries
+    system_workloads: Map[WorkloadKey, bool]  # the workloads of type system
+    near_workloads: Map[WorkloadKey, bool]  # the workloads with required affinity or start dependencies
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
-    first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens, which for a token never changes
+    first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens; a token's expiry never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
-    # Not an index: the last entry that changed the on-disk tables (`disk_table`); 0: none.
+    # Not a derived index. The last log entry that changed the on-disk tables (`disk_table`), or 0.
     rows_index: int = 0
-    # Not indexes: the audit log's last record and newest checkpoint. Its records are on disk.
+    # Not derived indexes. The audit log's last sequence number and newest checkpoint; its records are on disk.
     audit_sequence: int = 0
     audit_checkpoint: AuditCheckpoint = AuditCheckpoint()
     # For invalidating caches; not part of the state's content.
-    touched_nodes: Touched | None = field(default=None, compare=False)  # node, reservation or host ports changed
+    touched_nodes: Touched | None = field(default=None, compare=False)  # a node, its reservation or host ports changed
     touched_workloads: Touched | None = field(default=None, compare=False)
     touched_replicas: Touched | None = field(default=None, compare=False)
 
@@ -181,15 +181,15 @@ class State:
         return node is not None and node.state is NodeState.READY
 
     def replicas_on(self, node_id: str) -> list[Replica]:
-        """The replicas of a node, stopping and lost ones too, by id."""
+        """The replicas of a node, including stopping and lost ones, sorted by id."""
         return [self.replicas[i] for i in sorted(self.replicas_by_node.get(node_id, ()))]
 
     def replicas_of(self, namespace: str, name: str) -> list[Replica]:
-        """The replicas of a workload, by id."""
+        """The replicas of a workload, sorted by id."""
         return [self.replicas[i] for i in sorted(self.replicas_by_workload.get((namespace, name), ()))]
 
     def spec_of(self, replica: Replica) -> WorkloadSpec | None:
-        """The spec that a replica runs: that of its generation. None when its workload is gone."""
+        """The spec of the replica's generation; None if its workload is gone."""
         record = self.workloads.get((replica.namespace, replica.workload))
         return None if record is None else spec_of_generation(record, replica.generation)
 
@@ -291,8 +291,8 @@ class State:
         return replace(self, tables=self.tables.delete(table.record)) if table.record in self.tables else self
 
     def with_outcome(self, events: Sequence[Event], remembered: RememberedResult | None, rows_index: int = 0) -> State:
-        """Records an entry's events, and the result for its request id, which must be new (None: it has no request id).
-        May evict the oldest of each. `rows_index` is the entry's index if it changed rows."""
+        """Records an entry's events and result, and may evict the oldest of each. The result's request id must be new;
+        `remembered` is None for an entry without one. `rows_index` is the entry's index if it changed rows."""
         if remembered is None and not events and not rows_index:
             return self
         log = self.events
@@ -422,17 +422,17 @@ def _without_subnets(subnets: Map[int, str], node: Node | None) -> Map[int, str]
 
 
 def is_preempted(replica: Replica) -> bool:
-    """Whether a replica was preempted, and is still there."""
+    """Whether a replica was preempted and has not stopped yet."""
     return replica.stopping and replica.stop_reason == PREEMPTED and replica.status.phase is not ReplicaPhase.LOST
 
 
 def _indexed(replica: Replica) -> tuple[str, str, str, ResourceAmounts, bool, bool]:
-    lost = replica.status.phase is ReplicaPhase.LOST  # a lost one holds no host ports any more
+    lost = replica.status.phase is ReplicaPhase.LOST  # a lost replica holds no host ports
     return replica.namespace, replica.workload, replica.node_id, replica.fragment, lost, is_preempted(replica)
 
 
 def awaits_other_workloads(spec: WorkloadSpec) -> bool:
-    """Whether a replica can be placed only after those of another workload."""
+    """Whether a replica can be placed only after another workload's replicas."""
     return bool(spec.depends_on) or any(term.required for term in spec.placement.affinity)
 
 

@@ -26,9 +26,9 @@ class Loop(Protocol):
 class Subsystem:
     """`state`, `api` and `routes` list the packages that have a module of that name."""
 
-    state: tuple[str, ...] = ()  # pure: `COMMANDS`, and any of `TABLE` (a kind's), `TABLES` and `DISK_TABLES`
-    api: tuple[str, ...] = ()  # `SERVICERS`
-    routes: tuple[str, ...] = ()  # `API`, which serves the HTTP paths below the package's name
+    state: tuple[str, ...] = ()  # pure modules with `COMMANDS`, and optionally `TABLE`, `TABLES`, `DISK_TABLES`
+    api: tuple[str, ...] = ()  # modules that define `SERVICERS`
+    routes: tuple[str, ...] = ()  # modules that define `API`, which serves the HTTP paths below the package's name
     # Takes the `Backend`. It imports its loops when called, because every layer imports the subsystem for its `core`.
     loops: Callable[[Any], Iterable[Loop]]
 

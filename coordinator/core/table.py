@@ -41,7 +41,7 @@ class Table(Generic[R]):
     epoch_field: str = ""  # the int64 field of `StateSnapshot`; empty: the table has no epoch
     # Gets all records and the epoch, and raises AssertionError if an invariant is broken. For `State.validate`.
     invariants: Callable[[Map[Key, R], int], None] | None = None
-    # For records that can have megabytes: about how many bytes. Snapshots encode fewer of them at once.
+    # Estimates a record's size, if it can reach megabytes. Snapshots encode fewer large records at once.
     size_bytes: Callable[[R], int] | None = None
     # Only for records that have no `metadata` and `revision` fields of their own.
     metadata: Callable[[R], Metadata] = _own_metadata

@@ -32,8 +32,8 @@ def built_in(node: Node, key: str) -> str | None:
 
 
 def value_of(node: Node, key: str) -> str | None:
-    """The value that a node selector compares; None if the node lacks the key. An administrator's label overrides a
-    built-in key, which overrides the device's own labels, so a device cannot move itself to another zone."""
+    """The value that a node selector compares; None if the node lacks the key. The precedence is: administrator's
+    label, built-in key, device's label. A device therefore cannot move itself to another zone."""
     label = node.labels.get(key)
     if label is None:
         label = built_in(node, key)

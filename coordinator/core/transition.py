@@ -86,8 +86,8 @@ class Transition:
         return before is not None and record.spec.priority < before.spec.priority
 
     def note_workload(self, record: WorkloadRecord) -> None:
-        """Updates a workload's status, such as rollout progress. The revision stays that of the last requested change,
-        so that status updates do not conflict with a user's read-modify-write."""
+        """Updates a workload's status, such as rollout progress. The revision is left unchanged, so that status updates
+        do not conflict with a user's read-modify-write."""
         self.state = self.state.with_workload(record)
         self._touch(Change("workload", record.metadata.name, record.metadata.namespace))
 

@@ -33,8 +33,8 @@ def level(state: State) -> int:
 
 
 def schema_of_all(state: State, *, known: int = SCHEMA) -> int:
-    """The newest schema that may be proposed. Without records the fabric is this coordinator alone, which understands
-    `known`. A coordinator that joins proposes nothing before its own announcement was applied here."""
+    """The newest schema that may be proposed. Without coordinator records, this coordinator is alone and the result is
+    `known`. A joining coordinator proposes nothing until it has applied its own announcement."""
     understood = _level_of(state.coordinators)
     return understood if 0 < understood < known else known
 
@@ -56,12 +56,12 @@ def correct_times(state: State) -> bool:
 
 
 def recount(state: State) -> bool:
-    """Like `keep_runs`: whether a plan is rechecked against replicas since lost with their device or its capacity."""
+    """Like `keep_runs`: whether apply rechecks a plan for replicas lost with their device or its capacity."""
     return level(state) >= RECOUNTED_SCHEMA
 
 
 def reworded(state: State, text: str, *, formerly: str) -> str:
-    """For a text that apply stores. Older members write the former one, and all members must reach the same state."""
+    """Selects a text that apply stores. Older members write `formerly`, and all members must reach the same state."""
     return text if level(state) >= REWORDED_SCHEMA else formerly
 
 
@@ -85,8 +85,8 @@ def refusal(command: Command, state: State, *, needed: int, known: int = SCHEMA)
 
 
 def too_old(state: State, coordinator_id: str, *, schema: int) -> FailedPrecondition | None:
-    """The error (CoordinatorTooOld) for a joining or starting coordinator whose `schema` is too old for the entries
-    that the log may contain, or None."""
+    """The error (CoordinatorTooOld) if a joining or starting coordinator's `schema` is too old for the entries that the
+    log may contain; otherwise None."""
     needed = level(state)
     if schema >= needed:
         return None

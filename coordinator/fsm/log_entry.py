@@ -24,8 +24,8 @@ else:
 class Entry:
     """One entry of the log.
 
-    - `schema`: as read from the log. `encode` writes the oldest schema that the command needs, so that an older member
-      can read every command that it knows.
+    - `schema`: the value read from the log. `encode` writes the oldest schema that the command needs, so that an older
+      member can read every command that it knows.
     - `request_id`: the deduplication key; a retry gets the first result. Empty if the entry is never retried.
     - `issued_at_ms`: the proposer's wall clock, and the only time that apply sees.
     - `actor`: such as `user/alice`, `node/n1` or `system/reconciler`.
@@ -61,7 +61,7 @@ def decode(data: bytes, *, known: int = schemas.SCHEMA) -> Entry:
         entry = convert.decode(data, Entry, log_pb2.RaftEntry)
     except DecodeError as error:
         raise ValueError(f"not a log entry: {error}") from None
-    schema, command = entry.schema, entry.command  # None where this version has no such command
+    schema, command = entry.schema, entry.command  # `command` is None if this version does not know it
     if not 0 < schema <= known or schema > schemas.SCHEMA:
         limit = schemas.SCHEMA if type(command) in schemas.FOUNDATION else min(known, schemas.SCHEMA)
         if not 1 <= schema <= limit:

@@ -28,8 +28,8 @@ _REMEDY_MAX: Final = 512
 
 @quick_frozen
 class Applied:
-    """The effects of one entry: the `events` that it added, one of `changes` per object that it touched, its
-    `traceparent`, and the `rows` for the on-disk tables."""
+    """The effects of one entry: its new `events`, its `changes` (one per object), its `traceparent`, and the `rows` for
+    the on-disk tables."""
 
     state: State
     result: ApplyResult

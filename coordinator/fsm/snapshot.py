@@ -29,8 +29,8 @@ from cloudless.core.since import LAST_BY_FUNCTION, newest_declared, schema_used
 from cloudless.errors import Corrupt
 
 # The newest snapshot schema that this version reads and writes. 2 added coordinators and their tokens; 3 rollouts, runs
-# and node reliability; 7 node subnets. Each table declares its own (`Table.since`).
-# From log schema 17 on, the fields of a log schema have the snapshot schema that is lower by `_BEHIND_LOG`.
+# and node reliability; 7 node subnets. Each table declares its own (`Table.since`). From log schema 17 on, a field's
+# snapshot schema is its log schema minus `_BEHIND_LOG`.
 _BEHIND_LOG: Final = 6
 SCHEMA: Final = max(schemas.SCHEMA - _BEHIND_LOG, *(table.since for table in TABLES))
 
@@ -71,7 +71,7 @@ _Part: Final[Any] = quick_frozen(
 
 
 def encode(state: State, *, index: int, term: int, between: Between = lambda: None) -> bytes:
-    """The snapshot of `state` as of log index `index`, whose entry was of `term`."""
+    """The snapshot of `state` as of the log entry with this `index` and `term`."""
     # `join` copies without the GIL. A growing buffer needs less memory, but holds the GIL each time it is moved.
     return b"".join(_chunks(state, index=index, term=term, between=between))
 
@@ -177,7 +177,7 @@ def _read(part: Any, builder: StateBuilder) -> None:
 
 
 def log_schema_of(snapshot_schema: int) -> int:
-    """The log schema that came with a snapshot schema; for those up to 10, an upper bound."""
+    """The log schema that was introduced with a snapshot schema; an upper bound for snapshot schemas up to 10."""
     return snapshot_schema + _BEHIND_LOG
 
 
@@ -191,8 +191,7 @@ def _check_schema(schema: int) -> None:
 
 
 def _schema_of(state: State, between: Between) -> int:
-    """The oldest schema that can hold the whole state, so that a version which would drop a part refuses the
-    snapshot."""
+    """The oldest schema that can hold the whole state. A version that would drop a part then refuses the snapshot."""
     declared = _declared_schema(state, between) - _BEHIND_LOG
     return max([declared, _built_in_schema(state), *(contents.schema for contents in state.tables.values())])
 

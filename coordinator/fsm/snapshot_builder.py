@@ -126,7 +126,7 @@ class StateBuilder:
             reserved=Map(self._reserved),
             first_token_end_ms=self._first_token_end_ms,
             subnets=Map(self._subnets),
-            touched_nodes=Touched("", None),  # where the chains of this state's successors begin
+            touched_nodes=Touched("", None),  # the start of the chain of changes for later states
             touched_workloads=Touched(("", ""), None),
             touched_replicas=Touched("", None),
         )

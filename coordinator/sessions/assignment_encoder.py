@@ -1,4 +1,4 @@
-"""Encodes the successive assignment sets of one session, and each as a patch to the one before.
+"""Encodes the successive assignment sets of one session, both whole and as a patch to the previous set.
 
 A list of messages is encoded as the concatenation of its items. An unchanged assignment therefore keeps its bytes, and
 is neither encoded nor sent again. The signature covers the whole set in either case.
@@ -17,13 +17,13 @@ from cloudless.core.model import Assignment
 class AssignmentEncoder:
     def __init__(self) -> None:
         self._last = b""
-        self._spans: dict[str, tuple[Assignment, int, int]] = {}  # by replica id, with its start and end in `_last`
+        self._spans: dict[str, tuple[Assignment, int, int]] = {}  # (assignment, start, end) in `_last`, by replica id
 
     def encode(
         self, assignments: Iterable[Assignment], rest: session_pb2.AssignmentList
     ) -> tuple[bytes, list[session_pb2.AssignmentsPiece]]:
-        """Encodes `assignments` and the other fields of `rest` as an AssignmentList. Returns it with its patch, which
-        is empty if nothing from the previous set is reused."""
+        """Encodes `assignments` and the other fields of `rest` as an AssignmentList. Returns the bytes and the patch.
+        The patch is empty if nothing from the previous set is reused."""
         data, spans, patch = bytearray(), {}, _Patch()
         for assignment in assignments:
             start, known = len(data), self._spans.get(assignment.replica_id)

@@ -44,7 +44,7 @@ class AssignmentSigner:
         self._longest_ms = 0
         self.interval_ms: int | None = None
         self._due_at_ms = 0
-        self._shown: tuple[bytes, ...] = ()  # the certificates that the node has
+        self._shown: tuple[bytes, ...] = ()  # the certificates already sent to the node
 
     def grant(
         self,

@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 OPEN_TIMEOUT_MS = 10_000
 CHANNELS_PER_NODE_MAX = 256
 _BUFFERED_FRAMES_MAX = 16
-_RELAY_GRACE_MS = 2_000  # allows for transit: the other coordinator's error is more useful than a local timeout
+_RELAY_GRACE_MS = 2_000  # time for transit, because the other coordinator's error is more useful than a local timeout
 
 OPEN_CHANNELS = Gauge("cloudless_channels_open", "Open channels to nodes.")
 CHANNEL_REQUESTS = Counter("cloudless_channel_requests_total", "Channel requests by outcome.", ["kind", "result"])
@@ -87,7 +87,7 @@ class NodeChannel(Channel):
             if self._ended.is_set():
                 self._raise_failure()
                 return None
-            # Queue.get alone is not enough: the end must wake a reader even if the queue has no room for a marker.
+            # Queue.get alone is not enough: the end must wake a reader even if the queue is too full for a marker.
             frame = asyncio.ensure_future(self._frames.get())
             ended = asyncio.ensure_future(self._ended.wait())
             try:
@@ -105,7 +105,7 @@ class NodeChannel(Channel):
         self.abandon(None)
 
     def abandon(self, failure: CloudlessError | None) -> None:
-        """As close, and the reader gets `failure`."""
+        """Like `close`, but the reader gets `failure`."""
         self._end(failure)
         if self._reader is not None:
             self._reader.cancel()
@@ -119,7 +119,7 @@ class NodeChannel(Channel):
         try:
             await first_done(self._reader)
         finally:
-            # Also when the call is cancelled: then the node has gone.
+            # This also runs when the call is cancelled, which means that the node has gone.
             OPEN_CHANNELS.dec()
             self.abandon(_broke(self.node_id))
             # A cancelled task references its stack frames, which reference this channel. The call would then count as
@@ -222,8 +222,8 @@ class RemoteChannel(Channel):
 
 
 async def relay(channel: Channel, stream: RelayServerStream) -> None:
-    """The other coordinator's side of a RemoteChannel: moves frames until either side ends. Each frame is forwarded
-    before the next is read, so that the slowest of node, coordinators and client sets the pace."""
+    """The serving side of a RemoteChannel: moves frames until either side ends. Each frame is forwarded before the next
+    is read, so that the slowest of node, coordinators and client sets the pace."""
 
     async def to_node() -> None:
         while (message := await _or_none(stream)) is not None:
@@ -237,8 +237,8 @@ async def relay(channel: Channel, stream: RelayServerStream) -> None:
         await stream.send(member_pb2.RelayChannelResponse(opened=True))
         while (frame := await channel.receive()) is not None:
             await stream.send(member_pb2.RelayChannelResponse(frame=frame))
-        # Let the other coordinator end the call. Ending it while that one is writing would cause an error there, and
-        # discard its unread frames.
+        # Let the other coordinator end the call. Ending it here during a write would cause an error there, and discard
+        # the unread frames.
         await asyncio.wait((downward,), timeout=_DRAIN_S)
     finally:
         downward.cancel()
@@ -315,8 +315,8 @@ class ChannelTable:
             CHANNEL_REQUESTS.labels(kind, result).inc()
 
     async def accept(self, node_id: str, stream: ChannelStream) -> None:
-        """One call of a node: reads the id, joins the two halves, and returns when the channel ends. Raises
-        PermissionDenied with reason `ChannelUnknown` for an id that was not made for this node, or was used."""
+        """Serves one call of a node: reads the id, joins the two halves, and returns when the channel ends. Raises
+        PermissionDenied with reason `ChannelUnknown` if the id was not issued to this node, or is already used."""
         try:
             async with asyncio.timeout(self._open_timeout_ms / 1000):
                 first = await stream.receive()
@@ -349,7 +349,7 @@ class ChannelTable:
                 wanted.dialled.set_exception(not_connected(node_id))
 
     def end_all(self, node_id: str | None = None) -> None:
-        """Breaks the open channels of a node, or of all."""
+        """Breaks the open channels of one node, or of all nodes."""
         for name in [node_id] if node_id is not None else list(self._open):
             for channel in list(self._open.get(name, ())):
                 channel.abandon(_broke(name))

@@ -1,8 +1,8 @@
 """Sends the config maps of a node's assignments, each once per session however many replicas use it.
 
-The signed set names each config map by its SHA-256. Contents that the node does not have yet go before the set, in
-small parts: every message shows the node that its coordinator is alive, so a slow link delays the set but does not
-break the session.
+The signed set names each config map by its SHA-256. Contents that the node lacks are sent before the set, in small
+parts. Every part shows the node that its coordinator is alive, so a slow link delays the set but does not break the
+session.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ class ConfigMapTransfer:
     """One per session. The node keeps only the contents that the last set uses."""
 
     def __init__(self) -> None:
-        self._last: dict[tuple[str, str], tuple[ConfigMapData, bytes]] = {}  # with its digest, by namespace and name
+        self._last: dict[tuple[str, str], tuple[ConfigMapData, bytes]] = {}  # (data, digest) by namespace and name
         self._unsent: dict[bytes, ConfigMapData] = {}
 
     def follow(self, assignments: Iterable[Assignment]) -> list[session_pb2.ConfigMapDigest]:
-        """The digests for the next set. Its `parts` must be sent before it."""
+        """The digests for the next set. Send `parts` before that set."""
         used = {(each.namespace, data.name): data for each in assignments for data in each.config_maps}
         before, self._last = self._last, {}
         sent = {digest for _, digest in before.values()}

@@ -16,7 +16,7 @@ from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.workloads.core.scheduler.table import Usages
 from cloudless.core.model import NodeUsage
 
-# with up to this many remote nodes, usages are not cached: `usages_changed` does not cover their pressure
+# Up to this many remote nodes, usages are not cached, because `usages_changed` misses their pressure changes.
 _ALWAYS_CURRENT_MAX = 200
 
 
@@ -86,7 +86,7 @@ class LiveNodes:
         return remote if fresher else None
 
     def incumbent(self, node_id: str, instance_id: str) -> tuple[AgentSession | RemoteSession, int] | None:
-        """The node's current session, unless it belongs to `instance_id`, and its reporting delay in ms: another
+        """The node's current session and its reporting delay in ms. A session of `instance_id` does not count. Another
         coordinator's reports are up to one interval old."""
         session = self._sessions.get(node_id)
         if session is not None:

@@ -125,8 +125,8 @@ class Dispatcher:
             self.node_ready(change.key)
 
     def _nodes_changed(self, state: State, changed: Sequence[str] | None = None) -> None:
-        """Broadcasts changes of the overlay network's nodes. While one change is being sent to thousands of nodes,
-        later ones wait, so that all nodes need the same message, which is built once."""
+        """Broadcasts changes of the overlay network's nodes. Later changes wait while one is being sent to thousands of
+        nodes. All nodes then need the same message, which is built once."""
         self._map_state = state
         if changed is not None and self._to_call_last:
             self._changed_nodes.update(dict.fromkeys(changed))
@@ -156,8 +156,8 @@ class Dispatcher:
         )
 
     def _to_each(self, calls: Sequence[Callable[[], None]]) -> None:
-        """Notifies the affected sessions, a few at a time if there are many. Each one signs and writes, so thousands at
-        once would block heartbeats for seconds."""
+        """Notifies the affected sessions, a few at a time if there are many. Each session signs and writes, so
+        thousands at once would block heartbeats for seconds."""
         if self._to_call or len(calls) > _CALLS_PER_TURN:
             self._to_call.update(dict.fromkeys(calls))
             self._call_due.set()
@@ -193,8 +193,8 @@ class Dispatcher:
 
 
 def _affects_no_session(changes: Sequence[Change], state: State) -> bool:
-    """Whether a batch affects no session, like most that change only workloads. The exceptions: services select
-    workloads by label, and running replicas depend on labels if policies or the downward API can read them."""
+    """Whether a batch affects no session. Workload changes matter only through labels: services select by label, and
+    running replicas depend on labels if policies or the downward API can read them."""
     if state.table(Service) or has_policies(state):
         return False
     for change in changes:

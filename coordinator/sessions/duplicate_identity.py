@@ -32,7 +32,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 log = structlog.get_logger(__name__)
 
 EVENT: Final = "security.identity_conflict"
-EVENT_INTERVAL_MS: Final = 60_000  # per node, because the second agent keeps retrying
+EVENT_INTERVAL_MS: Final = 60_000  # minimum time between a node's events; the second agent keeps retrying
 _NODES_MAX: Final = 1_000  # nodes whose last event is remembered
 
 CONFLICTS: Final = Counter("cloudless_identity_conflicts_total", "Agents refused because their identity is in use.")
@@ -42,8 +42,8 @@ Contender: TypeAlias = AgentSession | RemoteSession
 
 
 class IdentityConflicts:
-    """Event loop only. `incumbent(node, instance)` returns the node's session on any coordinator, unless it belongs to
-    that instance, and its reporting delay in ms. `propose` writes an event to the log."""
+    """Event loop only. `incumbent(node, instance)` returns another instance's session for the node, on any coordinator,
+    and its reporting delay in ms. `propose` writes an event to the log."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class IdentityConflicts:
         self._propose = propose
         self._waiting: dict[str, asyncio.Event] = {}
         self._told_at_ms: dict[str, int] = {}
-        # a remote agent's first message since the local one connected: see `is_alive`
+        # A remote agent's first message since the local agent connected; see `is_alive`.
         self._first_messages: dict[str, tuple[str, int]] = {}
         self._tasks = TaskSet()
 
@@ -175,7 +175,7 @@ class IdentityConflicts:
         try:
             await self._propose(event)
         except CloudlessError as error:
-            self._told_at_ms.pop(event.resource, None)  # the agent's next attempt records it
+            self._told_at_ms.pop(event.resource, None)  # the agent's next attempt records the event
             log.warning("session.conflict_not_recorded", resource=event.resource, cause=error.message)
 
     def close(self) -> None:

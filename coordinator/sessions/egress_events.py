@@ -25,7 +25,7 @@ class EgressDenials:
         self._due: dict[str, RecordEvent] = {}
 
     def take(self, said: EgressDenial, state: State) -> bool:
-        """Whether there is an event to record."""
+        """Notes a denial, and returns whether there is an event to record."""
         replica, now_ms = state.replicas.get(said.replica_id), self._clock.monotonic_ms()
         if replica is None or replica.node_id != self._node_id:
             return False
@@ -47,7 +47,7 @@ class EgressDenials:
         return True
 
     def next(self) -> RecordEvent | None:
-        """The next event to record. Returns the same one until `recorded` is called."""
+        """The next event to record. Returns the same event until `recorded` is called."""
         return next(iter(self._due.values()), None)
 
     def recorded(self) -> None:

@@ -73,8 +73,8 @@ class _PeerReport(NamedTuple):
 class FailureDetector(LeaderLoop):
     """Tracks each node's contact with any coordinator. Event loop only.
 
-    While this coordinator is leader, it records the nodes that time out. Otherwise it calls `on_silent` for a local
-    session that does. `shared` returns whether there are other coordinators, and `fabric_interval_ms` the current
+    While this coordinator is leader, it records the nodes that time out. Otherwise it calls `on_silent` when a local
+    session times out. `shared` returns whether there are other coordinators, and `fabric_interval_ms` the current
     heartbeat interval. `connected_nodes` returns each connected node's holder and last contact time.
     """
 
@@ -100,20 +100,20 @@ class FailureDetector(LeaderLoop):
         self._on_silent = on_silent
         interval_ms = config.heartbeat_interval_ms
         self._fabric_interval_ms = fabric_interval_ms or (lambda: interval_ms)
-        self._stretch: dict[str, int] = {}  # how far a node's interval exceeds the configured one, if it does
-        # No node times out after fewer missed heartbeats.
+        self._stretch: dict[str, int] = {}  # by node: how far its interval exceeds the configured interval
+        # The minimum number of missed heartbeats before any node times out.
         self._least_misses = min(config.silence_misses_min, config.heartbeat_misses)
         self._contacts: dict[str, Contact] = {}
-        self._arrivals: dict[str, Arrivals] = {}  # of the nodes that have, or had, a session here
+        self._arrivals: dict[str, Arrivals] = {}  # for each node that has or had a session here
         self._delays = CorrelatedDelays()
         self._backlog = ReadDelay()
         self._correlated, self._behind_ms, self._delays_known_until_ms = False, 0, 0
         self._told: dict[str, _PeerReport] = {}  # reports from the coordinator that holds each session
         self._said_silent: dict[str, int | None] = {}  # nodes passed to `on_silent`, with their last contact
-        self._holders: dict[str, str] = {}  # the coordinator that has, or had last, the session of a node
+        self._holders: dict[str, str] = {}  # by node: the coordinator that holds or last held its session
         self._began_at_ms = clock.monotonic_ms()
         self._to_judge: dict[str, None] = {}
-        self._look_again_at_ms = 0  # monotonic; when the earliest deadline of any node comes
+        self._look_again_at_ms = 0  # monotonic; the earliest deadline of any node
         self._rest_until_ms = 0  # monotonic; no full scan before this
         self._waiting: tuple[int, int] | None = None  # when the current wait began, and its longest duration
 
@@ -122,7 +122,7 @@ class FailureDetector(LeaderLoop):
     def connected(
         self, node_id: str, *, at_ms: int, holder: str = HERE, patience_ms: int = 0, interval_ms: int = 0
     ) -> None:
-        """Records a new session, last heard from at `at_ms`. Ignored if another holder has a more recent one.
+        """Records a new session, last heard from at `at_ms`. Ignored if another holder has a newer session.
         `patience_ms`, `interval_ms`: see `heard`."""
         if holder == HERE:
             arrivals = self._arrivals_of(node_id)
@@ -179,7 +179,7 @@ class FailureDetector(LeaderLoop):
     def _note_interval(self, node_id: str, interval_ms: int) -> None:
         stretch_ms = max(interval_ms - self._config.heartbeat_interval_ms, 0)
         if stretch_ms < self._stretch.get(node_id, 0):
-            self._judge_soon(node_id)  # its deadline may be before the next scan
+            self._judge_soon(node_id)  # the node's deadline may precede the next scan
         if stretch_ms:
             self._stretch[node_id] = stretch_ms
         else:
@@ -217,8 +217,8 @@ class FailureDetector(LeaderLoop):
         return True
 
     def recorded_ready(self, node_id: str) -> None:
-        """Called when the log records the node as ready again, so some coordinator hears from it. That counts as a
-        heartbeat, in case the other coordinator cannot report to this one."""
+        """Called when the log records the node as ready again, which shows that some coordinator hears from it. This
+        counts as a heartbeat, in case that coordinator's reports do not arrive here."""
         contact = self._contacts.get(node_id, NO_CONTACT)
         now_ms = self._clock.monotonic_ms()
         if is_heard(contact, self._terms(node_id, shared=False), now_ms=now_ms):
@@ -247,7 +247,7 @@ class FailureDetector(LeaderLoop):
             table.pop(node_id, None)
 
     def begin_term(self) -> None:
-        """Resets the leases, which are local to a leader: a new one must first hear of every node."""
+        """Resets the leases. They are local to a leader, so a new leader must first hear from every node."""
         heard = self._connected_nodes()
         self._began_at_ms = self._look_again_at_ms = self._clock.monotonic_ms()
         self._contacts = {node_id: Contact(heard_at_ms=at_ms) for node_id, (_, at_ms) in heard.items()}
@@ -370,8 +370,8 @@ class FailureDetector(LeaderLoop):
         return patience_ms + self._stretch_patience_ms(node_id) + self._behind_ms
 
     def _patience_ms(self, node_id: str, *, correlated: bool) -> int | None:
-        """The timeout to pass to `judge`. A remote report is up to an interval old, which is added unless the report
-        already says that the node is silent."""
+        """The timeout to pass to `judge`. A remote report is up to an interval old, so one interval is added unless the
+        node is already reported silent."""
         if self._holders.get(node_id, HERE) == HERE:
             arrivals = self._arrivals.get(node_id)
             return None if arrivals is None else self._learned_ms(node_id, arrivals, correlated=correlated)
@@ -387,7 +387,7 @@ class FailureDetector(LeaderLoop):
         nodes = self._store.snapshot.state.nodes
         for node_id in happened:
             if node_id not in nodes:
-                self.forget(node_id)  # removed; its session ended after that
+                self.forget(node_id)  # the node was removed before its session ended
         if now_ms < self._look_again_at_ms:
             return []
         self._look_again_at_ms = now_ms + self._config.heartbeat_interval_ms
@@ -407,8 +407,7 @@ class FailureDetector(LeaderLoop):
 
     def _look(self) -> list[tuple[Node, LivenessDecision]]:
         """The transitions to record, sorted by node id. Scans all nodes only when the earliest deadline is due, and
-        otherwise just those with new events, so that a thousand connecting agents do not cause a thousand full scans.
-        """
+        otherwise only nodes with new events. Many connecting agents thus do not cause as many full scans."""
         now_ms = self._clock.monotonic_ms()
         nodes = self._store.snapshot.state.nodes
         shared = self._shared()
@@ -421,7 +420,7 @@ class FailureDetector(LeaderLoop):
         for node_id in chosen:
             node = nodes.get(node_id)
             if node is None:
-                self.forget(node_id)  # removed; its session ended after that
+                self.forget(node_id)  # the node was removed before its session ended
                 continue
             before = self._contacts.get(node_id, NO_CONTACT)
             heard_at_ms = before.heard_at_ms
@@ -484,4 +483,4 @@ class FailureDetector(LeaderLoop):
             transition=f"{node.state}->{verdict.state}",
             cause=verdict.reason,
         )
-        self._judge_soon(node.id)  # its lease begins
+        self._judge_soon(node.id)  # the node's lease begins now

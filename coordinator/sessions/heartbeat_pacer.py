@@ -1,4 +1,4 @@
-"""Measures the fabric's size and this coordinator's load, and keeps the heartbeat interval that follows from them."""
+"""Derives the heartbeat interval from the fabric's size and this coordinator's load."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ INTERVAL = Gauge("cloudless_heartbeat_interval_seconds", "Heartbeat interval tha
 
 
 class HeartbeatPacer:
-    """`interval_ms` is the fabric's interval, for the reason `cause`. Event loop only."""
+    """`interval_ms` is the fabric's interval, and `cause` is the reason for it. Event loop only."""
 
     def __init__(self, clock: Clock, config: SessionConfig, nodes: Callable[[], Mapping[str, Node]]) -> None:
         self.interval_ms, self.cause = config.heartbeat_interval_ms, IntervalCause.CONFIGURED

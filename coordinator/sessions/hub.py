@@ -57,8 +57,8 @@ HELLO_TIMEOUT_MS = 10_000
 _ADDRESS_LENGTH_MAX = 128
 _LOOP_RESTART_DELAY_S = 1.0
 _LEADER_KEPT_MS = 100
-_CALLS_MAX = 256  # concurrent requests for a node to start an overlay session with another
-_STALE_MS_MIN = 5_000  # a floor for short heartbeat intervals, because coordinators may pause
+_CALLS_MAX = 256  # limit on concurrent requests that ask a node to start an overlay session
+_STALE_MS_MIN = 5_000  # lower bound with short heartbeat intervals, because coordinators may pause
 
 SESSIONS = Gauge("cloudless_sessions", "Agents connected to this coordinator.")
 SESSIONS_ENDED = Counter("cloudless_sessions_ended_total", "Sessions that ended, by cause.", ["cause"])
@@ -82,7 +82,7 @@ class SessionHub:
     """All sessions of one coordinator. `coordinator_addresses` is called for each Welcome and whenever the
     coordinators' records change. `peers` reaches the other coordinators. `signer` signs the assignments that nodes
     store (None: they are sent unsigned). `services_network` is the range of virtual IPs. `new_channel_id` returns
-    unguessable ids, and `jitter` numbers in [0, 1)."""
+    unguessable ids, and `jitter` returns numbers in [0, 1)."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class SessionHub:
         ingress: IngressFeed | None = None,
     ) -> None:
         self._ingress = ingress
-        self._storage_role = storage_role  # whether a node should run a storage process, and as a gateway
+        self._storage_role = storage_role  # whether a node should run a storage process, and whether as a gateway
         self._store = store
         self._clock = clock
         self._config = config
@@ -209,11 +209,10 @@ class SessionHub:
         """Runs one agent's session; `node_id` comes from its certificate, and `address` is for display. `is_other`:
         whether the log's node of that name is now a different device.
 
-        Returns when the node ended it, it broke, or the same agent has a newer one. Raises PermissionDenied
+        Returns when the session ends, breaks, or is superseded by the same agent. Raises PermissionDenied
         (`NodeRemoved`), InvalidArgument (`HelloExpected`), DeadlineExceeded (no Hello), FailedPrecondition
         (`IdentityInUse`: another agent with this identity is connected; `SessionReplaced`: this one was silent, and
-        another connected), Unavailable (`ShuttingDown`, `NoLeader`: the
-        agent wants a coordinator that knows a leader).
+        another connected), Unavailable (`ShuttingDown`, `NoLeader`: the agent wants a coordinator that knows a leader).
         """
         if self._closing:
             raise Unavailable("the coordinator is shutting down", reason="ShuttingDown")
@@ -447,8 +446,8 @@ class SessionHub:
         self._conflicts.ended(remote.node_id)
 
     def _restore_contact(self, ended: AgentSession | RemoteSession) -> None:
-        """Restores the node's contact if the same agent has a newer session. The one that ended may have been stale,
-        and mistaken for current by a coordinator that had stalled."""
+        """Restores the node's contact if the same agent has a newer session. A stalled coordinator may have mistaken
+        the ended, stale session for the current one."""
         session, remote = self._sessions.get(ended.node_id), self._remote_sessions.get(ended.node_id)
         if session is not None and _is_newer(session, ended):
             self._detector.connected(ended.node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)

@@ -108,8 +108,8 @@ class ImagePeers:
                 del self._transfers[node_id]
 
     def altered(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> RecordEvent | None:
-        """The event for a node's report of corrupt data. None if it reports none, or names a node that did not serve
-        it."""
+        """The event for a node's report of corrupt data. None if there is no report, or the named peer did not serve
+        the blob."""
         by, digest = wanted.altered_by, wanted.digest
         if not by or by not in self._given.of(f"{node_id} {digest}", self._clock.monotonic_ms()):
             return None
@@ -201,7 +201,7 @@ class _Search:
             for task in asking:
                 task.cancel()
             for other in await asyncio.gather(*asking, return_exceptions=True):
-                if isinstance(other, BlobSource):  # it was ready as well
+                if isinstance(other, BlobSource):  # this peer was ready too
                     await other.channel.close()
 
     async def _ask(self, node_id: str) -> BlobSource | None:

@@ -1,4 +1,4 @@
-"""What sessions need of `network.ingress.feed`, which is in a higher layer."""
+"""The interface through which sessions use `network.ingress.feed`, which is in a higher layer."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from cloudless.core.model import Node
 
 @dataclass(frozen=True, slots=True)
 class IngressPeer:
-    """A session whose agent takes route tables."""
+    """A session whose agent accepts route tables."""
 
     node_id: str
     address: str
     running: bool  # the agent has a table from an earlier session
-    is_other: Callable[[Node], bool]  # whether the node of this name is another device by now
+    is_other: Callable[[Node], bool]  # whether the node with this name is now a different device
     wake: Callable[[], None]  # makes the session call `due`
 
 

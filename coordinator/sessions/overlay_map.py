@@ -20,18 +20,18 @@ _DIGEST_BYTES: Final = 16
 
 
 class NetworkMaps:
-    """`replicas`: the fabric's network of replicas; `own_subnets`: networks beside it in which nodes may set subnets of
-    their own. `version` grows with each change; it is local to this coordinator."""
+    """`replicas`: the fabric's replica network; `own_subnets`: further networks in which nodes may configure their own
+    subnets. `version` grows with each change; it is local to this coordinator."""
 
     def __init__(self, replicas: str, own_subnets: Sequence[str] = ()) -> None:
         self.replicas = replicas
         self.own_subnets = own_subnets
         self.version = 0
         self._peers: dict[str, NetworkPeer] = {}
-        self._sum = 0  # of the peers' hashes: the same on every coordinator, whatever the order of the changes was
+        self._sum = 0  # sum of the peers' hashes; independent of the order of changes, so equal on all coordinators
         self._changes: deque[tuple[int, str]] = deque(maxlen=_CHANGES_KEPT)
-        self._forgotten = 0  # the newest version of which a change was dropped
-        self._messages: dict[int, NetworkMap] = {}  # by the version that the node has
+        self._forgotten = 0  # the version of the newest change that was dropped
+        self._messages: dict[int, NetworkMap] = {}  # cached updates, by the node's version
 
     @property
     def digest(self) -> bytes:
@@ -49,7 +49,7 @@ class NetworkMaps:
         return self.version != before
 
     def since(self, version: int | None) -> NetworkMap:
-        """The update for a node that has `version` of the map; None if it has no version from this coordinator."""
+        """The update for a node that has `version` of the map. Pass None if it has no map from this coordinator."""
         asked = -1 if version is None or version < self._forgotten else version
         message = self._messages.get(asked)
         if message is None:

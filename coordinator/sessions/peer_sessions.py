@@ -56,12 +56,12 @@ class Peers(Protocol):
         ...
 
     def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
-        """One subscription (MemberService.Observe). Raises CloudlessError where it fails; closing it ends it."""
+        """One subscription (MemberService.Observe). Raises CloudlessError on failure; close it to unsubscribe."""
         ...
 
     def relay(self, coordinator_id: str) -> RelayStream:
         """One MemberService.RelayChannel call; it opens with its first message. Its errors carry the code and reason
-        that the other coordinator gave. Raises Unavailable where there is no such coordinator."""
+        that the other coordinator gave. Raises Unavailable if there is no such coordinator."""
         ...
 
 
@@ -90,14 +90,14 @@ class RemoteSession:
     node_id: str
     coordinator_id: str
     heard_at_ms: int
-    began_at_ms: int  # its Hello
+    began_at_ms: int  # when its Hello arrived
     clock_skew_ms: int
     boot_id: str
     instance_id: str
     reported: types_pb2.NodeUsage | None
     address: str = ""  # the agent's remote address
-    patience_ms: int = 0  # that coordinator's timeout for it; 0: its version does not report one
-    interval_ms: int = 0  # between its heartbeats; 0: the configured one
+    patience_ms: int = 0  # that coordinator's timeout for the node; 0: not reported by older versions
+    interval_ms: int = 0  # the node's heartbeat interval; 0: the configured interval
 
     @property
     def spoke_at_ms(self) -> None:
@@ -105,7 +105,7 @@ class RemoteSession:
 
     @cached_property
     def usage(self) -> NodeUsage | None:
-        # Field by field: the general conversion takes twenty times as long, for thousands of nodes each second.
+        # Copy field by field: the generic conversion is twenty times slower, and this runs per node each second.
         told = self.reported
         if told is None:
             return None
@@ -166,7 +166,7 @@ class RemoteSessions:
         now_ms = self._clock.monotonic_ms()
         self._usages = None
         table = self._tables.setdefault(coordinator_id, {})
-        # It may have restarted meanwhile, so a node that it no longer lists has not necessarily disconnected.
+        # The coordinator may have restarted, so a node that it no longer lists has not necessarily disconnected.
         returned = coordinator_id in self._lost
         self._lost.pop(coordinator_id, None)
         for departure in answer.departures:
@@ -294,7 +294,7 @@ class Observer:
 async def _with_timeouts(
     answers: AsyncIterator[member_pb2.ObserveResponse], first_s: float, then_s: float
 ) -> AsyncIterator[member_pb2.ObserveResponse]:
-    """Yields the responses. Raises TimeoutError if the next one is late."""
+    """Yields the responses. Raises TimeoutError if a response is late."""
     patience_s = first_s
     while True:
         try:
@@ -414,7 +414,7 @@ class Announcer:
         for name in names:
             session = self.sessions.get(name)
             if session is None:
-                continue  # it left again
+                continue  # the node has disconnected again
             node = answer.nodes.add(
                 node_id=name,
                 heartbeat_age_ms=now_ms - session.heard_at_ms,

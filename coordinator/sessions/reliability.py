@@ -39,7 +39,7 @@ class ReliabilityRecorder(LeaderLoop):
         self._store = store
         self._clock = clock
         self._actor = actor
-        self._failed_starts: dict[str, int] = {}  # not recorded yet, by node
+        self._failed_starts: dict[str, int] = {}  # counts by node that are not recorded yet
         self._old: deque[str] = deque()
         self._look_at_ms = 0  # monotonic
 

@@ -32,16 +32,16 @@ GATHER_S: Final = 0.05
 REST_S_PER_ENDPOINT: Final = 0.0001  # each change resends the whole service, so large ones are sent less often
 PART_BYTES: Final = 2**20  # per message; a quarter of the transport's limit
 GONE_KEPT: Final = 1000  # tombstones kept for nodes that were disconnected
-DIGESTS_KEPT: Final = 4096  # of earlier versions, from which a node that connects is sent only the changes
+DIGESTS_KEPT: Final = 4096  # digests of earlier versions; a node that connects with one is sent only the changes
 _DIGEST_BYTES: Final = 16
 _ANSWERS_KEPT: Final = 16
 
-Key: TypeAlias = ServiceKey | str | tuple[str, str, str]  # a service; a node by its id; `policies.KIND` and a policy
+Key: TypeAlias = ServiceKey | str | tuple[str, str, str]  # a service, a node id, or `policies.KIND` plus a policy's key
 Entry: TypeAlias = service_pb2.CatalogueService | service_pb2.CatalogueNode | service_pb2.CataloguePolicy
 
 
 class Catalogue:
-    """Event loop only. `version` grows with each change of an entry; 0 is nothing yet."""
+    """Event loop only. `version` grows with each change of an entry, and is 0 before the first."""
 
     def __init__(self, network: str) -> None:
         self.version = 0
@@ -55,8 +55,8 @@ class Catalogue:
         self._due = asyncio.Event()
         self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # the policies that the entries reflect
         self._referenced: policies.ReferencedNames | None = None
-        self._announced = 0  # the version that all sessions were told of
-        self._sum = 0  # of the entries' hashes: the same on every coordinator, whatever the order of the changes was
+        self._announced = 0  # the version last announced to all sessions
+        self._sum = 0  # sum of the entries' hashes; independent of the order of changes, so equal on all coordinators
         self._digest = b""
         self._versions: dict[bytes, int] = {}  # by digest, the newest last
         self._answers: dict[int, list[session_pb2.Catalogue]] = {}  # cached results of `since`, by the node's version
@@ -93,9 +93,8 @@ class Catalogue:
         *,
         ready: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """Updates the entries to `state` and its log index soon after each change, once `ready` has returned. Runs
-        until cancelled.
-        """
+        """Soon after each change, waits for `ready` and updates the entries to `state` and its log index. Runs until
+        cancelled."""
         while True:
             await self._due.wait()
             await asyncio.sleep(GATHER_S)
@@ -113,8 +112,8 @@ class Catalogue:
                 await asyncio.sleep(rest_s)
 
     def catch_up(self, state: State, index: int, node_id: str) -> bool:
-        """Brings the policies and one node's entry up to `state` at once. True: the node must get the catalog before
-        its assignments, or a new replica would start unrestricted."""
+        """Brings the policies and one node's entry up to `state` at once. Returns True if the catalog must precede the
+        node's assignments, or else a new replica would start unrestricted."""
         if not policies.has_policies(state):
             return False
         self._refresh(state, index, {node_id} if self.version else {*state.table(Service), *state.nodes})
@@ -144,7 +143,7 @@ class Catalogue:
             else:
                 self._entries[key] = entry
             self._changed.pop(key, None)
-            self._changed[key] = version  # the newest last
+            self._changed[key] = version  # keeps the newest change last
             changed = True
         if changed or index != self._index:
             self._answers.clear()
@@ -170,7 +169,7 @@ class Catalogue:
             self._forgotten = self._changed.pop(key)
 
     def since(self, version: int) -> Sequence[session_pb2.Catalogue]:
-        """The messages that bring a node from a version (0: none) to the present one. Shared between sessions."""
+        """The messages that update a node from `version` (0: none) to the current version. Shared between sessions."""
         if version not in self._answers:
             if len(self._answers) >= _ANSWERS_KEPT:
                 self._answers.clear()

@@ -53,7 +53,7 @@ CHANNELS_WAITING_MAX = 64
 HELD_REPORTS_MAX = 8
 _SKEWS_KEPT = 16
 _DISMISSAL_MS = 5_000  # how long to try telling a removed node to stop its replicas
-FIRST_ASSIGNMENTS_MS = 250  # how long later messages wait after the Welcome, so that the first assignments precede them
+FIRST_ASSIGNMENTS_MS = 250  # delay of other messages after the Welcome, so that the first assignments precede them
 
 HEARTBEATS = Counter("cloudless_heartbeats_total", "Heartbeats received.")
 ASSIGNMENT_SETS = Counter("cloudless_assignment_sets_total", "Assignment sets sent to nodes.")
@@ -62,7 +62,7 @@ SessionStream = MessageStream[session_pb2.ConnectResponse, session_pb2.ConnectRe
 
 
 class AgentSession:
-    """The session of one node from its Hello on. `run` lasts as long as it does."""
+    """The session of one node, starting with its Hello. `run` returns when the session ends."""
 
     def __init__(
         self,
@@ -94,10 +94,10 @@ class AgentSession:
         self.boot_id = hello.boot_id[:ID_LENGTH_MAX]
         self.usage: NodeUsage | None = None
         self.reported: types_pb2.NodeUsage | None = None  # `usage` as received
-        self.pressure_changed = False  # the newest usage is the first, or its pressure changed
+        self.pressure_changed = False  # the newest usage is the first one, or has a different pressure
         self._skews_ms: deque[int] = deque(maxlen=_SKEWS_KEPT)
         self.clock_skew_ms = 0
-        self.late_ms: int | None = None  # the newest heartbeat's delay beyond the fastest one's; None: unknown
+        self.late_ms: int | None = None  # how much later the newest heartbeat was than the fastest; None: unknown
         self._measure_skew(hello.wall_clock_ms, clock.now_ms())
         # `spoke_at_ms`: when the node sent its last heartbeat
         self.began_at_ms = self.heard_at_ms = self.spoke_at_ms = clock.monotonic_ms()
@@ -109,11 +109,11 @@ class AgentSession:
         self.interval_ms = config.heartbeat_interval_ms  # when the next heartbeat is due, as announced by the node
         self._adaptive = hello.adaptive_heartbeat
         self._fabric_interval_ms = fabric_interval_ms
-        self._asked_ms = self._asked_ms_max = self.interval_ms  # the last and the longest interval requested
+        self._asked_ms = self._asked_ms_max = self.interval_ms  # the last and the longest requested interval
         self._coordinator_id = coordinator_id
         self._addresses = addresses
         self._leaderless = leaderless
-        self._held_reports: list[session_pb2.ReplicaReport] = []  # until the state here is current
+        self._held_reports: list[session_pb2.ReplicaReport] = []  # held until the local state is current
         self._recorder = StatusRecorder(
             node_id,
             hello,
@@ -136,20 +136,20 @@ class AgentSession:
         self._assignments: tuple[Assignment, ...] | None = None
         self._volumes: tuple[AssignedVolume, ...] = ()
         self._volume_tasks: tuple[VolumeTask, ...] = ()
-        self._assignment_signer: AssignmentSigner | None = None  # None: an agent of an earlier version
+        self._assignment_signer: AssignmentSigner | None = None  # None: the agent is of an earlier version
         if signer is not None and hello.signed_assignments:
             self._assignment_signer = AssignmentSigner(signer, node_id, clock, patches=hello.assignment_patches)
         self._catalogue = catalogue if hello.catalogue else None  # None: the agent did not request it
-        self._catalogue_version = 0  # that the node has
+        self._catalogue_version = 0  # the version that the node has
         self._catalogue_due = True  # set only by the dispatcher, which paces thousands of sessions
-        self._catalogue_offered = (hello.catalogue_digest, hello.catalogue_revision)  # until it is looked up
+        self._catalogue_offered = (hello.catalogue_digest, hello.catalogue_revision)  # cleared after lookup
         self._current = asyncio.Event()  # the local state is at least as new as any that the node has seen
         self._maps = maps
-        self._call = call  # asks a node to begin a session of the overlay with this one
-        self._endpoints: session_pb2.NodeEndpoints | None = None  # None: it takes no part in the overlay network
+        self._call = call  # asks another node to start an overlay session with this node
+        self._endpoints: session_pb2.NodeEndpoints | None = None  # None: the node is not in the overlay network
         self._map_version: int | None = None  # the last version sent; None: none yet
         self._network_due = False
-        # for a removed node: the error that ends the session once it is notified
+        # Set for a removed node: the error that ends the session once the node is notified.
         self._dismissal: CloudlessError | None = None
         self._told_addresses: tuple[str, ...] = ()
         self._addresses_due = False
@@ -214,9 +214,9 @@ class AgentSession:
             self._ended.set_exception(error)
 
     async def run(self, on_heard: Callable[[], None]) -> None:
-        """Serves until the node says goodbye or ends the stream, it breaks, or `end` is called. `on_heard` is called
-        at each message. Raises Unavailable when the stream broke, InvalidArgument for a breach of the protocol,
-        and what `end` was given."""
+        """Serves until the node says goodbye, the stream ends or breaks, or `end` is called. `on_heard` is called at
+        each message. Raises Unavailable when the stream broke, InvalidArgument for a breach of the protocol, and the
+        error passed to `end`."""
         jobs: list[Coroutine[Any, Any, None]] = [self._read(on_heard), self._write(), self._record()]
         tasks = [asyncio.ensure_future(job) for job in jobs]
         catching_up = asyncio.ensure_future(self._catch_up())
@@ -229,7 +229,7 @@ class AgentSession:
                     _raise_failure(finished)
         finally:
             if self._ended.done():
-                self._ended.exception()  # retrieved, also where another error came first
+                self._ended.exception()  # mark it as retrieved, even if another error came first
             self._ended.cancel()
             if self._ingress is not None:
                 self._ingress.close()
@@ -274,7 +274,7 @@ class AgentSession:
                 return
             elif kind == "hello":
                 raise InvalidArgument("a session allows only one hello", reason="UnexpectedHello")
-            # A message of a later version has no kind here: it is ignored.
+            # A message from a later version has no known kind, and is ignored.
 
     def _measure_skew(self, wall_clock_ms: int, now_ms: int) -> None:
         """Estimates the clock offset from the fastest recent message, because transit time makes the node's clock look
@@ -305,8 +305,8 @@ class AgentSession:
 
     def _on_report(self, report: session_pb2.ReplicaReport) -> None:
         if not self._current.is_set():
-            # Hold the report, or replicas that this coordinator has not applied yet would be dropped as unknown. A
-            # report that does not fit is not acknowledged, so the node resends it.
+            # Hold the report: until this coordinator catches up, it would drop new replicas as unknown. A report that
+            # does not fit is not acknowledged, so the node resends it.
             if len(self._held_reports) < HELD_REPORTS_MAX:
                 self._held_reports.append(report)
             return
@@ -411,7 +411,7 @@ class AgentSession:
         self._assignments_due = False
         snapshot = self._store.snapshot
         node = snapshot.state.nodes.get(self.node_id)
-        # A removed device runs nothing: neither its former replicas, nor those of a new node with its name.
+        # A removed device runs nothing: neither its former replicas, nor the replicas of a new node with its name.
         theirs = node is None or self._is_other(node)
         assignments = () if theirs else assignments_for(snapshot.state, self.node_id)
         volumes = () if theirs else assigned_volumes(snapshot.state, self.node_id)

@@ -38,7 +38,7 @@ from cloudless.errors import CloudlessError, InvalidArgument, NotFound, Permissi
 log = structlog.get_logger(__name__)
 
 REPORTS_PER_ENTRY_MAX = 500
-REPORT_BYTES_PER_ENTRY_MAX = 512 * 1024  # an engine may take no more than 1 MiB at once
+REPORT_BYTES_PER_ENTRY_MAX = 512 * 1024  # an engine may limit an entry to 1 MiB
 # Reports go into the log, so their size is limited: no node may fill it with one message.
 DEVICE_BYTES_MAX = 64 * 1024
 STATUS_BYTES_MAX = 64 * 1024
@@ -85,16 +85,16 @@ class StatusRecorder:
         self._reports: dict[str, ReportedReplica] = {}
         self._traceparents: dict[str, str] = {}  # by replica, for reports that have one
         self._latest: dict[str, ReportedReplica] = {}  # the latest report on each replica
-        self._sizes: dict[str, int] = {}  # of these, in bytes
+        self._sizes: dict[str, int] = {}  # the size of each report, in bytes
         self._compare_due = False  # the log may now differ from `_latest`
         self._unsigned: deque[str] = deque(maxlen=_UNSIGNED_KEPT)  # image refusals that were already recorded
         self._journal_refused = hello.journal_refused[:ID_LENGTH_MAX]
         self._known_revision = hello.assignments_revision
         self._denials = EgressDenials(node_id, clock)
-        self._endpoints: session_pb2.NodeEndpoints | None = None  # None: it takes no part in the overlay network
+        self._endpoints: session_pb2.NodeEndpoints | None = None  # None: the node is not in the overlay network
         self._volumes = VolumeRecorder(node_id, clock)
         self._ports: port_reports.ReportNodePorts | None = None
-        self._is_current = False  # until then, volumes that this member does not know yet would look unknown
+        self._is_current = False  # until the state is current, recently created volumes would look unknown
         self._was_silent = False  # reports were held back while the node was silent
         self._report_sequence = 0
         self._due = asyncio.Event()
@@ -150,7 +150,7 @@ class StatusRecorder:
         """Called for each heartbeat, after the clock offset was measured again."""
         node = self._store.snapshot.state.nodes.get(self._node_id)
         if node is None or node.state is not NodeState.READY:
-            self._due.set()  # it timed out while it was silent
+            self._due.set()  # the node timed out while it was silent
         elif abs(self._skew_ms() - node.clock_skew_ms) > SKEW_STEP_MS:
             self._due.set()
         elif self._reports and self._was_silent:
@@ -197,7 +197,7 @@ class StatusRecorder:
             await self._due.wait()
             self._due.clear()
             try:
-                await self._record_network()  # first: once it is ready, it gets replicas, which need addresses
+                await self._record_network()  # first, because a ready node gets replicas, which need addresses
                 await self._record_node()
                 await self._record_journal()
                 await self._record_set_back()
@@ -306,7 +306,7 @@ class StatusRecorder:
         self._known_revision = 0
 
     async def _record_volumes(self) -> None:
-        if self._is_current and not self._is_silent():  # a silent node may have told another coordinator more
+        if self._is_current and not self._is_silent():  # a silent node may have newer reports elsewhere
             await self._volumes.record(self._store.snapshot.state, self._propose_report)
 
     def _ports_are_due(self) -> bool:
@@ -341,7 +341,7 @@ class StatusRecorder:
                 for report in batch:
                     _log_transition(self._node_id, report)
         except InvalidArgument as error:
-            # Repeating it would not help, and would hold back all later reports.
+            # A retry would not help, and would block all later reports.
             REPORTS.labels("refused").inc(len(reports))
             log.warning("session.report_refused", node=self._node_id, reason=error.reason, cause=error.message)
         except CloudlessError:

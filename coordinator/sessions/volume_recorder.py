@@ -25,7 +25,7 @@ class VolumeRecorder:
         self._node_id = node_id
         self._clock = clock
         self._observations: tuple[VolumeObservation, ...] = ()
-        self._told: set[str] = set()  # uids already logged with their name, because no record had them
+        self._told: set[str] = set()  # uids of unrecorded volumes that were already logged with their name
         self._use_due_ms = 0
 
     def take(self, report: session_pb2.VolumeReport) -> None:

@@ -44,6 +44,6 @@ def _chained(last: Row | None, record: Any) -> Row:
     return (*fields, chain_hash("" if last is None else last[-1], fields))
 
 
-# No secondary index: each would cost every write more than the row does. Queries scan a bounded range per page.
+# No secondary index: maintaining one would cost more than writing the row. Queries scan a bounded range per page.
 RECORDS: Final = DiskTable("audit", _columns(AuditRecord), key=("sequence",), derive=_chained)
 CHECKPOINTS: Final = DiskTable("audit_checkpoints", _columns(AuditCheckpoint), key=("sequence",))

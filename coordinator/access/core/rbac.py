@@ -12,7 +12,7 @@ _RANK: Final[Mapping[Role, int]] = {Role.TASKS: 0, Role.VIEWER: 1, Role.OPERATOR
 
 
 def grants(bindings: Iterable[RoleBinding], role: Role, namespace: str) -> bool:
-    """Whether a binding grants `role` or more in `namespace` (`*`: cluster-wide, which only a binding of `*` does)."""
+    """Whether a binding grants `role` or higher in `namespace`. Only a `*` binding grants `*` (cluster-wide)."""
     needed = _RANK[role]
     for binding in bindings:  # runs on every call, and `any` would double the cost
         if binding.namespace in (namespace, EVERYWHERE) and binding.role is not None and _RANK[binding.role] >= needed:
@@ -34,7 +34,7 @@ def highest(bindings: Iterable[RoleBinding], namespace: str) -> Role | None:
 
 
 def limited(bindings: Iterable[RoleBinding], limit: Sequence[RoleBinding]) -> tuple[RoleBinding, ...]:
-    """Bindings that grant exactly what both `bindings` and `limit` grant."""
+    """The intersection of `bindings` and `limit`: only the access that both grant."""
     common: dict[RoleBinding, None] = {}
     for one in bindings:
         for other in limit:

@@ -11,8 +11,8 @@ times longer. A high loss rate shows quickly, so 45 s without a loss rules it ou
 long, but such a link loses few heartbeats in a row. `CorrelatedDelays` covers causes that many nodes share, such as the
 coordinator's own link or CPU load. ADR 0015 explains why the usual normal distribution does not fit.
 
-Everything is counted in configured intervals. A node that was asked to send less often has a stretch, the difference:
-the stream is TCP, so how late a lossy link delivers a heartbeat does not depend on how rare heartbeats are.
+Everything is counted in configured intervals. If a node was asked to send less often, the extra time is its stretch.
+The stretch is counted separately, because TCP's delay on a lossy link does not depend on the heartbeat rate.
 
 Each node has one `Arrivals`, on the coordinator that holds its session; it is never replicated. It is a few numbers
 that are updated in place, because thousands of heartbeats arrive per second.
@@ -24,7 +24,7 @@ import itertools
 import math
 from typing import Final
 
-# A lossy link produces about one silence per second, so this means one false positive in three years.
+# A lossy link produces about one silence per second, so this threshold gives one false positive in three years.
 PHI: Final = 8.0
 # The assumed loss rate of a lossy link, unless a higher one was observed. A lower value would save a second or two on
 # lossy links, but cause a false positive whenever a clean link degrades.
@@ -36,8 +36,8 @@ _PER_HEARTBEAT_LIGHT: Final = -math.log10(LOSS_LIGHT)
 # likely by this factor.
 _CLEAN: Final = math.log10(0.7)
 _CLEAN_LIGHT: Final = math.log10(0.9)
-_ON_TIME: Final = 0.15  # fraction of an interval; less lateness is jitter on either side
-# fraction of an interval; more lateness means that a heartbeat was lost, or came after the next was due
+_ON_TIME: Final = 0.15  # lateness below this fraction of an interval is jitter on either side
+# Lateness above this fraction of an interval means that a heartbeat was lost, or came after the next was due.
 _MISSED: Final = 0.6
 _LATE_EVIDENCE: Final = 3.0
 _MISSED_EVIDENCE: Final = 5.0
@@ -46,14 +46,14 @@ _CLEAN_AT_MOST: Final = -PHI
 _MEMORY: Final = 0.995  # decay of the loss statistics per heartbeat; they cover about three minutes
 _SHARE_PRIOR: Final = (2.0, 5.0)  # the prior, as (lost, total)
 _LONGEST_TIMES: Final = 2.0  # the timeout is at least this many times the longest gap that the node survived
-_SLACK: Final = 0.4  # of an interval
+_SLACK: Final = 0.4  # extra time for the last heartbeat, as a fraction of an interval
 _SLACK_MS_MIN: Final = 400  # a process can be this late on a busy machine, however short the interval
 _LOSSY_IF_CORRELATED: Final = -4.0  # log10 of the minimum probability that a link is lossy while many nodes are late
 _CORRELATION_INTERVALS: Final = 5
 _CORRELATION_NODES_MIN: Final = 2
 _CORRELATION_SHARE: Final = 0.05
 _UNKNOWN: Final = math.log10(0.5)
-_UNKNOWN_LIGHT: Final = math.log10(0.01)  # such links are rare, and a node wrongly suspected on one returns at once
+_UNKNOWN_LIGHT: Final = math.log10(0.01)  # low-loss links are rare, and a wrongly suspected node returns at once
 _BACKLOG_WINDOW_MS: Final = 500
 
 
@@ -64,15 +64,15 @@ class Arrivals:
 
     def __init__(self) -> None:
         self.at_ms: int | None = None  # the last arrival; None: ignore the next gap
-        self._lossy = _UNKNOWN  # log10 of how likely it is that the link is a lossy one
-        self._light = _UNKNOWN_LIGHT  # the same for a low loss rate
+        self._lossy = _UNKNOWN  # log10 of the probability that the link has a high loss rate
+        self._light = _UNKNOWN_LIGHT  # log10 of the probability that it has a low loss rate
         self._lost, self._seen = _SHARE_PRIOR
-        self._longest = 1.0  # the longest gap seen, in intervals; decays like the rest
+        self._longest = 1.0  # the longest gap seen, in intervals; decays like the loss statistics
 
     @classmethod
     def presumed(cls, patience_ms: int, *, interval_ms: int) -> Arrivals:
-        """Starts from the timeout learned by the coordinator that previously held the session, because the node's last
-        mile is the same. `patience_ms` excludes `stretch_patience_ms`."""
+        """Starts from the timeout that the session's previous coordinator learned, because the node's link is
+        unchanged. `patience_ms` excludes `stretch_patience_ms`."""
         arrivals = cls()
         missed = (patience_ms - _slack_ms(interval_ms)) / interval_ms
         arrivals._lossy = min(max(missed * _PER_HEARTBEAT_PRESUMED - PHI, _CLEAN_AT_MOST), 0.0)
@@ -128,7 +128,7 @@ class Arrivals:
 
 
 def stretch_patience_ms(stretch_ms: int, *, misses_min: int) -> int:
-    """How much a stretch extends the timeout: once for each of the `misses_min` heartbeats."""
+    """The extra timeout for a stretch, which counts once for each of the `misses_min` heartbeats."""
     return misses_min * stretch_ms
 
 
@@ -159,9 +159,9 @@ class CorrelatedDelays:
 class ReadDelay:
     """Estimates how late this coordinator reads heartbeats, as the median delay of the recent ones.
 
-    An overloaded coordinator reads all heartbeats late, so a silence that it observes is out of date by as much. The
-    delay comes from the nodes' timestamps, each compared only with the same node's; nodes that send none are ignored.
-    If no heartbeats arrive at all, the estimate is 0, because a backlog is not the cause.
+    An overloaded coordinator reads all heartbeats late, so it overestimates each silence by that delay. The delay comes
+    from comparing each node's timestamps with each other; nodes that send none are ignored. If no heartbeats arrive at
+    all, the estimate is 0, because a backlog is not the cause.
     """
 
     __slots__ = ("_behind_ms", "_late_ms", "_since_ms")

@@ -2,9 +2,9 @@
 
 A copied data directory or a cloned VM duplicates an identity. The connected agent (the incumbent) stays and the
 newcomer is rejected. But a restarted agent meets its own previous connection, which may look alive for a while, so the
-incumbent is probed. It counts as a separate, live agent if it sends a message after the newcomer arrived and another
-one later, at least one heartbeat interval after the arrival. Messages from an agent that has died arrive sooner than
-that, or late and all at once. If the incumbent's connection breaks, or stays silent until its last report expires, the
+incumbent is probed. It counts as a separate, live agent if it sends two messages after the newcomer's arrival, the
+second at least one heartbeat interval after that arrival. Messages from an agent that has died arrive sooner than that,
+or late and all at once. If the incumbent's connection breaks, or stays silent until its last report expires, the
 newcomer replaces it.
 
 The boot id does not help here: containers on one machine share it, and so does a clone of a running machine.
@@ -58,7 +58,7 @@ def resolve(
 
 
 def came_first(one: SessionClaim, other: SessionClaim) -> bool:
-    """Whether `one` is the incumbent. Both coordinators reach the same result."""
+    """Whether the claim `one` is the incumbent. Both coordinators reach the same result."""
     if abs(one.began_at_ms - other.began_at_ms) > SAME_TIME_MS:
         return one.began_at_ms < other.began_at_ms
     return one.instance_id < other.instance_id

@@ -1,8 +1,8 @@
-"""Chooses heartbeat intervals: the fabric's from its size and the coordinator's load, and each node's from that.
+"""Chooses the fabric's heartbeat interval from its size and the coordinator's load, and derives each node's from it.
 
 A coordinator has a budget of heartbeats per second. The fabric's interval is the smallest multiple of the configured
-one that keeps all nodes within the budget. An overloaded coordinator halves its budget, but only three times: where
-there are few nodes, their heartbeats are not the load, and they keep their detection time.
+one that keeps all nodes within the budget. An overloaded coordinator halves its budget, at most three times. In a small
+fabric heartbeats do not cause the load, so its detection time stays the same.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ HALVINGS_MAX: Final = 3
 # Median lateness of the event loop's timers within one window. A single long turn, such as a snapshot, is no overload.
 OVERLOADED_MS: Final = 50
 CALM_MS: Final = 10
-CALM_WINDOWS: Final = 12  # in a row, before the budget doubles again
+CALM_WINDOWS: Final = 12  # consecutive windows without overload before the budget doubles again
 
 
 class IntervalCause(StrEnum):
@@ -46,7 +46,7 @@ class Load:
 
 
 def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load) -> tuple[int, IntervalCause]:
-    """`rate_max`: the budget of a coordinator that keeps up; 0: the interval is always the configured one."""
+    """`rate_max` is the heartbeat budget without overload. If it is 0, the configured interval always applies."""
     if not rate_max:
         return configured_ms, IntervalCause.CONFIGURED
 

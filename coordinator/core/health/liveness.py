@@ -20,11 +20,11 @@ from cloudless.core.replacing import replace
 LEFT = "left"
 # Agents pause for up to 10 s between two attempts to connect (`agent.session`), however short the heartbeat interval.
 RETURN_MS_MIN: Final = 12_000
-_BREAK_GRACE_PERCENT: Final = 170  # of the heartbeat interval, where there are several coordinators
+_BREAK_GRACE_PERCENT: Final = 170  # percent of the heartbeat interval; applies with several coordinators
 
 
 class SessionLocation(Enum):
-    """Where a node's session is: with the only coordinator, with this one of several, or with another."""
+    """The holder of a node's session: the sole coordinator, this coordinator among several, or another one."""
 
     ALONE = auto()
     HERE = auto()
@@ -35,8 +35,8 @@ class SessionLocation(Enum):
 class Timeouts:
     """The failure detector's timeouts in ms, derived from the `session.*` settings.
 
-    - `heartbeat_timeout_ms`: how long a node's last report is valid. It is also the timeout of a node without a learned
-      one (`accrual_detector`), which is passed to `judge` separately.
+    - `heartbeat_timeout_ms`: how long a node's last report is valid. It is also the default for a node without a
+      learned timeout (`accrual_detector`), which is passed to `judge` separately.
     - `break_grace_ms`: a node that reconnects within this time after a broken stream stays ready.
     - `prompt_ms`: when a node's process exits, its stream breaks within this time of its last message.
     - `return_grace_ms`: how long a ready node has to connect after this coordinator becomes leader.
@@ -70,7 +70,7 @@ class Timeouts:
         )
         if held is SessionLocation.ALONE:
             return terms
-        # An agent whose session broke must first find another coordinator, which must then report it.
+        # After a broken session, the agent must find another coordinator, and that coordinator must report it.
         terms = replace(terms, break_grace_ms=_BREAK_GRACE_PERCENT * fabric_ms // 100)
         if held is SessionLocation.HERE:
             return terms
@@ -84,7 +84,7 @@ class Timeouts:
 
 @dataclass(frozen=True, slots=True)
 class Contact:
-    """This coordinator's view of one node. Times are its monotonic ms; None: not since it became leader.
+    """This coordinator's view of one node. Times are its monotonic ms; None: no such event in this term.
 
     `broke_at_ms` is None while the node has a session. `left` is the reason in its goodbye, or empty if it sent none.
     `unreachable_since_ms` is when it was first seen recorded as unreachable.

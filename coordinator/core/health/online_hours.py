@@ -27,8 +27,8 @@ def hour_of_week(at_ms: int) -> int:
 
 
 def observed(node: Node, *, now_ms: int) -> NodePresence | None:
-    """The node's record at `now_ms` (wall clock), using its logged state for the time since the previous record. None
-    if it has not been observed yet. If the clock went back, no time counts as elapsed."""
+    """The node's record at `now_ms` (wall clock). Its logged state covers the time since the previous record. None if
+    the node has not been observed yet. If the clock went back, no time counts as elapsed."""
     before = node.presence
     online_since_ms = node.state_since_ms if node.state is NodeState.READY else now_ms
     if before is None:
@@ -59,8 +59,8 @@ def _averaged(permille: int, online: float, *, seen: float, now_ms: int) -> int:
 
 
 def likely_online(presence: NodePresence | None, from_ms: int, for_ms: int) -> float | None:
-    """The fraction, 0 to 1, of the `for_ms` (at most a week) from `from_ms` (wall clock) that the device is expected to
-    be online. None without observations.
+    """The device's expected online fraction, 0 to 1, of a period. The period starts at `from_ms` (wall clock) and lasts
+    `for_ms`, at most a week. None without observations.
 
     An unobserved hour is estimated from the same hour on other days, or else from all observed hours.
     """

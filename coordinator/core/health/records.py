@@ -37,12 +37,12 @@ def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
         own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
         device = replace(device, labels=own)
     if versions.schema_of_all(state) < DEVICE_SHARE_SCHEMA:
-        device = device_for_schema_13(device)  # the session records the rest when the last coordinator is upgraded
+        device = device_for_schema_13(device)  # the session records the other fields after the last upgrade
     return device if device.owner is None or is_supported(state) else replace(device, owner=None)
 
 
 def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts: int = 0) -> ReportNode:
-    """The report, with the node's records as they are at `now_ms` (wall clock). A node that is not known has none."""
+    """The report, with the node's health records as of `now_ms` (wall clock). An unknown node has no records."""
     node = state.nodes.get(report.node_id)
     if node is None or not is_supported(state):
         return report

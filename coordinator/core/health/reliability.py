@@ -4,9 +4,9 @@ The proposer of a node transition computes the record from the previous one and 
 entry (`ReportNode.reliability`). Apply only stores it, so the computation may use floats and may change between
 versions.
 
-Ratios are whole permille, and a step can be far smaller than one. Steps are therefore rounded up in proportion to their
-fraction, using the proposal time, which keeps many small steps correct on average. Uptime never lowers the ratio and
-downtime never raises it.
+Ratios are whole permille, and a step can be far smaller than one. Steps are therefore rounded stochastically, with the
+proposal time as the seed. Many small steps are then correct on average. Uptime never lowers the ratio and downtime
+never raises it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from cloudless.core.replacing import replace
 HALF_LIFE_MS: Final = 7 * 86_400_000
 ABSENCE_HALF_LIFE_MS: Final = 86_400_000
 SHORT_ABSENCE_MS_MAX: Final = 60_000
-AVAILABLE_PERMILLE_FIRST: Final = 750  # a new node starts above one that is intermittently online
+AVAILABLE_PERMILLE_FIRST: Final = 750  # a new node ranks above a node that is intermittently online
 COUNT_MILLI_MAX: Final = 1_000_000
 _ONE: Final = 1_000
 
@@ -29,7 +29,7 @@ def observed(
     node: Node, *, now_ms: int, state: NodeState, lost: bool = False, failed_starts: int = 0
 ) -> NodeReliability:
     """The node's record at `now_ms` (wall clock), when it enters, or stays in, `state`. `lost`: it has just timed out,
-    without a goodbye; `failed_starts`: replicas that could not be started there since the record before.
+    without a goodbye; `failed_starts`: replicas that failed to start there since the previous record.
 
     A node that was never ready has no observations yet. If the clock went back, no time counts as elapsed.
     """

@@ -1,4 +1,4 @@
-"""Applies the audit log's commands, and the record that the entry of a write carries.
+"""Applies the audit log's commands, and the audit record in each write's entry.
 
 The state holds the number of records and the newest checkpoint. Neither comes from the table file, so a damaged file
 cannot renumber the records or get its contents signed.
@@ -56,7 +56,7 @@ def checkpoint_audit(t: Transition, command: CheckpointAudit) -> ApplyResult:
         raise InvalidArgument("the checkpoint is outside the audit log", reason="BadCommand")
     if new.sequence < old.sequence or new.first_sequence < old.first_sequence:
         raise Conflict("the audit log has a newer checkpoint", reason="CheckpointSuperseded")
-    # The newest checkpoint covers the whole chain. One per hour is kept, to locate tampering.
+    # The newest checkpoint covers the whole chain. One older checkpoint per hour is kept, to locate tampering.
     if old.time_ms // _HOUR_MS == new.time_ms // _HOUR_MS:
         t.rows.append(DeleteRow(CHECKPOINTS, (old.sequence,)))
     stored: Any = new

@@ -192,8 +192,8 @@ def report_node(t: Transition, command: ReportNode) -> ApplyResult:
 
 
 def _with_records(node: Node, command: ReportNode) -> Node:
-    """Stores the health records that the proposer computed. A record older than the stored one is ignored, because it
-    was computed without the transitions in between."""
+    """Stores the health records that the proposer computed. A record older than the stored record is ignored, because
+    it lacks the later transitions."""
     record, presence = command.reliability, command.presence
     if record is not None:
         if not 0 <= record.available_permille <= 1000 or record.losses_milli < 0 or record.failed_starts_milli < 0:
@@ -241,8 +241,7 @@ def _emit_state(t: Transition, node: Node, was: NodeState) -> None:
 def _evict_over_capacity(t: Transition, node: Node) -> None:
     """Evicts replicas until their reservations fit a device whose capacity (its owner's limits) has shrunk.
 
-    The lowest priority goes first, and within it the newest. Evicted replicas keep their fragment until they have
-    stopped.
+    Replicas go by ascending priority, then newest first. Evicted replicas keep their fragment until they have stopped.
     """
     results_stay = versions.keep_runs(t.state)  # the results of runs reserve nothing
     held = [r for r in t.state.replicas_on(node.id) if not r.stopping and not (results_stay and is_result(r))]
@@ -277,7 +276,7 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
     check_node_removal(t, node, abandon=command.abandon_volumes)
     held = t.state.replicas_on(node.id)
     assigned = [replica.id for replica in held if not replica.stopping]
-    # A lost node's stopping replicas will not report; on any other node they are waited for.
+    # A lost node will never report its stopping replicas; on any other node, wait for them.
     waiting = assigned or (held and node.state is not NodeState.LOST)
     if waiting and not command.force:
         raise FailedPrecondition(
@@ -298,8 +297,8 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
 
 
 def _renew_others(t: Transition, gone: Collection[Replica]) -> None:
-    """When ready replicas are removed outright, bumps the revision of their workloads' other ready replicas. An earlier
-    plan that counted on the removed ones then stops none of them (`apply_plan`)."""
+    """Bumps the revision of the ready replicas whose ready siblings were removed outright. An earlier plan may have
+    counted on the removed replicas, and now stops none of the remaining ones (`apply_plan`)."""
     served = [each for each in gone if each.status.phase is ReplicaPhase.READY and not each.stopping]
     for namespace, name in sorted({(each.namespace, each.workload) for each in served}):
         for other in t.state.replicas_of(namespace, name):

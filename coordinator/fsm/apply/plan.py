@@ -44,7 +44,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec
 from cloudless.core.syntax.labels import is_dns_label
 
-# Reasons, by filter.
+# The reason of a pending replica, by the filter that blocks it.
 _WAITS: Final = {DEPENDENCY: "WaitingForDependency", fencing.FENCE: "WaitingForPredecessor", QUOTA: "QuotaExceeded"}
 
 
@@ -60,7 +60,7 @@ def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
 
 def _is_outdated(record: WorkloadRecord, command: ApplyPlan) -> bool:
     """Whether a user changed the workload (spec, replica count, pause) after the plan was made. That change has
-    triggered a new plan. Workloads without a rollout or runs skip the check, as on members of schema 2."""
+    triggered a new plan. Workloads without a rollout or runs skip the check, as they do on members of schema 2."""
     known = record.rollout is not None or record.spec.type in RUN_TYPES
     return known and 0 < command.planned_at_index < record.revision
 
@@ -145,7 +145,7 @@ def _place(
         if planned.replaces:
             _emit_move(t, replica, decision)
     elif planned.replaces:
-        return  # the replica that it would replace stays
+        return  # the replica to be replaced stays
     elif existing is None or existing.placement.summary != decision.summary:
         _leave_pending(t, replica, decision)
 
@@ -153,7 +153,7 @@ def _place(
 def _fenced(
     t: Transition, record: WorkloadRecord, replica: Replica, spec: WorkloadSpec, decision: PlacementDecision
 ) -> PlacementDecision:
-    """The decision, or one without a node if the replica's predecessor or its volumes forbid it now."""
+    """Returns `decision`, without its node if the replica's predecessor or its volumes now forbid the placement."""
     if (before := fencing.predecessor(t.state, record, replica, spec)) is not None:
         return fencing.waiting_for(t.state, before, now_ms=t.now_ms)
     why = attach_obstacle(t.state, replica, spec, decision.node_id)
@@ -172,7 +172,7 @@ def _obstacle(
     t: Transition, spec: WorkloadSpec, node_id: str, fragment: ResourceAmounts, sharing: WorkloadKey | None
 ) -> FilterRejection | None:
     """Why the node cannot take a replica now, or None. `sharing`: the workload whose host ports count as free, if the
-    node can share them. It must come from the entry alone, so that entries without it apply as they do on older
+    node can share them. `sharing` must come from the entry alone, so that entries without it apply as on older
     versions."""
     node = t.state.nodes.get(node_id)
     found = _node_obstacle(node)
@@ -263,8 +263,8 @@ def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision)
 def _serving_since(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> frozenset[str]:
     """The replicas that the plan stops, but that became ready, or changed while ready, after it was made.
 
-    The planner stops unready replicas regardless of availability, and these may now be needed, so the next plan decides
-    again. Workloads without a rollout skip the check, as on members of schema 2.
+    The planner stops unready replicas regardless of availability. These replicas may now be needed, so the next plan
+    decides again. Workloads without a rollout skip the check, as on members of schema 2.
     """
     if record.rollout is None or record.deleting or command.planned_at_index <= 0:
         return frozenset()
@@ -346,7 +346,7 @@ def lost_availability_since(
         if counts and index < replica.revision < t.index:
             return True
         if replica.stopping or replica.status.phase in (ReplicaPhase.PENDING, ReplicaPhase.ASSIGNED):
-            continue  # was not available before either
+            continue  # this replica was already unavailable
         node = t.state.nodes.get(replica.node_id)
         ready = replica.status.phase is ReplicaPhase.READY
         if index < replica.revision < t.index and not ready:

@@ -29,7 +29,7 @@ def report_replicas(t: Transition, command: ReportReplicas) -> ApplyResult:
 
 
 def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
-    """Why the report is ignored; empty when it is not."""
+    """Why the report is ignored; empty if it was applied."""
     replica = t.state.replicas.get(report.replica_id)
     if replica is None:
         return f"replica {report.replica_id} is not known"

@@ -48,7 +48,7 @@ def record_progress(t: Transition, record: WorkloadRecord, progress: RolloutProg
     if completes and record.generation > 1:
         _emit(t, record, "complete", f"all replicas are of generation {progress.generation}", progress)
     elif before is None or before.generation != progress.generation or completes:
-        pass  # the command that started it emitted the event; a first version's replicas report its completion
+        pass  # the starting command emitted the event; a first version's replicas report its completion
     elif progress.phase is not before.phase and progress.phase is RolloutPhase.FAILED:
         _emit(t, record, "failed", progress.message, progress, severity=Severity.ERROR)
     elif progress.phase is not before.phase and progress.phase in (
@@ -64,7 +64,7 @@ def record_progress(t: Transition, record: WorkloadRecord, progress: RolloutProg
 def roll_back(t: Transition, record: WorkloadRecord, progress: RolloutProgress) -> None:
     """Rolls back: the stable generation's spec becomes a new generation, whose rollout status gives the cause.
 
-    That rollout has no steps or promotion, and is never rolled back itself.
+    The rollback has no steps or promotion, and is never rolled back itself.
     """
     stable = rollouts.stable_revision(record, progress)
     if stable is None or (record.rollout is not None and record.rollout.generation != record.generation):

@@ -26,8 +26,8 @@ from cloudless.errors import Conflict, FailedPrecondition
 def start_run(t: Transition, command: StartRun) -> ApplyResult:
     """Starts a manual run, in addition to the scheduled ones. The result's message is its number.
 
-    The concurrency policy applies as to any run: Forbid refuses it while another is unfinished, and Replace ends that
-    one.
+    The concurrency policy applies as to any run: Forbid refuses it while another is unfinished, and Replace terminates
+    the other run.
     """
     record = t.workload(command.namespace, command.name)
     what = f"workload {command.namespace}/{command.name}"
@@ -63,8 +63,8 @@ def take_runs(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Work
         raise _outdated(record, "it has no runs any more")
     known = {run.number: run for run in record.runs}
     last = record.last_run
-    # Only a plan that is known to be based on these runs may correct their times. For other plans, the start time is
-    # what distinguishes two plans for the same run.
+    # Only a plan that is known to be based on these runs may correct their times. Otherwise the start time must stay,
+    # because it distinguishes two plans for the same run.
     correct_times = command.planned_at_index > 0 and versions.correct_times(t.state)
     for run in command.runs:
         before = known.get(run.number)
@@ -170,7 +170,7 @@ def _check_change(record: WorkloadRecord, before: JobRun, after: JobRun, *, corr
 
 
 def _restamped(before: JobRun, after: JobRun) -> JobRun:
-    """The stored run with the plan's start and end times, which correct those that a wrong clock wrote."""
+    """The stored run with the plan's start and end times, which replace times written by a wrong clock."""
     started_ms, finished_ms = before.started_at_ms, before.finished_at_ms
     return replace(
         before,

@@ -74,8 +74,8 @@ def _check_coordinator_token(state: State, token: JoinToken) -> None:
 
 
 def check_id_unused(state: State, coordinator_id: str) -> None:
-    """Raises Conflict (CoordinatorIdUsed) if a coordinator has or had this id. A new one could not honour what the old
-    one acknowledged."""
+    """Raises Conflict (CoordinatorIdUsed) if a coordinator has or had this id. A new coordinator would lack the entries
+    that the old one acknowledged."""
     before = state.coordinators.get(coordinator_id)
     if before is not None:
         what = "was removed" if before.removed else "exists"

@@ -1,4 +1,4 @@
-"""Applies the volume reports of nodes, and what the removal of a node means for its volumes."""
+"""Applies the volume reports of nodes, and updates the volumes of a removed node."""
 
 from __future__ import annotations
 
@@ -151,8 +151,8 @@ def check_node_removal(t: Transition, node: Node, *, abandon: bool) -> None:
 
 def abandon_volumes(t: Transition, node: Node) -> None:
     """Handles the volumes of a removed node, after its replicas are removed. A lost volume keeps its record, so that
-    its users do not start with an empty one, and so that it is usable again if the device enrols with its data under
-    the same name."""
+    its users do not start with an empty volume. It is usable again if the device enrols with its data under the same
+    name."""
     for volume in volumes_on(t.state, node.id):
         if volume.deleting or volume.status.phase in (VolumePhase.CREATING, VolumePhase.UNCLAIMED):
             _unbind(t, volume)

@@ -1,8 +1,8 @@
 """Applies workload commands.
 
-A workload's generation identifies what its replicas run. It increases when the template (`resources.template_of`)
-changes and on each restart. Other changes (replicas, priority, rollout, disruption, labels, annotations) take effect
-without replacing replicas.
+A workload's generation identifies the template that its replicas run. It increases when the template
+(`resources.template_of`) changes and on each restart. Other changes (replicas, priority, rollout, disruption, labels,
+annotations) take effect without replacing replicas.
 """
 
 from __future__ import annotations
@@ -158,7 +158,7 @@ def delete_workload(t: Transition, command: DeleteWorkload) -> ApplyResult:
 
 
 def _check(metadata: Metadata, spec: WorkloadSpec) -> None:
-    """Checks only what the state's invariants depend on. The proposer has validated everything else."""
+    """Checks only the state's invariants. The proposer has validated everything else."""
     if not is_dns_label(metadata.name) or not is_dns_label(metadata.namespace):
         raise InvalidArgument(f"{metadata.namespace!r}/{metadata.name!r} is no workload name", reason="BadName")
     _check_replicas(spec.replicas)

@@ -27,7 +27,7 @@ from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerStatus
 log = structlog.get_logger(__name__)
 
 ACTOR: Final = "system/autoscaler"
-_SAMPLE_MS_MAX: Final = 5_000  # the longest that an agent measures
+_SAMPLE_MS_MAX: Final = 5_000  # the longest period over which an agent measures
 
 
 class AutoscalerLoop(LeaderLoop):

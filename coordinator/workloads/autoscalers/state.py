@@ -39,7 +39,7 @@ class ReportAutoscaler(Command):
     name: str = ""
     decided_on_revision: int = 0
     status: AutoscalerStatus = AutoscalerStatus()
-    scaled_because: str = ""  # not empty: the workload was scaled, for this reason
+    scaled_because: str = ""  # the reason why the workload was scaled; empty if it was not
 
 
 TABLE: Final = Table(kind="autoscaler", record=Autoscaler, field="autoscalers", since=8)
@@ -48,7 +48,7 @@ TABLE: Final = Table(kind="autoscaler", record=Autoscaler, field="autoscalers", 
 def _keep_status(t: Transition, before: Autoscaler | None, record: Autoscaler) -> Autoscaler:
     status = None if before is None else before.status
     if before is not None and status is not None and before.spec != record.spec:
-        status = replace(status, current=(), message="")  # these were about the old metrics and bounds
+        status = replace(status, current=(), message="")  # both described the old metrics and bounds
     return replace(record, status=status)
 
 

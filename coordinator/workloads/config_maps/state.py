@@ -16,9 +16,9 @@ from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
 from cloudless.resources.configmap.model import ConfigMap, ConfigMapSpec, size_bytes
 
 CONFIGMAPS_MAX: Final = 1000  # every coordinator holds all records in memory
-# Of all config maps. A node that uses them all keeps them in its journal.
+# The limit for all config maps together. A node that uses them all keeps them in its journal.
 TOTAL_BYTES_MAX: Final = 64 * 2**20
-_KEY_BYTES: Final = 64  # roughly what a key costs in memory besides its text
+_KEY_BYTES: Final = 64  # approximate memory overhead of a key, in addition to its text
 
 
 @quick_frozen

@@ -12,7 +12,7 @@ from cloudless.resources.configmap.model import ConfigMap
 
 
 def config_maps_of(state: State, namespace: str, spec: WorkloadSpec) -> tuple[ConfigMapData, ...]:
-    """Those that the spec uses and that exist. They share their values with the state, so they cost no memory."""
+    """The existing config maps that the spec uses. They share their values with the state, so they cost no memory."""
     if not state.table(ConfigMap):
         return ()
     found = (state.table(ConfigMap).get((namespace, name)) for name in config_map_names(spec))

@@ -17,7 +17,7 @@ from cloudless.core.spec import RolloutStrategy
 from cloudless.core.syntax.label_matching import replica_labels, selects
 from cloudless.resources.disruptionbudget.model import DisruptionBudget, DisruptionBudgetStatus, amount_of
 
-VOLUNTARY: Final = ("NodeDraining", "Rebalanced")  # reasons for stops
+VOLUNTARY: Final = ("NodeDraining", "Rebalanced")  # the stop reasons that budgets restrict
 _HELD_MAX: Final = 20
 
 
@@ -52,7 +52,7 @@ class AllowedDisruptions:
             return True
         record = self._state.workloads[replica.namespace, replica.workload]
         if replica.generation != record.generation and record.spec.rollout.strategy is RolloutStrategy.RECREATE:
-            return True  # its rollout stops it in any case
+            return True  # the rollout stops the replica in any case
         keys = list(self._covering(replica))
         if any(self._left[key] <= 0 for key in keys):
             return False

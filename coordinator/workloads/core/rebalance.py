@@ -1,8 +1,8 @@
 """Tracks the moves of service replicas to better nodes that `reconcile.rebalance` starts.
 
-A move is an additional replica that names the one it replaces (`Replica.replaces`). While the new replica is active,
-the old one counts as leaving its node, and stops once enough others are available. If the new replica fails or is
-removed, the old one stays where it is.
+A move is an additional replica that names its predecessor (`Replica.replaces`). While the new replica is active, the
+old one counts as leaving its node, and stops once enough others are available. If the new replica fails or is removed,
+the old one stays where it is.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _GONE = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
 
 
 def may_replace(state: State, record: WorkloadRecord, planned: PlannedReplica) -> bool:
-    """Whether the planned replica may still replace the one that it names. That must be a live replica of the same
+    """Whether the planned replica may still replace its predecessor. The predecessor must be a live replica of the same
     workload and generation, on another node, with no other replacement."""
     replaced = state.replicas.get(planned.replaces)
     if replaced is None or planned.replica_id in state.replicas or record.spec.type not in (WorkloadType.SERVICE, None):

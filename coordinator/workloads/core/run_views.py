@@ -49,7 +49,7 @@ def next_run_at_ms(record: WorkloadRecord) -> int:
 
 
 def run_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
-    """Counts the replicas that the active runs want and have. Terminated ones count only in their run."""
+    """Counts the desired and existing replicas of the active runs. Terminated replicas count only in their run."""
     kept = [r for r in _replicas(state, record) if not r.stopping and not runs.is_result(r)]
     shown = runs_view(state, record)
     active = [run for run in shown if runs.is_unfinished(run) and run.started_at_ms]

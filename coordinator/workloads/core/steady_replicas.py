@@ -1,4 +1,4 @@
-"""Separates a workload's steady replicas from those that need attention, at the cost of what has changed.
+"""Separates a workload's steady replicas from the rest, in time proportional to the changes.
 
 Nearly all replicas of a large workload run where they should. A `SteadyIndex` counts those once, and then follows the
 state's chains of changes (`state.Touched`). It is a cache: each answer equals that of a scan of all replicas.
@@ -16,7 +16,7 @@ from typing import Final
 from cloudless.coordinator.core.state import State, WorkloadKey, touched_since
 from cloudless.core.model import Replica, ReplicaPhase
 
-KEPT: Final = 64  # the largest workloads; up to twice as many until the next trim
+KEPT: Final = 64  # how many of the largest workloads are cached; up to twice as many between trims
 _LINKS_PER_REPLICA: Final = 16  # a longer chain takes more time than a scan of the workload
 _ID: Final = attrgetter("id")
 
@@ -42,7 +42,7 @@ class Partition:
         self._touched_replicas = state.touched_replicas
 
     def changed(self, state: State, terms: Hashable, now_ms: int, *, links_max: int) -> set[str] | None:
-        """The ids of the replicas, of any workload, that have changed or whose node has; None if that is unknown."""
+        """The ids of all changed replicas and all replicas on changed nodes, of any workload; None if unknown."""
         if terms != self._terms or now_ms < self._now_ms:
             return None
         replica_ids = touched_since(state.touched_replicas, self._touched_replicas, links_max=links_max)
@@ -105,10 +105,10 @@ class SteadyIndex:
     def partition(
         self, state: State, key: WorkloadKey, is_steady: Callable[[Replica], bool], *, terms: Hashable, now_ms: int = 0
     ) -> Iterator[Partition]:
-        """Lends the partition: copy what is needed afterwards. `is_steady` may read the replica, its node, `terms` and
-        `now_ms`, and must stay true of a replica while only time passes."""
+        """Yields the partition, which is valid only in the block. `is_steady` may read the replica, its node, `terms`
+        and `now_ms`, and must not turn false just because time passes."""
         own = state.replicas_by_workload.get(key, ())
-        found = self._kept.pop(key, None)  # another thread now makes its own
+        found = self._kept.pop(key, None)  # removed while in use, so another thread builds its own
         links_max = _LINKS_PER_REPLICA * len(own)
         changed = None if found is None else found.changed(state, terms, now_ms, links_max=links_max)
         if found is None or changed is None:

@@ -49,7 +49,7 @@ def node_reserved(state: State, node_id: str) -> ResourceAmounts:
 
 
 def wanted(state: State, record: WorkloadRecord) -> int:
-    """The desired replica count: the spec's, or one per matching node that accepts work or already has one."""
+    """The desired replica count: the spec's, or one per matching node that accepts work or already has a replica."""
     if record.deleting:
         return 0
     if record.spec.type is WorkloadType.SYSTEM:
@@ -61,8 +61,8 @@ def wanted(state: State, record: WorkloadRecord) -> int:
 
 
 def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
-    """Counts the desired, placed, running and ready replicas. One on an unreachable node counts as running but not as
-    ready, because its status is unknown."""
+    """Counts the desired, placed, running and ready replicas. A replica on an unreachable node counts as running but
+    not as ready, because its status is unknown."""
     if record.spec.type in RUN_TYPES:
         return run_views.run_status(state, record)
     desired, key = wanted(state, record), (record.metadata.namespace, record.metadata.name)
@@ -106,7 +106,7 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
 
 
 def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:
-    """Whether the status needs only the replica's phase: no message is about it."""
+    """Whether the status needs only the replica's phase, because no message mentions the replica."""
     status = replica.status
     if replica.generation != record.generation or replica.stopping or replica.finished:
         return False

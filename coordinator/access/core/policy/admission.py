@@ -21,8 +21,8 @@ C = TypeVar("C")
 
 
 def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_ms: Callable[[], int]) -> C:
-    """Returns the command with its `Admission` attached. Commands that policies do not cover, or that will be rejected
-    for another reason, are returned unchanged. `role` returns the actor's highest role in the workload's namespace.
+    """Returns the command with its `Admission` attached. A command is returned unchanged if no policy covers it or it
+    will be rejected for another reason. `role` returns the actor's highest role in the workload's namespace.
 
     Raises Denied (reason PolicyDenied), which names policies, rules and fields.
     """

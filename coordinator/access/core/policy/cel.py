@@ -29,8 +29,8 @@ _MACROS: Final = frozenset({"all", "exists", "exists_one", "existsOne", "map", "
 _WORDS: Final = frozenset({"true", "false", "null", "in"})
 _OPENS: Final = {"(": ")", "[": "]", "{": "}"}
 
-# Short patterns that compile to a large automaton on every evaluation: x{1,1000}, \\pL, (?i). Also string escapes,
-# which could spell any of them.
+# Short patterns that compile to a large automaton on every evaluation: x{1,1000}, \\pL, (?i). String escapes match too,
+# because they could spell such a pattern.
 _LARGE_REGEX: Final = re.compile(r"\{|\\+[pPxuU0-7]|\(\?")
 
 _TOKEN: Final = re.compile(

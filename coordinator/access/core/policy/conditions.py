@@ -62,7 +62,7 @@ class Check:
     judge: Judge
     demands: bool
     describe: Callable[[Any], str]
-    writes_only: bool = False  # it depends on the actor
+    writes_only: bool = False  # the condition depends on the actor
 
 
 def check_of(rule: PolicyRule, *, accepts: bool) -> Check:
@@ -73,7 +73,7 @@ def check_of(rule: PolicyRule, *, accepts: bool) -> Check:
         raise NotEvaluable(f"a rule needs exactly one condition, and this one has {found}")
     (name,) = names
     condition = getattr(rule, name)
-    compile_check = _compile if name == "node_selector" else _compile_cached  # its mapping is not hashable
+    compile_check = _compile if name == "node_selector" else _compile_cached  # a node selector is unhashable
     try:
         return compile_check(name, condition, accepts)
     except ValueError as error:
@@ -239,7 +239,7 @@ def _node_selector(condition: NodeSelectorCondition) -> Check:
 
 
 def _egress(condition: EgressCondition, *, accepts: bool) -> Check:
-    """An allow rule must cover all destinations of an egress rule; a deny rule needs to match only one."""
+    """An allow rule must cover all destinations of an egress rule; a deny rule needs to match only one of them."""
     destinations = Destinations(condition)
     selects = destinations.cover if accepts else destinations.meet
 
@@ -277,7 +277,7 @@ def _short(text: str) -> str:
 
 
 def _ingress_hosts(condition: IngressHostCondition, *, accepts: bool) -> Check:
-    """A wildcard host is allowed only if all its names are, and denied if any of them is."""
+    """A wildcard host is allowed only if every name that it matches is allowed, and denied if any is denied."""
     domains = Domains(condition.domains)
     selects = domains.contain if accepts else domains.overlap
 

@@ -3,9 +3,9 @@
 They are ordinary policies: an administrator can change or delete them, or exempt namespaces
 (`match.excludeNamespaces`). A fabric created by a version without policies has none of them.
 
-No default policy requires a CPU limit. Memory and processes cannot be reclaimed from a workload, so they are always
-limited: by default (`cloudless.core.rules.defaults`), or with `resources.unlimited` by what the node's owner lends.
-Idle CPU time is the surplus that the fabric exists to use, and requests divide it under contention.
+No default policy requires a CPU limit. Memory and processes cannot be reclaimed from a workload, so they always have a
+limit: the default (`cloudless.core.rules.defaults`) or, with `resources.unlimited`, the amount that the node's owner
+lends. Idle CPU time is the surplus that the fabric exists to use, and requests divide it under contention.
 `config/examples/policies/require-cpu-limits.yaml` requires CPU limits.
 """
 
@@ -61,8 +61,8 @@ def default_policies() -> tuple[Policy, ...]:
 
 
 def accepts_unlimited(policy: Policy, rule: PolicyRule) -> bool:
-    """Whether this is the unchanged rule of the default policy `require-limits`. Fabrics stored it before containers
-    could be unlimited, and it must not start to deny the Compose and Kubernetes files that it used to accept."""
+    """Whether this is the unchanged rule of the default policy `require-limits`. The rule predates unlimited
+    containers, and must keep accepting the Compose and Kubernetes files that it accepted before."""
     return rule == _LIMITS and LABEL in policy.metadata.labels
 
 

@@ -27,7 +27,7 @@ from cloudless.core.policy import Policy, PolicyEffect, PolicyFinding, PolicyMat
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import Metadata, WorkloadSpec
 
-FINDINGS_MAX: Final = 50  # separately for denials and audits
+FINDINGS_MAX: Final = 50  # applies to denials and audits separately
 _MESSAGE_MAX: Final = 400
 
 PolicyKey = tuple[str, str]  # namespace (empty for a fabric-wide policy), name
@@ -52,7 +52,7 @@ ALLOWED: Final = Decision()
 class _Rule:
     rule: PolicyRule
     effect: PolicyEffect
-    check: Check | None  # None: it cannot be evaluated
+    check: Check | None  # None: the rule cannot be evaluated
     why_not: str = ""
 
 
@@ -111,7 +111,7 @@ _PlacedRule: TypeAlias = tuple[_Compiled, int, _Rule]
 
 
 class _Plan:
-    """The policies of one scope, indexed by the kind of item that their rules check, so that rules cost nothing for a
+    """The policies of one scope, indexed by the kind of item that their rules check. A rule thus costs nothing for a
     workload without such items. `matching` holds the policies that apply only to some workloads."""
 
     def __init__(self, compiled: Iterable[_Compiled]) -> None:
@@ -159,7 +159,7 @@ class PolicySet:
         for compiled in sorted(self._by_key.values(), key=lambda each: each.order):
             by_namespace.setdefault(compiled.policy.metadata.namespace, []).append(compiled)
         self._plans = {namespace: _Plan(compiled) for namespace, compiled in by_namespace.items()}
-        self._of_spec: dict[str, Callable[[WorkloadSpec], Decision | None]] = {}  # by namespace; "" for all others
+        self._of_spec: dict[str, Callable[[WorkloadSpec], Decision | None]] = {}  # by namespace; "": any other
         for namespace in ("", *self._plans):
             plans = self._plans_for(namespace)
             alone = all(plan.depends_on_spec_only for plan in plans)
@@ -301,7 +301,7 @@ class _Evaluation:
 
     def _accept(self, rules: list[_AllowRule]) -> None:
         """Denies each item that none of these allow rules of one type accepts."""
-        for item in self._items(rules[0][3].items):  # the same for all rules of one type
+        for item in self._items(rules[0][3].items):  # all rules of one type check the same items
             accepted = False
             faults: list[tuple[str, str]] = []
             for compiled, at, each, check in rules:

@@ -1,6 +1,6 @@
 """Extracts the items that conditions check from a workload, by kind, each with its manifest path.
 
-Rules cost nothing for a kind of which the workload has no items.
+A rule costs nothing if the workload has no items of its kind.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class Facts:
             for name, key in (("network", "hostNetwork"), ("pid", "hostPID"), ("ipc", "hostIPC")):
                 if context is not None and getattr(context, f"host_{name}"):
                     found[f"{path}.{key}"] = Item(f"{path}.{key}", name)
-        # Included so that default policies stored before host paths and devices existed deny those too.
+        # Some stored default policies predate host paths and devices. This item makes those policies deny both.
         return (*found.values(), *(Item(item.path, HOST_FILES) for item in self.host_access))
 
     @cached_property
@@ -173,7 +173,7 @@ class Facts:
 
     @cached_property
     def egress(self) -> tuple[Item, ...]:
-        """The workload's egress rules; a single item with None if it has no `egress` and may connect anywhere."""
+        """The workload's egress rules. A workload without `egress` may connect anywhere, and has one item: None."""
         if self.spec.egress is None:
             return (Item("spec.egress", None),)
         return tuple(Item(f"spec.egress.allow[{n}]", rule) for n, rule in enumerate(self.spec.egress.allow))
@@ -190,8 +190,8 @@ class Facts:
 
     @cached_property
     def variables(self) -> Mapping[str, Any]:
-        """The variables of CEL expressions. `spec.containers` ends with the init containers, so that they escape no
-        rule."""
+        """The variables of CEL expressions. `spec.containers` ends with the init containers, so that rules cover them
+        too."""
         spec = view_of(self.spec)
         spec["containers"] += spec["initContainers"]
         return {

@@ -18,8 +18,8 @@ from cloudless.core.spec import Metadata, WorkloadSpec
 _SETS_KEPT: Final = 4
 _ANSWERS_KEPT: Final = 2048
 
-# Recent policy sets, newest first, keyed by the identity of the policy table, which states with the same policies
-# share. A cached value depends only on its key, so the cache cannot affect results.
+# Recent policy sets, newest first, keyed by the identity of the policy table. States with the same policies share that
+# table. A cached value depends only on its key, so the cache cannot affect results.
 _sets: list[tuple[Any, PolicySet]] = []
 _answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, str]] = {}
 

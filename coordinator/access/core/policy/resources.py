@@ -74,7 +74,7 @@ def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault]
 
 
 def _unbounded(stated: Resources) -> tuple[str, ...]:
-    """The limits that a container has turned off, and that are therefore above every amount."""
+    """The limits that a container has turned off. They count as higher than any amount."""
     amounts = {"memory": stated.limits.memory_bytes, "pids": stated.limits.pids}
     return tuple(key for key, amount in amounts.items() if stated.unlimited and not amount)
 

@@ -2,7 +2,7 @@
 
 A signature covers image content, and only the node knows which content a name resolves to. The coordinator therefore
 evaluates only the image name, and each assignment lists the keys that the node must verify against. As with other
-rules, an image must satisfy every `deny` rule that covers it and, per scope, one of the `allow` rules that accept it.
+rules, an image must satisfy every covering `deny` rule, and one accepting `allow` rule per scope.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _MESSAGE_MAX: Final = 300
 
 
 def signatures_of(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
-    """What a node that runs the spec has to verify, in the order of the containers."""
+    """The signatures that a node must verify to run the spec, in container order."""
     scopes = policies.signature_rules(metadata, spec)
     if not any(scopes):
         return ()
@@ -35,13 +35,13 @@ def signatures_of(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -
 
 
 def asks_for_signatures(policy: Policy | None) -> bool:
-    """Whether the policy has signature rules, which affect what nodes verify."""
+    """Whether the policy has signature rules, which nodes must enforce."""
     return policy is not None and any(rule.signatures is not None for rule in policy.spec.rules)
 
 
 def refusals(state: State, node_id: str, reports: Iterable[ReportedReplica]) -> Iterator[tuple[str, RecordEvent]]:
-    """Yields events for images that a node did not start because of a missing or invalid signature. Each has a key that
-    is the same for all replicas of a generation on any node, so that it is recorded once."""
+    """Yields events for images that a node did not start because of a missing or invalid signature. All replicas of a
+    generation share one event key, so the event is recorded once."""
     for report in reports:
         replica = state.replicas.get(report.replica_id)
         if replica is None:

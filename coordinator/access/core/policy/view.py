@@ -58,7 +58,7 @@ def _plain(item: Any) -> Any:
 
 @cache
 def _rows(cls: Any) -> tuple[tuple[str, str, bool], ...]:
-    """(attribute, key, whether it is left out where it is None) of each field."""
+    """(attribute, key, whether a None value is omitted) of each field."""
     hints = typing.get_type_hints(cls)
     return tuple((field.name, key_of(field), not _is_enum(hints[field.name])) for field in dataclasses.fields(cls))
 

@@ -28,7 +28,7 @@ KIND: Final = "quota"  # the kind in changes and placement rejections
 
 class Limit(NamedTuple):
     amount: int
-    quota: str  # namespace/name
+    quota: str  # the quota's namespace/name
 
 
 def any_quota(state: State) -> bool:

@@ -1,4 +1,4 @@
-"""Decides whether quotas leave room for one more replica of a workload."""
+"""Decides whether quotas allow one more replica of a workload."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Headroom:
         self._taken: usage.Use = Counter()
 
     def admit(self, spec: WorkloadSpec, decision: PlacementDecision) -> PlacementDecision:
-        """The decision, or one without a node if a quota forbids the replica. Counts the replica if it has a node."""
+        """Returns `decision`, without its node if a quota forbids the replica. Counts the replica if it is placed."""
         if not self._limits or not (decision.node_id or decision.nodes_considered):
             return decision
         footprint = usage.footprint(spec)
@@ -33,7 +33,7 @@ class Headroom:
         return decision
 
     def _obstacle(self, footprint: usage.Use) -> str:
-        """A replica within its workload's reservation always has room, even after the quota was lowered."""
+        """A replica within its workload's reservation is always allowed, even after the quota was lowered."""
         holds = self._held + self._taken
         before, after = self._reservation | holds, self._reservation | (holds + footprint)
         if after == before:
@@ -50,7 +50,7 @@ class Headroom:
         return why
 
     def _shrinks(self, name: str, footprint: usage.Use, *, used: usage.Use, holds: usage.Use) -> bool:
-        """A namespace that is above a lowered quota gets below it by rolling out smaller replicas, one at a time."""
+        """A namespace that exceeds a lowered quota may still roll out smaller replicas, one at a time."""
         stable = usage.stable_spec(self._record)
         return (
             stable is not None

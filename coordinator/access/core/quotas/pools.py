@@ -14,7 +14,7 @@ _SCHEMA: Final = 17
 
 def share_excess(state: State, namespace: str, held: Iterable[tuple[str, int]], *, pool: int, what: str) -> str:
     """Why the namespace cannot use more of a pool; empty if it can. `held` has the namespace and the amount of each
-    record. Always empty until all coordinators support this check, so that apply stays deterministic."""
+    record. For determinism, the result is empty until all coordinators support this check."""
     if versions.level(state) < _SCHEMA:
         return ""
     used = own = 0

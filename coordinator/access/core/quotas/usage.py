@@ -59,7 +59,7 @@ def _buckets_by_namespace(buckets: Map[Key, Bucket]) -> dict[str, list[Bucket]]:
 
 
 def snapshot_bytes(state: State, snapshot: VolumeSnapshot) -> int:
-    """The size of its files, once it is captured; 0 if a transfer needs it, or if it is stored outside the fabric."""
+    """The size of a captured snapshot's files; 0 if it serves a transfer or is stored outside the fabric."""
     repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
     if snapshot.status.trigger is SnapshotTrigger.MOVE or repository is None or repository.destination is not None:
         return 0
@@ -96,7 +96,7 @@ class _Tally:
         self._touched_workloads, self._touched_replicas = state.touched_workloads, state.touched_replicas
 
 
-_tallies: Final[dict[str, _Tally]] = {}  # a cache: each answer equals the sum over all workloads
+_tallies: Final[dict[str, _Tally]] = {}  # a cache; each result equals the sum over all workloads
 
 
 def _use_of_workloads(state: State, namespace: str) -> Use:
@@ -136,8 +136,8 @@ def workload_use(state: State, record: WorkloadRecord) -> Use:
 
 
 def reservation(record: WorkloadRecord) -> Use:
-    """What a service workload needs for its desired replicas, placed or not. During a rollout it covers the stable
-    version too, because the reconciler may restore that."""
+    """The resources for a service workload's desired replicas, placed or not. During a rollout they also cover the
+    stable version, which the reconciler may restore."""
     spec = record.spec
     if record.deleting or spec.type not in (WorkloadType.SERVICE, None):
         return Counter()
@@ -188,7 +188,7 @@ def footprint(spec: WorkloadSpec) -> Use:
 
 
 def _at_its_limits(container: Container) -> Container:
-    # Swap them: `fragment_of` uses the requests if they are set, and otherwise the limits.
+    # Swap requests and limits, because `fragment_of` prefers the requests where they are set.
     return replace(container, resources=Resources(container.resources.limits, container.resources.requests))
 
 

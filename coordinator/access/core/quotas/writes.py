@@ -1,6 +1,6 @@
 """Refuses a log entry that raises a namespace's use above a quota.
 
-The check compares the states before and after the entry, so it covers every command, those of new kinds included.
+The check compares the states before and after the entry, so it covers every command, including those of new kinds.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.resources.quota import model
 
 REASON: Final = "QuotaExceeded"
-# These record what has happened, and must not be refused as a whole. They check each placement and growth themselves.
+# These commands record facts, so they must not be refused as a whole. Each checks its own placements or growth.
 _EXEMPT: Final = (commands.ApplyPlan, commands.ReportVolumes, commands.ReportReplicas, commands.RemoveNode)
 _LIMIT_FIELDS: Final = {model.CPU_LIMITS: "cpu_millis", model.MEMORY_LIMITS: "memory_bytes"}
 
@@ -54,8 +54,7 @@ def check_quotas(before: State, t: Transition, command: commands.Command) -> Non
 
 
 def affordable_replicas(state: State, record: WorkloadRecord, wanted: int) -> tuple[int, str]:
-    """The most replicas, up to `wanted`, to which the workload can be scaled, and the reason if that is less than
-    `wanted`."""
+    """The highest replica count, up to `wanted`, that the quotas allow, and the reason if it is below `wanted`."""
     namespace, present = record.metadata.namespace, record.spec.replicas
     limits = limits_of(state, namespace) if wanted > present else {}
     if not limits:
@@ -87,7 +86,7 @@ def _request(before: State, after: State, changes: Sequence[Change], limits: Map
 
 
 def _check_stated_limits(old: WorkloadRecord | None, new: WorkloadRecord, limits: Mapping[str, Limit]) -> None:
-    """A container without a limit would evade a quota on limits. One that predates the quota may stay as it is."""
+    """A container without a limit would evade a quota on limits. Containers that predate the quota are exempt."""
     for name, field in _LIMIT_FIELDS.items():
         if name in limits and (lacking := sorted(_without_limit(new, field) - _without_limit(old, field))):
             raise FailedPrecondition(

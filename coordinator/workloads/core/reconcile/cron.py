@@ -32,8 +32,8 @@ SURE_MS: Final = 10 * 60_000
 
 
 def due_runs(record: WorkloadRecord, deadlines: Deadlines) -> tuple[list[JobRun], int]:
-    """Returns the new runs, including skipped ones, and the last due time that they decide. That is 0 if nothing is
-    due; for a negative value, see `ApplyPlan.scheduled_until_ms`.
+    """Returns the new runs, including skipped ones, and the last due time that they decide. That time is 0 if nothing
+    is due; for a negative value, see `ApplyPlan.scheduled_until_ms`.
 
     Registers the next due time with `deadlines`. If the clock went back a little, waits until it has caught up.
     """
@@ -56,7 +56,7 @@ def due_runs(record: WorkloadRecord, deadlines: Deadlines) -> tuple[list[JobRun]
 def choose(
     schedule: Schedule, due: tuple[int, ...], *, unfinished: int, now_ms: int
 ) -> tuple[list[int], list[tuple[int, str]]]:
-    """The due times that get a run, and the last of those that do not, with the reason. Workflows use it too."""
+    """The due times that get a run, and the latest skipped times with their reasons. Workflows use it too."""
     newest = due[-1]
     missed = due[:-1] if now_ms - newest <= ON_TIME_MS else due
     made_up = schedule.missed is MissedRuns.RUN_ALL and schedule.concurrency is not ConcurrencyPolicy.REPLACE

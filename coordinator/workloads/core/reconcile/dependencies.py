@@ -44,8 +44,8 @@ def waits_for(state: State, record: WorkloadRecord, *, assume_success: bool = Fa
 
 
 def has_begun(state: State, record: WorkloadRecord) -> bool:
-    """Whether a replica of the newest generation has had a node. A failed or lost one stays on record until the plan
-    that replaces it, and a replacement that fits nowhere remembers the failure."""
+    """Whether a replica of the newest generation has had a node. A failed or lost replica stays on record until a plan
+    replaces it. An unschedulable replacement remembers the failure."""
     progress, generation = record.rollout, record.generation
     if progress is not None and progress.generation == generation and progress.available:
         return True
@@ -98,7 +98,7 @@ def _has_reached(state: State, replica: Replica, condition: DependencyCondition)
         return phase is ReplicaPhase.READY and state.nodes[replica.node_id].state is NodeState.READY
     if phase in (ReplicaPhase.RUNNING, ReplicaPhase.READY):
         return True
-    # A container may have run and exited, or may be waiting for its startup probe, between two reports.
+    # Between two reports, a container may have run and exited, or be waiting for its startup probe.
     started = {container.name for container in replica.status.containers if container.started_at_ms}
     spec = state.spec_of(replica)
     return spec is not None and all(container.name in started for container in spec.containers)
@@ -127,7 +127,7 @@ def _why_unsatisfiable(state: State, record: WorkloadRecord, dependency: Depende
 
 
 def _cycle(state: State, record: WorkloadRecord) -> Sequence[str]:
-    """The shortest chain of waiting workloads from this one back to itself; empty if there is none."""
+    """The shortest dependency cycle of waiting workloads through this workload; empty if there is none."""
     me = record.metadata.name
     came_from: dict[str, str] = {}
     queue = deque([record])

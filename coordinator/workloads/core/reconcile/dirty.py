@@ -32,7 +32,7 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
     """
     keys: set[WorkloadKey] = set()
     room = False  # whether capacity may have become free
-    there: set[WorkloadKey] = set()  # workloads that pending ones may have affinity to
+    there: set[WorkloadKey] = set()  # workloads to which a pending workload may have affinity
     for change in changes:
         if change.kind == "workload":
             key = (change.namespace, change.key)
@@ -71,7 +71,7 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
 
 
 def _depends_on(state: State, key: WorkloadKey, changed: set[WorkloadKey]) -> bool:
-    """Whether the workload may be waiting for one of these to start, be ready or complete."""
+    """Whether the workload may be waiting for a `changed` workload to start, be ready or complete."""
     record = state.workloads[key]
     return any((key[0], each.workload) in changed for each in record.spec.depends_on) and not has_begun(state, record)
 
@@ -82,7 +82,7 @@ def _rebalances(state: State, key: WorkloadKey) -> bool:
 
 
 def _waits_for(state: State, key: WorkloadKey, there: Iterable[WorkloadKey]) -> bool:
-    """Whether the workload has required affinity to one of `there`."""
+    """Whether the workload has required affinity to a workload in `there`."""
     near = [term for term in state.workloads[key].spec.placement.affinity if term.required]
     others = [(name, state.workloads.get((namespace, name))) for namespace, name in there if namespace == key[0]]
     return any(

@@ -1,5 +1,4 @@
-"""Answers the replicas that wait for volumes at their image's `VOLUME`s. See
-`cloudless.core.translated.image_volumes`."""
+"""Provides volumes for replicas that wait on their image's `VOLUME`s. See `cloudless.core.translated.image_volumes`."""
 
 from __future__ import annotations
 
@@ -50,7 +49,7 @@ def _obstacle(
         return "the manifest mounts something there"
     for violation in (*validation.validate_spec(amended), *ordinal_name_violations(record.metadata.name, amended)):
         return violation.message
-    for replica in peers:  # an older agent has not waited, so its container may have written there
+    for replica in peers:  # an older agent did not wait, so its container may have written data
         if state.nodes[replica.node_id].device.spec_schema < image_volumes.SCHEMA:
             return f"the agent of {replica.node_id} is too old to keep it"
     return _lack_of_space(state, record, amended)
@@ -71,7 +70,7 @@ def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> 
     if new and (why := storage_excess(state, namespace, more_bytes=sum(new), more_volumes=len(new))):
         return why
     for ordinal in ordinals:
-        # A volume that is lost or moving needs no space, and is waited for: an empty directory would hide its data.
+        # A lost or moving volume needs no space. The replica waits for it: an empty directory would hide its data.
         demand = volume_demand(state, namespace=namespace, workload=name, spec=spec, ordinal=ordinal)
         node_id = demand.node_id or max(free, key=lambda each: (free[each], each), default="")
         if demand.new_bytes > free.get(node_id, 0):

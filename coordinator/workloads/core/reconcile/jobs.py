@@ -12,7 +12,7 @@ Work may run twice: a node that is unreachable for longer than `offlineGrace` ma
 elsewhere. If it returns in time, `onReconnect` selects the copy that continues.
 
 The job of a workflow's step has one replica, which is never replaced. Its node reports the result to the workflow
-engine, which then deletes the job; so its run ends here only if that replica is lost.
+engine, which then deletes the job. Its run therefore ends here only if that replica is lost.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class _Runs:
         self._ends_with_its_time = self._spec.type is WorkloadType.JOB and self._completion.ttl_after_finished_ms > 0
         self._runs: dict[int, JobRun] = {run.number: self._restamped(run) for run in builder.record.runs}
         self._until_ms = 0
-        # by run: the replicas that stay or await placement
+        # The replicas that stay or await placement, by run.
         self._held: defaultdict[int, list[Replica]] = defaultdict(list)
         self._stopping: list[Replica] = []  # stopped earlier or by this plan
         self._stops = 0
@@ -81,8 +81,8 @@ class _Runs:
 
     def _restamped(self, run: JobRun) -> JobRun:
         """The run with corrected start and end times, if a wrong clock wrote them and a deadline depends on them. As
-        for a cron, this waits until the current clock is trusted: it may be the wrong one, and the next leader would
-        rely on its times."""
+        for a cron, the correction waits until the current clock is trusted. That clock may itself be wrong, and the
+        next leader would rely on its times."""
         of_interest = of_runs.is_unfinished(run) or self._ends_with_its_time
         if not of_interest or not versions.correct_times(self._state):
             return run
@@ -108,7 +108,7 @@ class _Runs:
                 self._held[replica.run].append(replica)
 
     def _generation_of(self, number: int) -> int:
-        """The generation of the run's replicas: the one that it began with, if that is still kept."""
+        """The generation of the run's replicas: the run's original generation, if that is still kept."""
         generation = self._runs[number].generation
         known = versions.keep_runs(self._state) and spec_of_generation(self._record, generation) is not None
         return generation if known else self._record.generation
@@ -137,7 +137,7 @@ class _Runs:
         return self._state.nodes.get(replica.node_id)
 
     def _is_away(self, replica: Replica) -> bool:
-        """Whether its node is lost, or unreachable for longer than the grace period."""
+        """Whether the replica's node is lost, or unreachable for longer than the grace period."""
         node = self._node_of(replica)
         if node is None or node.state is NodeState.LOST:
             return True
@@ -259,7 +259,7 @@ class _Runs:
         return run, sorted(attempts, reverse=True)
 
     def _must_stop(self, replica: Replica) -> bool:
-        """Whether its node evicts it. A drain alone lets it run to completion."""
+        """Whether the replica's node evicts it. A drain alone lets it run to completion."""
         node = self._node_of(replica)
         return node is not None and evicts(node, self._state.spec_of(replica) or self._spec)
 
@@ -274,10 +274,10 @@ class _Runs:
         return replica.status.phase is ReplicaPhase.FAILED or not self._is_away(replica)
 
     def _remove_surplus(self, held: list[Replica], surplus: int) -> None:
-        """Stops surplus replicas, after a node returned with replaced ones or fewer became needed."""
+        """Stops surplus replicas. They arise when a node returns with replaced replicas, or when fewer are needed."""
         nodes = self._state.nodes
         if any(r.id in self._builder.groups.unsettled and nodes[r.node_id].state is NodeState.READY for r in held):
-            return  # its next report may say that it has finished
+            return  # its next report may show that it has finished
         keep_newest = self._spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 
         def usefulness(replica: Replica) -> tuple[bool, bool, int, str]:

@@ -17,12 +17,12 @@ from cloudless.core.model import Node, NodeState
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import AUTO, Disruption
 
-# Nodes that are cut off together are detected up to a heartbeat interval and its jitter apart. Without this wait the
-# first one of a mass disconnect would look like a single failure.
+# Nodes that are cut off together are detected up to one heartbeat interval, plus jitter, apart. Without this wait, the
+# first node of a mass disconnect would look like a single failure.
 CORRELATION_MS: Final = 1_500
-RETURN_MS: Final = 30_000  # for a node that is expected back
-STABLE_AFTER_MS: Final = 60_000  # since a node was first ready
-FLAPPING_MILLI: Final = 1_500  # two short absences, the older of them within the half-life
+RETURN_MS: Final = 30_000  # the grace period of a node that is expected back
+STABLE_AFTER_MS: Final = 60_000  # a node counts as new for this long after it was first ready
+FLAPPING_MILLI: Final = 1_500  # the score of two short absences, if the older is within the half-life
 MASS_WINDOW_MS: Final = 10_000  # absences that begin this close to each other have one cause
 
 

@@ -31,7 +31,7 @@ class _Ordinals:
         self._builder, self._record, self._groups = builder, record, groups
         self._parallel = ordinals.parallel
         self._wanted = range(ordinals.start, ordinals.start + record.spec.replicas)
-        self._updated = self._wanted[ordinals.partition :]  # the numbers that get the present generation
+        self._updated = self._wanted[ordinals.partition :]  # the ordinals that get the current generation
         replicas = builder.state.replicas_of(record.metadata.namespace, record.metadata.name)
         lost = {replica.id for replica in groups.lost}
         live = [replica for replica in replicas if not replica.stopping and replica.id not in lost]
@@ -48,7 +48,7 @@ class _Ordinals:
     def plan(self, deadlines: Deadlines) -> None:
         position = self._position(deadlines)
         if position.rolls_back:
-            return  # the next plan handles the generation that this one creates
+            return  # the next plan handles the generation that this plan creates
         self._scale_down()
         self._release()
         if not (position.progress.paused or position.waits) and not self._update(position):
@@ -69,8 +69,8 @@ class _Ordinals:
             self._going.append(replica)
 
     def _position(self, deadlines: Deadlines) -> RolloutPosition:
-        """At the partition the rollout waits without a deadline. It is not complete, so that the replicas below the
-        partition keep being replaced in their version."""
+        """At the partition the rollout waits without a deadline. It is not complete, so replicas below the partition
+        are still replaced with their old version."""
         builder, record = self._builder, self._record
         done = {n for n, r in self._live.items() if self._is_current(r) and r.id in self._available}
         outdated = sum(not self._is_current(r) for r in (*self._live.values(), *self._surplus))
@@ -82,7 +82,7 @@ class _Ordinals:
                 progress = replace(progress, phase=RolloutPhase.PAUSED, message=told)
                 builder.note_rollout(progress)
                 return RolloutPosition(progress, stable)
-        available = max(0, len(done) - self._groups.completed(record.generation))  # `advance_rollout` adds these
+        available = max(0, len(done) - self._groups.completed(record.generation))  # `advance_rollout` adds them
         return advance_rollout(builder, deadlines, desired=len(self._wanted), available=available, outdated=outdated)
 
     def _scale_down(self) -> None:
@@ -131,7 +131,7 @@ class _Ordinals:
         return True
 
     def _revision(self, position: RolloutPosition, ordinal: int) -> WorkloadRevision | None:
-        """The earlier revision that a new replica with this number runs; None: the present one."""
+        """The earlier revision for a new replica with this ordinal; None: the current revision."""
         stable = position.stable
         if stable is None or stable.spec.ordinals is None:
             return None
@@ -168,8 +168,8 @@ class _Ordinals:
     def _place(
         self, ordinal: int, replica: Replica | None, before: Replica | None, revision: WorkloadRevision | None
     ) -> bool:
-        """Places the pending `replica`, or a new one for a failed or missing one. `before` may still run with its
-        number. Returns whether this plan may place another."""
+        """Places the pending `replica`, or a new replica if this ordinal's has failed or is missing. `before` is a
+        predecessor that may still run. Returns whether this plan may place another replica."""
         builder, record = self._builder, self._record
         generation, spec = (
             (record.generation, record.spec) if revision is None else (revision.generation, revision.spec)

@@ -36,7 +36,7 @@ from cloudless.core.ordinals import ordinal_name
 from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 
-ENTRIES_MAX: Final = 200  # limit per plan on each of placements, stops and lost replicas
+ENTRIES_MAX: Final = 200  # per plan; applies separately to placements, stops and lost replicas
 EXPLAINED_MAX: Final = 10  # placements of one plan that keep their runners-up; the others keep a brief decision
 PREEMPTIONS_MAX: Final = 4  # replicas per plan for which others may be preempted
 _SCHEMA_OF_PREEMPTIONS: Final = 3
@@ -44,7 +44,7 @@ _SCHEMA_OF_PREEMPTIONS: Final = 3
 
 @dataclass(eq=False, repr=False)
 class PlanBuilder:
-    """What one call of `reconcile` has decided so far."""
+    """Collects the decisions of one call of `reconcile`."""
 
     state: State
     record: WorkloadRecord
@@ -54,7 +54,7 @@ class PlanBuilder:
     usage: Mapping[str, NodeUsage]
     now_ms: int
     id_seed: int
-    waits: str = ""  # why no replica of the present generation may be placed yet (`dependencies`)
+    waits: str = ""  # why no replica of the current generation may be placed yet (`dependencies`)
 
     def __post_init__(self) -> None:
         self.withheld: set[str] = set()  # ids of the replicas that a disruption budget keeps from stopping
@@ -69,8 +69,8 @@ class PlanBuilder:
         self._roll_back = False
         self._preemptions: list[PlannedStop] = []
         self._unplaced: Counter[tuple[int, int | None]] = Counter()  # unschedulable replicas, by generation and ordinal
-        self._ordinal: int | None = None  # of the newest planner
-        self._full_nodes: dict[int, frozenset[str]] = {}  # by generation: the only nodes on which those may be placed
+        self._ordinal: int | None = None  # the ordinal of the newest planner
+        self._full_nodes: dict[int, frozenset[str]] = {}  # by generation: the only nodes for its unplaced replicas
         self._ignoring: dict[int, frozenset[str]] = {}  # by generation: the replicas that its newest planner ignores
         self._runs: tuple[JobRun, ...] = ()
         self._scheduled_until_ms = 0
@@ -99,7 +99,7 @@ class PlanBuilder:
 
     @property
     def acts(self) -> bool:
-        """Whether the plan so far places, stops or marks as lost any replica."""
+        """Whether the plan so far places a replica, stops one, or marks one as lost."""
         return bool(self._stops or self._lost or any(planned.placement.node_id for planned in self._placed))
 
     def note_runs(self, runs: Sequence[JobRun], *, scheduled_until_ms: int = 0, expired: bool = False) -> None:
@@ -109,8 +109,8 @@ class PlanBuilder:
     def planner_for(
         self, revision: WorkloadRevision | None, ignoring: Iterable[Replica], *, ordinal: int | None = None
     ) -> Planner:
-        """A working copy of the nodes for replicas of an earlier revision; None: of the present generation. With an
-        `ordinal` it is only for that replica, which must be placed before the next planner is made."""
+        """A working copy of the nodes for replicas of `revision` (None: the current generation). With an `ordinal` it
+        serves only that replica, which must be placed before the next planner is made."""
         self._ordinal = ordinal
         record = self.record
         if revision is not None:
@@ -153,7 +153,7 @@ class PlanBuilder:
         run: int = 0,
         ordinal: int | None = None,
     ) -> None:
-        """A new replica, of the present generation unless another is named; `run` is for jobs and crons."""
+        """Plans a new replica, by default of the current generation. `run` is for jobs and crons."""
         generation = generation or self.record.generation
         decision = self._within_quota(generation, decision)
         if not decision.node_id and decision.nodes_considered:
@@ -199,8 +199,8 @@ class PlanBuilder:
         self._full_nodes[generation] = frozenset(node_ids)
 
     def preempt(self) -> None:
-        """Preempts replicas of clearly lower priority for the unschedulable ones, a few at a time. The freed capacity
-        triggers the next plan."""
+        """Preempts replicas of clearly lower priority in favour of unschedulable replicas, a few at a time. The freed
+        capacity triggers the next plan."""
         if not self._unplaced or versions.schema_of_all(self.state) < _SCHEMA_OF_PREEMPTIONS:
             return
         if self._denied:

@@ -2,8 +2,8 @@
 
 A workload opts in with the annotation `cloudless.dev/rebalance: "true"`. While it is fully available and otherwise
 idle, one replica is examined per minute, in rotation. If another node is clearly better (`scheduler.rebalance`), a
-replacement starts there (`workloads.core.rebalance`). A moved replica stays for an hour, so that a workload with
-affinity and one with anti-affinity do not chase each other.
+replacement starts there (`workloads.core.rebalance`). A moved replica stays for an hour, so that affinity and
+anti-affinity cannot make two workloads chase each other.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ SCHEMA: Final = 3  # the log schema that introduced `replaces`
 LOOK_EVERY_MS: Final = 60_000
 QUIET_MS: Final = 60_000  # how long all replicas must have been unchanged
 STAYS_MS: Final = 3_600_000  # how long a moved replica is not moved again
-DEADLINE_MS: Final = 10 * 60_000  # for the new replica to become ready, where the rollout states none
-# A check is due at the start of the workload's own minute, and reconciles later in that minute skip it. That limits
-# checks to one per minute without storing the time of the last one.
+DEADLINE_MS: Final = 10 * 60_000  # time for the new replica to become ready, unless the rollout sets a deadline
+# A check is due at the start of the workload's own minute, and reconciles later in that minute skip it. This allows one
+# check per minute without storing the time of the last check.
 _LOOK_WITHIN_MS: Final = 10_000
 _FAILURES_MAX: Final = 6  # further failures do not lengthen the backoff
 _PAUSE_MS_MAX: Final = 3_600_000  # maximum backoff after failed moves
@@ -56,7 +56,7 @@ def rebalance(builder: PlanBuilder, deadlines: Deadlines) -> None:
 
 
 def note_failures(builder: PlanBuilder, deadlines: Deadlines) -> None:
-    """Counts failed moves, and aborts one whose new replica does not become ready in time."""
+    """Counts failed moves, and aborts a move whose new replica does not become ready in time."""
     groups = builder.groups
     failed = [r for r in groups.failed if r.replaces and r.generation == builder.record.generation]
     if failed:

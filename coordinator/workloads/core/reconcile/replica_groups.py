@@ -27,7 +27,7 @@ AHEAD_MS: Final = 60_000
 RESTARTED_READY_MS: Final = 10_000
 
 _MASS_DISCONNECT_POLL_MS: Final = 5_000
-_ATTEMPTS_MAX: Final = 32  # more would not lengthen any delay
+_ATTEMPTS_MAX: Final = 32  # more attempts would not lengthen any delay
 _DEFAULT_BACKOFF: Final = Backoff(initial_ms=1_000, max_ms=5 * 60_000, reset_ms=10 * 60_000)
 _ENDED: Final = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
 
@@ -39,7 +39,7 @@ class Deadlines:
     """Collects the earliest time at which a decision may change without any event."""
 
     now_ms: int
-    clock_stability: ClockStability = ClockStability()  # of the clock that gave `now_ms`
+    clock_stability: ClockStability = ClockStability()  # describes the clock that gave `now_ms`
     earliest_ms: int | None = None
 
     def passed(self, at_ms: int) -> bool:
@@ -50,9 +50,9 @@ class Deadlines:
         return False
 
     def since(self, stamp_ms: int, *, unknown_ms: int = 0) -> int:
-        """The start of a wait, from a log timestamp converted to the current clock. Returns `unknown_ms` if a wrong
-        clock wrote a future time that cannot be corrected, which could otherwise mean waiting for years. The default 0
-        (long ago) suits waits that should rather be too short than too long."""
+        """The start of a wait, from a log timestamp converted to the current clock. Returns `unknown_ms` for a future
+        time that cannot be corrected; the wait could otherwise take years. The default 0 (long ago) errs towards a
+        short wait."""
         began_ms = self.clock_stability.corrected(stamp_ms, now_ms=self.now_ms)
         return unknown_ms if began_ms > self.now_ms + AHEAD_MS else began_ms
 
@@ -62,8 +62,8 @@ class Deadlines:
 
     def restamped(self, stamp_ms: int) -> int:
         """The corrected value to store for a timestamp from a wrong clock. A later leader has not seen the jump, so its
-        deadline or pause would otherwise end early or never. The timestamp stays unchanged if the corrected one would
-        still look like a time before the jump: each reconcile would then advance it and restart the wait."""
+        deadline or pause would otherwise end early or never. The timestamp stays unchanged if its correction would
+        still look like a time before the jump. Otherwise each reconcile would advance it and restart the wait."""
         began_ms = self.since(stamp_ms, unknown_ms=self.now_ms)
         return began_ms if self.since(began_ms) == began_ms else stamp_ms
 
@@ -82,17 +82,17 @@ class ReplicaGroups:
     succeeded: list[Replica] = field(default_factory=list)  # exited with 0, or `finished`; not to be replaced
     away: list[Replica] = field(default_factory=list)  # on a node that has been unreachable for too long
     current: list[Replica] = field(default_factory=list)  # of the current generation, staying on their node
-    leaving: list[Replica] = field(default_factory=list)  # of the present generation, to move off their node
+    leaving: list[Replica] = field(default_factory=list)  # of the current generation, to move off their node
     outdated: list[Replica] = field(default_factory=list)  # of an older generation, on a reachable node
     outdated_leaving: list[Replica] = field(default_factory=list)  # of an older generation, to move off their node
     # of an older generation, failed; to be replaced later
     outdated_backing_off: list[Replica] = field(default_factory=list)
     ready: set[str] = field(default_factory=set)  # ids of the ready replicas
-    available: set[str] = field(default_factory=set)  # ids of those that have been ready for the rollout's minimum time
-    unsettled: set[str] = field(default_factory=set)  # ids of those whose status may be stale
-    # id of a replica that moves to a better node -> its successor
+    available: set[str] = field(default_factory=set)  # ids of the replicas ready for the rollout's minimum time
+    unsettled: set[str] = field(default_factory=set)  # ids of the replicas whose status may be stale
+    # The successor of each replica that moves to a better node, by the moving replica's id.
     moves: dict[str, Replica] = field(default_factory=dict)
-    own: OwnReplicas | None = None  # all of them again, for the scheduler
+    own: OwnReplicas | None = None  # all the replicas, in the form that the scheduler needs
 
     def completed(self, generation: int) -> int:
         """How many replicas of the generation have finished with exit code 0. A rollout counts them as available."""
@@ -126,7 +126,7 @@ def group_replicas(state: State, record: WorkloadRecord, deadlines: Deadlines) -
             (groups.pending if current else groups.outdated_pending).append(replica)
         else:
             _placed(groups, replica, node, state, record, deadlines)
-    # Only beside a healthy older version: a program that exits regularly in every version must remain updatable.
+    # Applies only beside a healthy older version, so that a program that exits regularly can still be updated.
     older = (*groups.outdated, *groups.outdated_leaving)
     if any(replica.id in groups.ready and replica.status.reason != CRASH_LOOP for replica in older):
         groups.available -= {r.id for r in groups.current if r.id in groups.available and _is_unproven(r, deadlines)}
@@ -139,7 +139,7 @@ def group_replicas(state: State, record: WorkloadRecord, deadlines: Deadlines) -
 
 
 def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines: Deadlines) -> bool:
-    """Whether the replica is `current`, is available if it is ready, and stays so until it or its node changes."""
+    """Whether the replica is `current`, and available if ready, and stays so until it or its node changes."""
     node, phase = state.nodes.get(replica.node_id), replica.status.phase
     if node is None or replica.generation != record.generation:
         return False
@@ -158,7 +158,7 @@ def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines
 
 
 def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:
-    """Whether the replica may be ready only between two crashes."""
+    """Whether the replica's readiness may be just a pause between two crashes."""
     if ready.status.reason == CRASH_LOOP:
         return True
     restarted = ready.status.restart_count > 0
@@ -266,7 +266,7 @@ def may_retry(failed: Replica, record: WorkloadRecord, deadlines: Deadlines) -> 
 
 
 def next_attempt(failed: Replica, record: WorkloadRecord) -> int:
-    """The number of consecutive failures before a failed replica's replacement."""
+    """The attempt number of a failed replica's replacement: the number of consecutive failures."""
     lived_ms = failed.phase_since_ms - failed.assigned_at_ms
     before = 0 if lived_ms >= _backoff(record).reset_ms else failed.attempt
     return min(before + 1, _ATTEMPTS_MAX)

@@ -37,11 +37,11 @@ class RolloutPosition:
     progress: RolloutProgress
     stable: WorkloadRevision | None = None
     rolls_back: bool = False
-    waits: bool = False  # for a dependency
+    waits: bool = False  # the rollout waits for a dependency
 
     @property
     def holds(self) -> bool:
-        """Whether it is paused or waits for a dependency, and has a stable revision to keep running."""
+        """Whether the rollout is paused or waits for a dependency, and has a stable revision to keep running."""
         return (self.progress.paused or self.waits) and self.stable is not None
 
 
@@ -51,8 +51,8 @@ def advance_rollout(
     """Advances the rollout to match the replicas, and records its progress in the builder.
 
     `desired` is the wanted replica count, `available` the available replicas of the current generation, and `outdated`
-    those of older generations that are not stopping yet. While an older coordinator is a member, no progress is
-    recorded, so there are no deadlines, steps or automatic rollbacks.
+    the older replicas that are not stopping yet. While an older coordinator is a member, no progress is recorded, so
+    there are no deadlines, steps or automatic rollbacks.
     """
     record = builder.record
     if versions.schema_of_all(builder.state) < SCHEMA:
@@ -67,7 +67,7 @@ def advance_rollout(
         builder.note_rollout(waiting)
         return RolloutPosition(waiting, rollouts.stable_revision(record, waiting), waits=True)
     if before.message.startswith(WAITS):
-        before = replace(before, progressed_at_ms=builder.now_ms, message="")  # the deadline runs from here
+        before = replace(before, progressed_at_ms=builder.now_ms, message="")  # the deadline starts now
     available += builder.groups.completed(record.generation)
     progress, rolls_back = _advanced(record, before, deadlines, desired=desired, available=available, outdated=outdated)
     if progress.message != before.message and (rolls_back or progress.phase is RolloutPhase.FAILED):
@@ -82,7 +82,7 @@ def advance_rollout(
 
 
 def _unready_suffix(builder: PlanBuilder) -> str:
-    """A message suffix with the reason why one new replica is not ready. The replica may be gone when a user looks."""
+    """A message suffix with the reason why one new replica is not ready, because that replica may soon be gone."""
     record = builder.record
     for replica in builder.state.replicas_of(record.metadata.namespace, record.metadata.name):
         status = replica.status
@@ -120,7 +120,7 @@ def _advanced(
             progress = replace(progress, phase=RolloutPhase.PROGRESSING, message="progressing again after its deadline")
     if stepwise(record, progress):
         progress = _stepped(record, progress, deadlines, desired=desired, available=available)
-    elif progress.phase in _WAITING:  # it waits at a step that the spec no longer has
+    elif progress.phase in _WAITING:  # the rollout waits at a step that the spec no longer has
         progress = replace(progress, phase=RolloutPhase.PROGRESSING, progressed_at_ms=now_ms, message="")
     if progress.phase in _WAITING:
         return progress, False
@@ -186,13 +186,13 @@ def stepwise(record: WorkloadRecord, progress: RolloutProgress) -> bool:
 
 
 def step_of(rollout: Rollout, progress: RolloutProgress) -> CanaryStep | None:
-    """The canary's present step; None after the last one, and for other strategies."""
+    """The canary's current step; None after the last step, and for other strategies."""
     steps = rollout.canary.steps if rollout.canary and rollout.strategy is RolloutStrategy.CANARY else ()
     return steps[progress.step] if 0 <= progress.step < len(steps) else None
 
 
 def canary_replicas(step: CanaryStep, desired: int) -> int:
-    """How many of `desired` replicas are new at this step: its percentage, rounded up."""
+    """How many of `desired` replicas are new at this step: the step's percentage, rounded up."""
     return -(-step.weight * desired // 100)
 
 

@@ -29,9 +29,9 @@ _CRASHES: Final = (
 class AvailableReplicas:
     """The serving replicas while a plan is built, excluding those that it stops.
 
-    A replica of the current generation counts once it is available, and an outgoing one while it is ready. So nothing
-    is stopped on account of a replica that has only just become ready. That replica does serve, however, and is itself
-    stopped only if enough others are ready.
+    A replica of the current generation counts once it is available, and an outgoing replica counts while it is ready. A
+    newly ready replica thus justifies no stop. It does serve, however, so it is itself stopped only if enough others
+    are ready.
     """
 
     def __init__(self, groups: ReplicaGroups) -> None:
@@ -59,7 +59,7 @@ class AvailableReplicas:
         return len(self._ids)
 
     def may_lose(self, replica: Replica, *, floor: int) -> bool:
-        """Whether at least `floor` replicas serve without this one."""
+        """Whether at least `floor` replicas serve without `replica`."""
         if replica.id in self._only_ready:
             return len(self._ids) + len(self._only_ready) - 1 >= floor
         return replica.id not in self._ids or len(self._ids) - 1 >= floor
@@ -127,12 +127,12 @@ def remove_surplus(
 def retire(
     builder: PlanBuilder, position: RolloutPosition, target: Targets, serving: AvailableReplicas, old: list[Replica]
 ) -> None:
-    """Stops surplus replicas of older generations. Unready ones go first, keeping only as many as would be restored.
-    Ready ones follow, as far as the availability floor allows."""
+    """Stops surplus replicas of older generations. Unready replicas go first, except for as many as would be restored.
+    Ready replicas follow, as far as the minimum availability allows."""
     groups = builder.groups
     stable = position.stable.generation if position.stable is not None else 0
     left = len(old)
-    # The version that is known to work goes last, and of each version the newest replica goes first.
+    # The version that is known to work goes last. Within a version, the newest replica goes first.
     order = sorted(old, key=lambda r: (r.generation == stable, r.generation, -r.assigned_at_ms, r.id))
     for replica in order:
         idle = replica.id not in groups.ready and replica.id not in groups.unsettled
@@ -150,8 +150,8 @@ def retire(
 
 
 def abandon_crashing_version(builder: PlanBuilder, position: RolloutPosition) -> None:
-    """Stops treating the old version as stable if it crashes on every node, and holds the capacity that the new version
-    waits for, so that the plan is stuck. Its replicas are then stopped like any unready ones. A rollback is no longer
+    """Stops treating the old version as stable if it blocks the rollout: it crashes on every node, and holds the
+    capacity that the new version needs. Its replicas are then stopped like any unready replica. A rollback is no longer
     possible, but it would only have restored the crashing version."""
     groups = builder.groups
     waits = any(replica.placement.summary for replica in groups.pending)
@@ -163,7 +163,7 @@ def abandon_crashing_version(builder: PlanBuilder, position: RolloutPosition) ->
 
 
 def _crashes(replica: Replica) -> bool:
-    """Whether it fails repeatedly: in a crash loop or, if it is never restarted in place, like its predecessors."""
+    """Whether the replica is in a crash loop or, if it never restarts in place, has failed like its predecessors."""
     ended = replica.status.phase is ReplicaPhase.FAILED
     return replica.attempt >= _FAILURES_BEFORE if ended else replica.status.reason == CRASH_LOOP
 
@@ -178,7 +178,7 @@ def release(builder: PlanBuilder, deadlines: Deadlines, target: Targets, serving
     groups, record = builder.groups, builder.record
     desired = record.spec.replicas
     least = min(desired, max(0, record.spec.rollout.min_available))
-    # Replicas that keep failing or have finished do not hold up a drain, except for `minAvailable`.
+    # Replicas that keep failing or have finished do not block a drain, but `minAvailable` still applies.
     floor = max(least, desired - len(groups.backing_off) - sum(replica.finished for replica in groups.succeeded))
     if groups.outdated or groups.outdated_leaving:
         floor = min(floor, target.floor)

@@ -37,7 +37,7 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
     groups, record = builder.groups, builder.record
     position = _position(builder, deadlines)
     if position.rolls_back:
-        return  # the next plan handles the generation that this one creates
+        return  # the next plan handles the generation that this plan creates
     kept_finished = [r for r in _of_older(groups.succeeded, record.generation) if r.finished and position.holds]
     for replica in (*_of_older(groups.succeeded, record.generation), *_of_older(groups.away, record.generation)):
         if replica not in kept_finished:  # otherwise a held rollout would replace it with the old version
@@ -77,7 +77,7 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
     room -= _place_old(builder, position, old_pending, wanted=target.old - len(old) - len(kept_finished), room=room)
     retried = [next_attempt(r, record) for r in groups.failed if r.generation == record.generation]
     if record.spec.rollout.strategy is RolloutStrategy.RECREATE:
-        missing -= len(builder.withheld)  # these still run
+        missing -= len(builder.withheld)  # withheld replicas still run
     fresh = max(0, min(missing, room, builder.room))
     attempts = [*sorted(retried, reverse=True), *([0] * fresh)][:fresh]
     builder.place_all(_kept_pending(builder, target.new - len(held)), attempts, ignoring=_going(groups))
@@ -105,8 +105,8 @@ def _available(groups: ReplicaGroups) -> int:
 
 
 def _gone(builder: PlanBuilder, held: list[Replica]) -> int:
-    """How many replicas of the present generation failed or were lost, and have no replacement yet. An unreachable one
-    stays on record, and a replica created since then counts as its replacement."""
+    """How many replicas of the present generation failed or were lost, and have no replacement yet. An unreachable
+    replica stays on record, and any newer replica counts as its replacement."""
     groups, record = builder.groups, builder.record
     present = record.generation
     gone = sum(r.generation == present and not r.stopping for r in (*groups.failed, *groups.lost))
@@ -140,15 +140,15 @@ def _still_runs(stopping: Replica) -> bool:
 
 
 def _kept_pending(builder: PlanBuilder, room: int) -> list[Replica]:
-    """The oldest `room` pending replicas."""
+    """The oldest pending replicas, at most `room` of them."""
     pending = sorted(builder.groups.pending, key=lambda r: (r.created_at_ms, r.id))
     return pending[: max(0, room)]
 
 
 def _kept_old(builder: PlanBuilder, position: RolloutPosition, target: Targets) -> tuple[list[Replica], list[Replica]]:
-    """The replicas of older generations to keep, as (placed, pending). Placed ones stay if they serve or still may, and
-    pending ones up to the wanted number. Stops the rest: those that are neither serving nor of the stable generation.
-    """
+    """The replicas of older generations to keep, as (placed, pending). Placed replicas stay if they serve or still may,
+    and pending replicas stay up to the wanted number. Stops replicas that are neither serving nor of the stable
+    generation."""
     groups = builder.groups
     stable = position.stable.generation if position.stable is not None else None
     old = []

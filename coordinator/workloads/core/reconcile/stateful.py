@@ -14,7 +14,7 @@ from cloudless.core.spec import RolloutStrategy
 
 
 def is_stateful(record: WorkloadRecord) -> bool:
-    """Also during an update to a spec without volumes and ordinals: an ordinary rollout could restore old replicas."""
+    """Also true during an update that removes volumes and ordinals: an ordinary rollout could restore old replicas."""
     stable = spec_of_generation(record, record.rollout.stable_generation) if record.rollout else None
     return any(spec and (spec.ordinals is not None or has_volumes(spec)) for spec in (record.spec, stable))
 

@@ -1,8 +1,8 @@
 """Reconciles system workloads: one replica on each matching node.
 
 A replica is bound to its node and never moves. An outdated replica is stopped first and replaced once it is gone, on
-`maxUnavailable` nodes at a time (at least one). While the rollout is paused, a node without a replica gets one of the
-stable generation, unless one of the new generation has just failed there.
+`maxUnavailable` nodes at a time (at least one). While the rollout is paused, an empty node gets a replica of the stable
+generation, unless a new-generation replica has just failed there.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def plan_system(builder: PlanBuilder, deadlines: Deadlines) -> None:
     eligible = eligible_nodes(builder.state, record.spec, namespace=record.metadata.namespace)
     position = _position(builder, deadlines, eligible)
     if position.rolls_back:
-        return  # the next plan handles the generation that this one creates
+        return  # the next plan handles the generation that this plan creates
     for replica in groups.failed:
         builder.stop(replica, "Failed")
     staying: list[Replica] = []
@@ -97,7 +97,7 @@ def _is_current(builder: PlanBuilder, replica: Replica) -> bool:
 
 
 def _fill(builder: PlanBuilder, position: RolloutPosition, targets: Sequence[str]) -> None:
-    """One replica for each target: of the present generation, or of the stable one while the rollout is held."""
+    """Places a replica on each target, of the current generation or, while the rollout is held, the stable one."""
     stable = position.stable if position.holds else None
     mine = {r.node_id for r in builder.groups.failed if _is_current(builder, r)}
     newest = [node_id for node_id in targets if stable is None or node_id in mine]
@@ -112,8 +112,8 @@ def _fill(builder: PlanBuilder, position: RolloutPosition, targets: Sequence[str
 def _fill_with(
     builder: PlanBuilder, targets: Sequence[str], waiting: Sequence[Replica], revision: WorkloadRevision | None
 ) -> None:
-    """Uses the pending replicas first, which have no node yet, then new ones. A failed replica's replacement is always
-    new, because it must carry the node's failure count."""
+    """Places the pending replicas first, then new replicas. A failed replica's replacement is always new, because it
+    must carry the node's failure count."""
     pending = sorted(waiting, key=lambda r: (r.created_at_ms, r.id))
     generation = builder.record.generation if revision is None else revision.generation
     attempts = {r.node_id: next_attempt(r, builder.record) for r in builder.groups.failed if r.generation == generation}

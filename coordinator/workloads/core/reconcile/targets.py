@@ -11,9 +11,9 @@ from cloudless.core.spec import Rollout, RolloutStrategy
 
 @dataclass(frozen=True, slots=True)
 class Targets:
-    """`new`: the maximum of the current generation. `old`: older generations are restored up to this count. `keep`:
-    this many older ones stay even if availability does not need them. `total`: the maximum of all, excluding those that
-    leave their node. `floor`: the minimum that stays available."""
+    """Replica counts. `new`: the maximum for the current generation. `old`: older generations are restored up to this
+    count. `keep`: this many older replicas stay even if availability does not need them. `total`: the overall maximum,
+    excluding replicas that leave their node. `floor`: the minimum that stays available."""
 
     new: int
     old: int
@@ -25,7 +25,7 @@ class Targets:
 def bounds(rollout: Rollout, desired: int) -> tuple[int, int]:
     """How many replicas a rollout may add, and how many must stay available.
 
-    A rollout that may neither add nor take away could not proceed; it may then add one.
+    A rollout that may neither add nor remove a replica would stall, so it may add one.
     """
     floor = min(desired, max(desired - max(0, rollout.max_unavailable), rollout.min_available))
     surge = max(0, rollout.max_surge)
@@ -37,24 +37,24 @@ def bounds(rollout: Rollout, desired: int) -> tuple[int, int]:
 def targets(
     record: WorkloadRecord, position: RolloutPosition, *, held: int, gone: int, old: int, available: int
 ) -> Targets:
-    """`held` is how many replicas of the present generation there are (placed, pending or to be tried again), `gone`
-    how many of it were lost and are not replaced yet, and `available` how many have served for long enough. `old` is
-    how many of older generations there are."""
+    """The arguments are replica counts. For the current generation, `held` are placed, pending or awaiting a retry,
+    `gone` are lost and not replaced yet, and `available` have served for long enough. `old` are of older
+    generations."""
     rollout, desired = record.spec.rollout, record.spec.replicas
     surge, floor = bounds(rollout, desired)
     stable = position.stable
     if stable is None or desired == 0:
         return Targets(new=desired, old=0, keep=0, total=desired + surge, floor=floor)
-    # Restore lost replicas in the stable version until the new one serves in their place, but only up to that version's
-    # own count: a rollout that also scales up adds new replicas.
+    # Restore lost replicas in the stable version until the new version serves in their place. The stable version's own
+    # count is the limit: a rollout that also scales up adds only new replicas.
     restored = max(0, min(floor, stable.spec.replicas) - available)
     colours = rollout.strategy is RolloutStrategy.BLUE_GREEN
     total = desired + surge
     if colours:
         total = max(total, 2 * desired)
     if position.holds:
-        # Replace each failed replica in its own generation, without increasing the number of new ones. In blue-green,
-        # each set is complete on its own, and the old one is no longer restored after promotion.
+        # Replace each failed replica in its own generation, without increasing the number of new replicas. In
+        # blue-green, each set is complete on its own, and the old set is not restored after promotion.
         new = min(held + gone, desired) if colours else min(max(held, min(held + gone, desired - old)), desired)
         kept = desired if colours and not position.progress.promoted else desired - new
         return Targets(new=new, old=kept, keep=max(0, total - new), total=total, floor=floor)

@@ -27,12 +27,12 @@ from cloudless.core.spec import WorkloadType
 _PRESSURE_POLL_DIVISOR: Final = 4
 _PRESSURE_POLL_MS_MIN: Final = 5_000
 _PRESSURE_POLL_MS_MAX: Final = 60_000
-_BUDGET_POLL_MS: Final = 1_000  # a budget also counts the replicas of other workloads, whose changes mark only those
+_BUDGET_POLL_MS: Final = 1_000  # a budget also counts other workloads, whose changes do not mark this one dirty
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to propose now, and when to reconcile again even if nothing changes (None: no need).
+    """The commands to propose now, and when to reconcile again even without a change (None: no need).
 
     The proposer sets `planned_at_index` of each ApplyPlan to the index of the snapshot that it planned on.
     """

@@ -20,7 +20,7 @@ from cloudless.core.spec import (
 NOTHING: Final = ResourceAmounts()
 _MAX: Final = 2**63 - 1  # the log's largest integer; sums saturate here
 
-# For these resources, an unstated capacity means none. For the others it means unlimited.
+# For these resources, an unstated capacity means zero. For the others it means unlimited.
 ALWAYS_LIMITED: Final = ("cpu_millis", "memory_bytes")
 ACCOUNTED: Final = ("cpu_millis", "memory_bytes", "storage_bytes", "egress_bps", "pids")
 
@@ -128,12 +128,12 @@ def template_of(spec: WorkloadSpec) -> WorkloadSpec:
 
 
 def node_ports_of(spec: ServiceSpec) -> frozenset[tuple[int, str]]:
-    """The ports of the nodes themselves that a service takes, as (port, protocol)."""
+    """The node ports that a service takes, as (port, protocol)."""
     return frozenset((port.node_port, port.protocol or "TCP") for port in spec.ports if port.node_port)
 
 
 def host_ports_of(spec: WorkloadSpec) -> frozenset[tuple[int, str]]:
-    """The ports of the node itself that one replica takes, as (port, protocol)."""
+    """The host ports that one replica takes, as (port, protocol)."""
     return frozenset(
         (port.host_port, port.protocol or "TCP")
         for container in running_containers(spec)

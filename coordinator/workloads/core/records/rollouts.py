@@ -22,7 +22,7 @@ ROLLED: Final = frozenset({WorkloadType.SERVICE, WorkloadType.SYSTEM, None})
 
 
 def progress_of(record: WorkloadRecord, replicas: Iterable[Replica], *, now_ms: int) -> RolloutProgress:
-    """The newest generation's recorded progress, or else that of a rollout that begins now.
+    """The newest generation's recorded progress, or else the initial progress of a new rollout.
 
     A new rollout inherits the previous one's stable generation and pause. If none was ever recorded, the generation
     that is serving counts as stable. `replicas` are the workload's.

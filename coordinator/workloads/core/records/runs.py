@@ -17,13 +17,13 @@ from cloudless.core.spec import Completion, WorkloadSpec, WorkloadType
 
 RUN_TYPES: Final = (WorkloadType.JOB, WorkloadType.CRON)
 ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
-UNFINISHED_MAX: Final = 100  # runs of one workload that run or wait
-HISTORY_KEPT: Final = 3  # finished runs of a job, and skipped ones of a cron
+UNFINISHED_MAX: Final = 100  # limit on one workload's running and waiting runs
+HISTORY_KEPT: Final = 3  # finished runs kept for a job, and skipped runs kept for a cron
 # How far a leader's clock may be ahead. Due times decided further ahead came from a wrong clock, and a changed schedule
 # does not wait for them.
 CLOCK_TOLERANCE_MS: Final = 3_600_000
-# Reasons for which a device stops a replica for itself or its owner, or because its lease expired. They do not count as
-# failures of the replica.
+# The reasons of a stop that the device, its owner or an expired lease caused. Such a stop does not count as a failure
+# of the replica.
 _OF_THE_DEVICE: Final = frozenset(
     {"Evicted", "OwnerTerms", "OwnerTermsUnreadable", "Paused", "OutsideHours", "BatteryLow", "LeaseExpired"}
 )
@@ -31,7 +31,7 @@ _REBOOTED: Final = "DeviceRebooted"
 
 
 def completion_of(spec: WorkloadSpec) -> Completion:
-    """The spec's completion settings, with defaults for those that an entry left unset."""
+    """The spec's completion settings, with defaults for the unset fields."""
     stated = spec.completion or Completion()
     return replace(stated, parallelism=max(1, stated.parallelism), completions=max(1, stated.completions))
 
@@ -52,7 +52,7 @@ def is_result(replica: Replica) -> bool:
 
 
 def finishes(spec: WorkloadSpec | None, status: ReplicaStatus) -> bool:
-    """Whether this status finishes the replica, so that it is not replaced. One that its device stopped is replaced."""
+    """Whether this status finishes the replica, which is then not replaced. A stop by the device does not."""
     if spec is None or not spec.restart_policy.keep_finished or status.phase not in ENDED:
         return False
     return not ended_by_device(status)
@@ -69,7 +69,7 @@ def failures_of(replica: Replica) -> int:
 
 
 def tally(run: JobRun, replicas: Iterable[Replica]) -> tuple[int, int]:
-    """How many replicas of the run succeeded and how many failures it had, so far; `replicas` are the workload's."""
+    """The run's successes and failures so far. `replicas` are all replicas of the workload."""
     if not is_unfinished(run):
         return run.succeeded, run.failed
     mine = [r for r in replicas if r.run == run.number and not r.stopping]

@@ -1,4 +1,4 @@
-"""Orders the workloads of one write so that each follows those that it depends on."""
+"""Orders the workloads of one write so that each follows its dependencies."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.core.spec import Metadata, WorkloadSpec
 
-DEPENDENCY: Final = "dependency"  # the filter that a replica's decision names while it waits for one
+DEPENDENCY: Final = "dependency"  # the filter name in the decision of a replica that waits for a dependency
 
 
 def waves(workloads: Sequence[tuple[Metadata, WorkloadSpec]]) -> list[list[int]]:

@@ -47,9 +47,9 @@ class Term:
 
 @dataclass(slots=True)
 class AffinityTerms:
-    """`own` is how many replicas of the workload stay on each node, `failed_on` the nodes where one failed and is still
-    there. Preferences come in the order of `terms`. `claimed` are the nodes whose preempted capacity is reserved for
-    other workloads."""
+    """`own` counts the workload's staying replicas per node. `failed_on` are the nodes that still hold one of its
+    failed replicas. Preferences come in the order of `terms`. `claimed` are the nodes whose preempted capacity is
+    reserved for other workloads."""
 
     own: Counter[str]
     failed_on: frozenset[str]
@@ -59,8 +59,8 @@ class AffinityTerms:
 
 @dataclass(frozen=True, slots=True)
 class OwnReplicas:
-    """A workload's replicas, most of them counted already. `steady` is how many of `generation` are on each node and
-    have neither ended nor been told to stop; `others` are all the rest."""
+    """A workload's replicas, mostly as counts. `steady` counts, per node, the replicas of `generation` that are neither
+    terminated nor stopping. `others` are the remaining replicas."""
 
     generation: int
     steady: Mapping[str, int]
@@ -131,9 +131,9 @@ def _counted(
 ) -> tuple[Counter[str], bool]:
     """Counts the replicas that match a term, per node, and returns whether the workload's own match.
 
-    Of its own, only the staying replicas of the current generation count, so a rollout spreads the new replicas among
-    themselves and is not blocked by the old ones. Anti-affinity counts all other replicas that still exist, and those
-    that preemption reserves capacity for. Affinity counts only those that stay.
+    The workload's own replicas count only if they stay and are of the current generation, so old replicas do not block
+    a rollout. For other workloads, anti-affinity counts every existing replica and every replica that preemption
+    reserves capacity for. Affinity counts only staying replicas.
     """
     namespace, name = record.metadata.namespace, record.metadata.name
     if by_labels(term):

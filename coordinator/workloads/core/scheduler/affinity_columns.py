@@ -14,7 +14,7 @@ from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict
 from cloudless.coordinator.workloads.core.scheduler.table import Codes, Floats, Ints, NodeTable
 
 _NO_ROWS: Final[Ints] = np.empty(0, np.int64)
-ORDER: Final = ("affinity", "anti_affinity", "spread")  # the filters of this kind
+ORDER: Final = ("affinity", "anti_affinity", "spread")  # the affinity filters, in order
 
 
 class DomainCounts:
@@ -73,7 +73,7 @@ class DomainCounts:
         return found
 
     def points_at(self, rows: Ints) -> Floats:
-        """As `points`, for these nodes."""
+        """As `points`, for the nodes in `rows`."""
         found: Floats = columns.points(self._excess(self._counts[self._places[rows]])) * self.term.weight
         return found
 

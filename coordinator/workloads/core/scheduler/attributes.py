@@ -14,7 +14,7 @@ from cloudless.core.model import Node, NodeUsage
 
 VALUE: Final = "value/"  # a key's value, as a node selector compares it: value/arch
 DOMAIN: Final = "domain/"  # the domain for a topology key: domain/zone
-LABELS: Final = "labels/"  # the values of several keys, which follow with spaces between them: labels/arch rack
+LABELS: Final = "labels/"  # the values of several space-separated keys: labels/arch rack
 PRESSURE: Final = "pressure"  # the only facet that depends on live usage
 
 

@@ -123,7 +123,7 @@ def utilization(table: NodeTable, ask: ResourceAmounts, *, own: Ints, wanted: in
 
 
 def points(excess: Ints) -> Floats:
-    """`score.points` of each."""
+    """`score.points` for each element of `excess`."""
     over = np.maximum(excess, 0)
     found: Floats = np.where(over > 0, 1 + over / (1 + over), 0.0)
     return found

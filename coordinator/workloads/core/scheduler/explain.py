@@ -9,7 +9,7 @@ from cloudless.core.model import FilterRejection, PlacementDecision
 from cloudless.core.quick import replace
 
 NODE_IDS_STORED: Final = 50  # ids kept with each reason in the log
-NODE_IDS_BRIEF: Final = 8  # the same in a brief decision: as many as `describe` prints
+NODE_IDS_BRIEF: Final = 8  # ids kept in a brief decision: as many as `describe` prints
 
 _WORDS: Final[Mapping[str, str]] = {
     "ready": "not ready",
@@ -46,7 +46,7 @@ def obstacles(counts: Mapping[str, int]) -> str:
 
 
 def compact(decision: PlacementDecision) -> PlacementDecision:
-    """The decision as it is stored: with the first ids of each reason, and the number of all."""
+    """The decision in its stored form: each reason keeps its first node ids and the total count."""
     if all(len(r.node_ids) <= NODE_IDS_STORED for r in decision.rejections):
         return decision
     kept = tuple(replace(r, node_ids=r.node_ids[:NODE_IDS_STORED]) for r in decision.rejections)
@@ -54,7 +54,7 @@ def compact(decision: PlacementDecision) -> PlacementDecision:
 
 
 class DecisionCompactor:
-    """Shortens the decisions of one plan, most of which repeat the previous one's rejections."""
+    """Shortens the decisions of one plan. Most of them repeat the previous decision's rejections."""
 
     def __init__(self) -> None:
         self._full: tuple[FilterRejection, ...] = ()

@@ -48,8 +48,8 @@ Check = Callable[[Any], str | None]
 
 @dataclass(frozen=True, slots=True)
 class FacetCheck:
-    """`check` returns the reason to reject a value of the facet, or None. With `equals`, it rejects every other value
-    with the same reason."""
+    """`check` returns the reason to reject a value of the facet, or None. If `equals` is set, all other values are
+    rejected with one reason."""
 
     facet: str
     check: Check
@@ -65,7 +65,7 @@ class Filter:
 
 
 def static_filters(spec: WorkloadSpec, namespace: str, *, features: Sequence[str] = ()) -> tuple[Filter, ...]:
-    """The filters whose answer does not change while replicas are placed. `features` are needed beside the spec's."""
+    """The filters whose result does not change during placement. `features` are required on top of the spec's."""
     pressure = Filter("pressure", (FacetCheck(PRESSURE, _pressure),))
     return (*condition_filters(namespace), pressure, *_kind_filters(spec, features))
 
@@ -146,7 +146,7 @@ def _pressure(pressure: tuple[str, ...]) -> str | None:
 
 
 def tolerates(tolerations: Sequence[Toleration], taint: Taint) -> bool:
-    """Whether one of the tolerations covers the taint (the rule of Kubernetes)."""
+    """Whether any of the tolerations covers the taint, as in Kubernetes."""
     for t in tolerations:
         if t.effect not in (None, taint.effect) or (t.key and t.key != taint.key):
             continue
@@ -243,7 +243,7 @@ def _runtime_classes(spec: WorkloadSpec) -> Iterator[str]:
 
 
 def _needed_features(spec: WorkloadSpec) -> set[str]:
-    """The features that the spec requires. A protection that it names is required; others are used where available."""
+    """The features that the spec requires. Protections that it names are required; others are used if available."""
     needed = set()
     for context in (spec.security_context, *(c.security_context for c in all_containers(spec))):
         if context is None:
@@ -278,7 +278,7 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
         needed.add("wasm.secrets" if Source.MODULE in sources else "process.secrets")
     if any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes):
         needed.add("containerd.volume-from-image")
-    if only_images:  # neither matters to a process or a module
+    if only_images:  # neither feature matters to a process or a module
         if any(container.init for container in all_containers(spec)):
             needed.add("containerd.init")
         if any(container.image == builtin.IMAGE for container in all_containers(spec)):
@@ -333,10 +333,10 @@ FORMAT: Final[dict[str, Callable[[int], str]]] = {
 
 @dataclass(frozen=True, slots=True)
 class CapacityFilter:
-    """The filter of one resource that a replica asks for."""
+    """The capacity filter for one resource that a replica requests."""
 
     resource: str
-    row: int  # its place among `resources.ACCOUNTED`
+    row: int  # the resource's index in `resources.ACCOUNTED`
     ask: int
 
     @property
@@ -345,7 +345,7 @@ class CapacityFilter:
 
     @property
     def always(self) -> bool:
-        """Whether an unstated capacity means none instead of unlimited."""
+        """Whether an unstated capacity means zero instead of unlimited."""
         return self.resource in resources.ALWAYS_LIMITED
 
     def lacks(self, *, used: int, capacity: int) -> bool:
@@ -364,6 +364,6 @@ def capacity_filters(fragment: ResourceAmounts) -> tuple[CapacityFilter, ...]:
 
 
 def host_port_reason(taken: Sequence[tuple[int, str]]) -> str:
-    """The rejection reason for a node on which these requested ports, at least one, are taken."""
+    """The rejection reason for a node on which the requested ports `taken` (at least one) are in use."""
     port, protocol = min(taken)
     return f"host port {port}/{protocol} is taken"

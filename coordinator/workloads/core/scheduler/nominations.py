@@ -19,7 +19,7 @@ REASON: Final = "its capacity is being freed for a workload of higher priority"
 def claims(state: State, record: WorkloadRecord) -> dict[str, frozenset[WorkloadKey]]:
     """By node, the higher-priority workloads that may be waiting for capacity there, until the victims have stopped.
 
-    The log does not record who preempted a replica, so every pending workload that could have counts.
+    The log does not record the preempting workload, so every pending candidate counts.
     """
     if not state.making_room:
         return {}

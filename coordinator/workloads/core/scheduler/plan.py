@@ -50,8 +50,8 @@ def place(
     """Where `count` more replicas of the workload's present spec would go.
 
     `usage` is the nodes' live usage by node id, where known. `ignoring` are ids of replicas that are about to be
-    replaced: they do not count for spread and affinity (their fragments still do, until they are gone). A decision
-    without a node says why in its summary and rejections, which cover every node. Nothing is reserved by this.
+    replaced. They do not count for spread and affinity, but still hold their fragments. A decision without a node gives
+    the reasons in its summary and rejections, which cover every node. Nothing is reserved.
     """
     planner = Planner(
         state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ids_max=None, ordinal=ordinal
@@ -62,9 +62,9 @@ def place(
 class Planner:
     """A working copy of the nodes, with each filter's result and each node's score for this workload.
 
-    With `ids_max`, each rejection names that many nodes at most (and counts all); None: every one. `ordinal`
-    selects the per-replica volumes. A planner does not account for volumes that its own placements would bind.
-    `counted`: see `affinity.affinity_terms`.
+    With `ids_max`, each rejection counts all its nodes but names at most that many. `ordinal` selects the per-replica
+    volumes. A planner does not account for volumes that its own placements would bind. `counted`: see
+    `affinity.affinity_terms`.
     """
 
     def __init__(
@@ -111,10 +111,10 @@ class Planner:
         self._preferences = [*node_preferences(record.spec), *self._volumes.preferences]
         self._preference_weight = score.preference_weight(len(self._soft) + len(self._preferences))
         self._set_scores(around.own, around.failed_on)
-        self._used: dict[int, ResourceAmounts] = {}  # of the nodes that were placed on
+        self._used: dict[int, ResourceAmounts] = {}  # reservations of the nodes that got a replica, by row
         self._scores: dict[int, tuple[float, float, CandidateScore]] = {}
         self._front: list[tuple[float, int]] = []  # the best nodes in order, as (-total, row)
-        self._cutoff: tuple[float, int] | None = None  # all other nodes rank below it; None: there are no others
+        self._cutoff: tuple[float, int] | None = None  # other nodes rank below this; None: no other nodes
         self._stale = True  # `_front` must be rebuilt
         self._moved = False  # the terms must be evaluated again for all nodes
         self._nowhere: PlacementDecision | None = None
@@ -128,8 +128,8 @@ class Planner:
         self._nowhere = PlacementDecision("", (), rejections, 0, self._now_ms, why)
 
     def place(self, *, shown: int = CANDIDATES_SHOWN) -> PlacementDecision:
-        """Puts one replica on the best node of the working copy, or says why there is none. The decision has the scores
-        of the best `shown` nodes."""
+        """Places one replica on the best node of the working copy, or explains why none fits. The decision has the
+        scores of the best `shown` nodes."""
         if self._nowhere is not None:
             return self._nowhere  # nothing was placed since, so the result is the same
         self._catch_up()
@@ -200,7 +200,7 @@ class Planner:
         if not self._ports:
             return None
         codes, reasons = np.zeros(len(self.table), np.int32), []
-        mine: set[str] = set()  # the nodes that own replicas are on
+        mine: set[str] = set()  # the nodes that hold this workload's replicas
         if self._sharing:
             mine = {state.replicas[each].node_id for each in state.replicas_by_workload.get(self.me, ())}
         for row, taken in self.table.holders(state, self._ports).items():
@@ -385,7 +385,7 @@ class Planner:
 
 
 def _best(values: Floats, count: int) -> list[tuple[float, int]]:
-    """The rows of the `count` highest values as (-value, row), best first; the first rows among equals."""
+    """The rows of the `count` highest values as (-value, row), best first. Lower rows win ties."""
     if not count:
         return []
     if count < len(values):

@@ -55,7 +55,7 @@ def preemptions(
     ordinal: int | None = None,
 ) -> list[Preemption]:
     """Like `victims`, for `count` replicas. With `only_on`, each of those nodes needs its own replica, and `count`
-    limits the nodes on which to preempt, starting with those that lack the least. Nodes where preemption would not
+    limits the nodes on which to preempt, starting with the nodes that lack the least. Nodes where preemption would not
     help, or where capacity is already being freed, do not count."""
     if count <= 0:
         return []

@@ -24,7 +24,7 @@ from cloudless.coordinator.workloads.core.scheduler.table import CAPACITY, Ints
 from cloudless.core.model import NodeUsage, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Affinity
 
-_NODES_WEIGHED: Final = 64  # suitable nodes compared, of which the least disruptive is chosen
+_NODES_WEIGHED: Final = 64  # how many suitable nodes are compared to find the least disruptive
 _TRIED_IN_PAIRS: Final = 24  # on a node with at most this many candidates, every pair is tried
 
 _GONE: Final = (ReplicaPhase.LOST, ReplicaPhase.PENDING)
@@ -141,7 +141,7 @@ class PreemptionSearch:
         return None if best is None else self._preemption(best[1], best[2])
 
     def _lower(self) -> set[WorkloadKey]:
-        """The workloads that may be preempted, excluding those to which this one has required affinity."""
+        """The workloads that may be preempted. The targets of this workload's required affinity are excluded."""
         highest = self._record.spec.priority - PRIORITY_GAP
         workloads = self._state.workloads
         found = {key for key in self._state.replicas_by_workload if workloads[key].spec.priority <= highest}
@@ -176,7 +176,7 @@ class PreemptionSearch:
         return replica.stopping or replica.id in self._stopping
 
     def _nearest(self) -> Ints:
-        """The rows, ordered by how little they lack relative to the request."""
+        """The rows, ordered by their missing capacity relative to the request, smallest first."""
         lacking = np.zeros(len(self._rows))
         for room in self._rooms:
             capacity = self._table.facts[CAPACITY][room.row][self._rows]
@@ -251,15 +251,15 @@ class PreemptionSearch:
     def _is_enough(self, row: int, leaving: Iterable[Replica], chosen: Iterable[Replica]) -> bool:
         """Whether the replica fits once `chosen`, and other victims that may have been preempted for it, have stopped.
 
-        Capacity is reserved only that long (`nominations`). While an unrelated replica stopped slowly, others would be
-        placed there and preempted repeatedly.
+        Capacity is reserved only until then (`nominations`). During a wait for an unrelated, slow replica, other
+        replicas would be placed there and preempted repeatedly.
         """
         highest = self._record.spec.priority - PRIORITY_GAP
         kept = [r for r in leaving if is_preempted(r) or (r.id in self._stopping and _key(r) != self._me)]
         return self._fits(row, [*(r for r in kept if self._priority(r) <= highest), *chosen])
 
     def _spared(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
-        """Starts from all candidates, and spares each one that is not needed, the most disruptive first."""
+        """Starts from all candidates, and spares each unneeded victim, the most disruptive first."""
         chosen = list(removable)
         for replica in sorted(removable, key=lambda r: self._disruption([r]), reverse=True):
             rest = [other for other in chosen if other is not replica]

@@ -13,7 +13,7 @@ from cloudless.core.spec import NodeAffinity, WorkloadSpec
 
 @dataclass(frozen=True, slots=True)
 class Preference:
-    """`points` is the penalty of a node with this value of the facet: from 0 to below 2, as `score.points`."""
+    """`points` is the penalty for a node with this facet value: at least 0 and below 2, like `score.points`."""
 
     facet: str
     points: Callable[[Any], float]

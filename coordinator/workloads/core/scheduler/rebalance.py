@@ -17,8 +17,8 @@ from cloudless.core.replacing import replace
 # least 1 (times its weight).
 MARGIN: Final = 0.15
 
-# The placement constraints that a replica's own node may have come to violate. The other filters only decide whether a
-# node accepts more work (cordoned, under pressure, full), and cause no move.
+# The placement constraints that a replica's node may violate after the placement. The other filters only decide whether
+# a node accepts more work (cordoned, under pressure, full), and cause no move.
 _PLACEMENT_FILTERS: Final = frozenset({"selector", "node_affinity", "locality", "affinity", "anti_affinity", "spread"})
 
 
@@ -31,7 +31,7 @@ def better_place(
     usage: Mapping[str, NodeUsage],
     now_ms: int,
 ) -> PlacementDecision | None:
-    """Where a placed replica of the present generation would be clearly better; None: its own node is good enough.
+    """A clearly better placement for a replica of the current generation; None if its node is good enough.
 
     All nodes are evaluated without the replica. The other node must score higher by `MARGIN` with no greater preference
     penalty, or satisfy a required constraint that the current node violates.

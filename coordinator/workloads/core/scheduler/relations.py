@@ -18,7 +18,7 @@ from cloudless.core.spec import Affinity, AntiAffinity
 from cloudless.core.syntax.label_matching import meets_all, replica_labels
 
 Label: TypeAlias = tuple[str, str, str]  # (namespace, key, value)
-Repulsion: TypeAlias = tuple[int, AntiAffinity]  # (generation, required term about others)
+Repulsion: TypeAlias = tuple[int, AntiAffinity]  # (generation, required term about other workloads)
 
 _KEPT: Final = 4  # cached versions; forecasts alternate between several states
 
@@ -63,10 +63,10 @@ def host_ports(record: WorkloadRecord) -> bool:
 class Relations:
     workloads: Map[WorkloadKey, WorkloadRecord]
     touched: Touched | None
-    by_label: Map[Label, Ids]  # names of workloads whose replicas may have it
+    by_label: Map[Label, Ids]  # names of the workloads whose replicas may have the label
     repelling: Map[WorkloadKey, tuple[Repulsion, ...]]
-    repelling_name: Map[WorkloadKey, Ids]  # names of those that repel this workload by its name
-    repelling_label: Map[Label, Ids]  # names of those that repel workloads with this label, among others
+    repelling_name: Map[WorkloadKey, Ids]  # names of the workloads that repel this workload by name
+    repelling_label: Map[Label, Ids]  # names of the workloads with an anti-affinity term that includes this label
     with_host_ports: Map[WorkloadKey, bool]
 
     @classmethod
@@ -80,7 +80,7 @@ class Relations:
         return [(namespace, name) for name in sorted(fewest) if all(name in names for names in others)]
 
     def repulsions(self, record: WorkloadRecord) -> list[tuple[WorkloadKey, int, AntiAffinity]]:
-        """The required anti-affinity terms of other workloads that match this one, as sorted (workload, generation,
+        """The required anti-affinity terms of other workloads that match `record`, as sorted (workload, generation,
         term)."""
         namespace, me = record.metadata.namespace, record.metadata.name
         labels = replica_labels(record.metadata, record.spec)
@@ -96,7 +96,7 @@ class Relations:
         ]
 
     def derived(self, state: State, keys: Iterable[WorkloadKey]) -> Relations:
-        """The relations of a state that differs from this one's in these workloads at most."""
+        """The relations of `state`, in which at most the workloads `keys` have changed."""
         by_label, by_name, by_other = self.by_label, self.repelling_name, self.repelling_label
         repelling, ports = self.repelling, self.with_host_ports
         for key in dict.fromkeys(keys):
@@ -131,7 +131,7 @@ def _names(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[WorkloadKe
 
 
 def _first_labels(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[Label]:
-    """One label of each term, as its index key: a workload without that label cannot match."""
+    """One label of each term, as the term's index key: a workload without that label cannot match."""
     return [(key[0], *min(term.match_labels.items(), default=_ANY)) for _, term in repulsions if by_labels(term)]
 
 

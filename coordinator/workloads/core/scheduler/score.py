@@ -33,7 +33,7 @@ class Weights:
     network: float = 0.10
 
 
-# What a unit of work costs on a device: 1 is cheapest. A phone's owner pays with battery and wear.
+# How cheap a unit of work is on each device class; 1 is cheapest. A phone's owner pays with battery and wear.
 _CHEAPNESS: Final[Mapping[DeviceClass, float]] = {
     DeviceClass.SERVER: 1.0,
     DeviceClass.DESKTOP: 0.9,
@@ -96,7 +96,7 @@ def reliability(node: Node, *, now_ms: int) -> float:
     """The reliability term, a product of:
 
     - uptime, which rises from 0.5 towards 1 with the whole minutes since the node became ready;
-    - its availability, from its record, blended with that of its class while the record is young;
+    - its availability, from its record, blended with its class's availability while the record is young;
     - penalties for losses and failed starts, which decay with time;
     - the probability that it is online in the next hours.
     """
@@ -177,9 +177,9 @@ def utilization(
     `wanted` replicas). Similar nodes therefore share a workload's replicas, while a small remainder still fills a node
     that is in use.
 
-    Fullness is the mean of the reserved CPU and memory after this placement. The result is never below 0. A node with
-    one of a workload's two replicas scores 0 for the other until it is more than half full, but counts with its real
-    fullness for the next workload's first replica.
+    Fullness is the mean of the reserved CPU and memory after this placement. The result is never below 0. A node that
+    has one of a workload's two replicas scores 0 for the second until it is more than half full. For another workload's
+    first replica, its real fullness counts.
     """
     fills = [
         min(1.0, (float(have) + float(more)) / float(limit))
@@ -215,7 +215,7 @@ def points(excess: int) -> float:
 
 
 def preference_weight(terms: int) -> float:
-    """The preference term's weight, given `terms` soft constraints besides those that every spec has. One violated
+    """The preference term's weight, for a spec with `terms` soft constraints besides the built-in ones. One violated
     constraint of full weight then exceeds the whole range of S."""
     return 2.0 * (terms + 2)
 

@@ -112,7 +112,7 @@ def _nodes(planner: Planner, filter_name: str) -> Iterator[Node]:
 
 
 def _most_frequent(items: Iterator[T]) -> list[T]:
-    """The most frequent ones first; among equals, the one that came first."""
+    """The items, most frequent first. Ties keep their original order."""
     return [item for item, _ in Counter(items).most_common(ALTERNATIVES_MAX)]
 
 

@@ -55,8 +55,8 @@ class Usages(dict[str, NodeUsage]):
 
 @dataclass(slots=True, eq=False)
 class Facet:
-    """Each node's value of a facet, as a code: its place among `values`, which only ever grow and are shared by the
-    versions of a table."""
+    """Each node's value of a facet, as an index into `values`. That list only grows, and all versions of a table share
+    it."""
 
     codes: Codes
     values: list[Any]
@@ -86,7 +86,7 @@ class Facet:
 
 
 class NodeTable:
-    """`used` and the capacities are in the order of `resources.ACCOUNTED`, `facts` and `judged` as the names above."""
+    """`used` and the capacities follow `resources.ACCOUNTED`. The constants above index `facts` and `judged`."""
 
     def __init__(self, state: State) -> None:
         self._nodes_map: Map[str, Node] = Map()
@@ -96,10 +96,10 @@ class NodeTable:
         self.index: dict[str, int] = {}
         self.nodes: list[Node] = []
         self.usages: list[NodeUsage | None] = []
-        self._usage: Mapping[str, NodeUsage] | None = None  # the newest that came as `Usages`
+        self._usage: Mapping[str, NodeUsage] | None = None  # the newest usage that was passed as `Usages`
         self._reporting: list[list[str]] = []  # ids of the reporting nodes in the order of the last usage, in chunks
         self._reports: list[list[NodeUsage]] = []
-        self._reporting_rows: Ints | None = None  # the row of each; -1: no such node. None: rows have moved since
+        self._reporting_rows: Ints | None = None  # each reporting node's row (-1: unknown); None: rows have moved
         self.used: Ints = np.zeros((len(resources.ACCOUNTED), 0), np.int64)
         self.facts: Ints = np.zeros((PRIOR + 1, 0), np.int64)
         self.judged: Floats = np.zeros((NEAR + 1, 0), np.float64)
@@ -111,7 +111,7 @@ class NodeTable:
         return len(self.ids)
 
     def facet(self, name: str) -> Facet:
-        """The facet's column, made when it is first asked for."""
+        """The facet's column, built on first use."""
         found = self._facets.get(name)
         if found is None:
             if name == attributes.PRESSURE:
@@ -127,7 +127,7 @@ class NodeTable:
         return np.fromiter(map(self.index.__getitem__, ids), np.int64, len(ids))
 
     def holders(self, state: State, ports: frozenset[Port]) -> dict[int, list[Port]]:
-        """Which of these host ports are held, by the row of the node. `state` must be the table's own."""
+        """The held host ports among `ports`, by node row. `state` must be the table's own state."""
         if self._ports is None:
             held: dict[str, frozenset[Port]] = {}
             for key in relations_of(state).with_host_ports:
@@ -150,7 +150,7 @@ class NodeTable:
         )
 
     def changed_since(self, state: State) -> list[str] | None:
-        """The nodes that a later state changed; None where that is not known."""
+        """The nodes that a later state changed; None if that is unknown."""
         return touched_since(state.touched_nodes, self._touched)
 
     def differing(self, state: State) -> list[str]:
@@ -162,7 +162,7 @@ class NodeTable:
         return found + [i for i in reserved if i not in state.reserved]
 
     def derived(self, state: State, touched: Iterable[str], *, ports_known: bool) -> NodeTable:
-        """The table of a state that differs from this one's in these nodes at most."""
+        """The table of `state`, in which at most the `touched` nodes have changed."""
         ids = sorted(set(touched))
         table = self._copy()
         table._nodes_map, table._reserved_map = state.nodes, state.reserved

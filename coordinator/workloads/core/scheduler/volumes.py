@@ -29,10 +29,10 @@ from cloudless.core.model import DeviceClass, Node, WorkloadRecord
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import PersistentVolume
 
-PINNED: Final = "volume"  # the names of the filters
+PINNED: Final = "volume"  # this and the next two are filter names
 SPACE: Final = "volume_space"
 RULES: Final = "volume_rules"
-# the filters that restrict where data may be, as opposed to what a node can run
+# The filters that restrict the location of data, as opposed to a node's ability to run a workload.
 _RULES: Final = ("taints", "selector", "node_affinity", "locality")
 # Instability costs a node more than the score's whole range, and less than one violated preference of the spec.
 STABILITY_WEIGHT: Final = 0.7
@@ -114,9 +114,9 @@ def broken_rule(node: Node, namespace: str, users: Iterable[WorkloadRecord]) -> 
 
 
 def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> filters.Check:
-    """A clone gets the data of another volume, so the users of both decide. A node that has the data gains nothing."""
+    """A clone gets its source volume's data, so the users of both decide. A node that has the data is exempt."""
     namespace, volumes = record.metadata.namespace, state.table(PersistentVolume)
-    rules: list[tuple[str, list[WorkloadRecord]]] = []  # the node that is exempt, and the users
+    rules: list[tuple[str, list[WorkloadRecord]]] = []  # (exempt node, workloads that use the volume)
     for _, name in claims(record.metadata.name, record.spec, ordinal):
         clone = volumes.get((namespace, name))
         if clone is not None and not clone.status.node_id and clone.spec.source is not None:
@@ -137,7 +137,7 @@ def _shared_names(record: WorkloadRecord) -> set[str]:
 
 
 def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
-    """The other workloads that must end up on this one's node, through a chain of shared volumes."""
+    """The other workloads that must run on this workload's node, because of a chain of shared volumes."""
     wanted = _shared_names(record)
     if not wanted:
         return []
@@ -155,7 +155,7 @@ def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
 
 
 def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRecord]) -> Callable[[str], float]:
-    """Counts the sharers that a node's attributes exclude, and whether it lacks capacity or ports for all."""
+    """Per node, counts the sharers that its attributes exclude, and a lack of capacity or ports for all of them."""
     kinds = [[part for each in filters.kind_filters(other.spec) for part in each.parts] for other in others]
     everyone = (record, *others)
     asked = resources.total(
