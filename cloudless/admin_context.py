@@ -75,7 +75,7 @@ def open_authority(data_dir: Path, clock: Clock) -> CertificateAuthority:
 
 def known_coordinators(data_dir: Path) -> tuple[str, ...]:
     """The last known mTLS addresses (host:port) of the fabric's coordinators, from the files in this data directory,
-    starting with its own. Unreadable files are ignored."""
+    starting with the directory's owner. Unreadable files are ignored."""
     own = str(_read_json(data_dir / LISTEN_FILE, dict).get("api", ""))
     host, _, port = own.rpartition(":")
     everywhere = _is_wildcard(host)

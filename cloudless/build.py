@@ -43,7 +43,7 @@ def _lines() -> Iterator[str]:
     """The same lines as `_recorded`, computed from the files."""
     above = len(f"{_PACKAGE.parent}/")
     for directory, directories, names in os.walk(str(_PACKAGE), followlinks=True):
-        if directory == str(_PACKAGE) and "testing" in directories:  # a wheel does not have it
+        if directory == str(_PACKAGE) and "testing" in directories:  # wheels do not include `testing`
             directories.remove("testing")
         for name in names:
             if name.endswith(".py"):

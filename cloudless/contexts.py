@@ -76,7 +76,7 @@ class Context:
 
     @property
     def is_from_login(self) -> bool:
-        """Whether `cloudlessctl login` wrote it. The name of a certificate's user has no slash."""
+        """Whether `cloudlessctl login` wrote this context. The name of a certificate's user has no slash."""
         return self.user.startswith("oidc/")
 
     def bearer_token(self) -> str:
@@ -92,7 +92,7 @@ class Context:
         )
 
     def anonymous_credentials(self) -> Credentials:
-        """For a channel that only verifies the coordinator, as a login needs. Raises as `credentials`."""
+        """Credentials that only verify the coordinator, as a login needs. Raises as `credentials`."""
         if not self.bundle.startswith("-----BEGIN ") or not self.bundle.isascii():
             raise _bad(f"context {self.name!r}: its bundle is not in PEM format")
         return Credentials(
@@ -176,8 +176,8 @@ class Contexts:
         return dataclasses.replace(self, current=current, contexts=every)
 
     def add(self, context: Context, *, make_current: bool = False) -> Contexts:
-        """As `merge`, for an imported context. It replaces one of the same name only if user and fabric match, because
-        the old key may have no other copy. Raises AlreadyExists with reason `ContextExists`."""
+        """As `merge`, for an imported context. It replaces a context of the same name only if user and fabric match,
+        because the old key may have no other copy. Raises AlreadyExists with reason `ContextExists`."""
         for known in self.contexts:
             if known.name == context.name and not known.is_replaced_by(context):
                 whose = f"user ({known.user})" if known.user != context.user else "fabric"
@@ -189,7 +189,7 @@ class Contexts:
         return self.merge(context, make_current=make_current)
 
     def name_for(self, context: Context) -> str:
-        """A name that `add` accepts for the context: its own, or its own with the lowest free numeric suffix."""
+        """A name that `add` accepts: the context's own name, with the lowest free numeric suffix if needed."""
         others = {known.name for known in self.contexts if not known.is_replaced_by(context)}
         numbered = (f"{context.name}-{number}" for number in range(2, len(others) + 3))
         return next(name for name in (context.name, *numbered) if name not in others)

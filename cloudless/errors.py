@@ -31,7 +31,7 @@ from typing import ClassVar
 class CloudlessError(Exception):
     """Base of all errors that a user may see.
 
-    `message` names the cause; `remedy`, where there is one, the next step; `reason` the case for programs.
+    `message` names the cause, and the optional `remedy` the next step. `reason` identifies the case for programs.
     """
 
     code: ClassVar[str] = "internal"

@@ -18,7 +18,7 @@ _NETWORK_FILE_SYSTEMS: Final = frozenset(
 
 @cache
 def machine_id() -> str:
-    """Names the running kernel, so that all containers of a host agree. It changes at a reboot."""
+    """Identifies the running kernel, so all containers of a host get the same id. The id changes at a reboot."""
     try:
         source = Path("/proc/sys/kernel/random/boot_id").read_bytes()
     except OSError:

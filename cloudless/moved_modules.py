@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
     from types import ModuleType
 
-# Old and new names below `cloudless`. The entry of a package covers those of its modules that have none.
+# Old and new names below `cloudless`. The entry of a package covers its unlisted modules.
 MOVED: dict[str, str] = {
     "backup": "backups.file_format",
     "clock": "aio.clock",
@@ -166,10 +166,10 @@ class _Finder:
     def exec_module(self, module: ModuleType) -> None:
         from importlib import import_module
 
-        # The import system returns what it finds here afterwards, not the placeholder that it made.
+        # The import system returns this `sys.modules` entry, not the placeholder that it made.
         sys.modules[module.__name__] = import_module(str(new_name(module.__name__)))
 
 
 def install() -> None:
-    # First, or the modules of a moved package would be found in its new directory and run a second time.
+    # Must come first. Otherwise a moved package's modules would be found in its new directory and run a second time.
     sys.meta_path.insert(0, _Finder())

@@ -21,11 +21,11 @@ _GATHER_S: Final = 0.1
 
 
 def open_pipe(memory: Path) -> int:
-    """Opens it read-write, so that its contents survive while either process is down. Raises OSError."""
+    """Opens the pipe read-write, so that its contents survive while either process is down. Raises OSError."""
     with contextlib.suppress(FileExistsError):
         os.mkfifo(memory / _PIPE, 0o600)
     pipe = os.open(memory / _PIPE, os.O_RDWR | os.O_NONBLOCK)
-    with contextlib.suppress(OSError):  # the user has too many pipes
+    with contextlib.suppress(OSError):  # fails if the user has too many pipes
         fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
     return pipe
 

@@ -14,8 +14,8 @@ from cloudless.agent.ingress.routes import Route
 UNUSED: Final = "127.0.0.1:1"  # the address of a spare server, which is disabled
 FAILURES_MAX: Final = 10  # wrong passwords from one address in 10 s
 _CREDENTIALS_BYTES_MAX: Final = 1024
-# Keeping a copy of each request for a retry costs a tenth of the proxy's CPU time. It matters when a replica closes an
-# idle connection just as that is reused, and a busy route's connections are seldom idle for so long.
+# Keeping a copy of each request for a retry costs a tenth of the proxy's CPU time. The copy is needed if a replica
+# closes an idle connection during its reuse, which is rare on a busy route.
 _BUSY_PER_S: Final = 1000
 _NETWORKS_PER_LINE: Final = 32
 
@@ -31,7 +31,7 @@ def slots_for(endpoints: Endpoints) -> int:
 
 
 def lines(route: Route, endpoints: Endpoints, *, https_port: int, filters: bool) -> Iterator[str]:
-    """`https_port`: where clients reach HTTPS; 0: nowhere. `filters`: this HAProxy has Lua filters."""
+    """`https_port`: the public HTTPS port; 0: none. `filters`: this HAProxy has Lua filters."""
     if route.closed:
         yield "http-request deny deny_status 503"
         return

@@ -1,7 +1,7 @@
 """Writes the files of one HAProxy configuration. Pure.
 
-User input is never parsed as syntax. Paths and user names are hexadecimal keys of maps, other free text is escaped byte
-by byte (`backends.word`), and `routes` has limited the rest to letters, digits and a few harmless signs.
+User input is never parsed as syntax. Paths and user names are hexadecimal map keys. Other free text is escaped byte
+by byte (`backends.word`). `routes` has limited the rest to letters, digits and a few harmless signs.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ MAIN_FILE: Final = "haproxy.cfg"
 ADMIN_SOCKET: Final = "admin.sock"
 DIRECTORY_VARIABLE: Final = "GENERATION"
 LOG_VARIABLE: Final = "ACCESS_LOG_FD"
-# No header and no query, which may hold credentials. The time comes first, and the path last.
+# Omits headers and the query, which may hold credentials. The time comes first, and the path last.
 _LOG_FORMAT: Final = "%ci %b %f %[var(txn.host)] %ST %B %Ta %ts %si:%sp %HM %HPO"
 _RESET_FILTER: Final = "filter lua.reset_cut"
 
@@ -44,7 +44,7 @@ class Setup:
     @property
     def resets_cut_streams(self) -> bool:
         """Whether HAProxy itself resets an HTTP/2 stream whose response was cut off. Its commit b70921f2c does that
-        from 3.2 on. Of the releases with a backport, only one that was tested counts."""
+        from 3.2 on. Backports count only for tested releases."""
         return self.version >= (3, 2) or (3, 0, 11) <= self.version < (3, 1)
 
 
@@ -92,8 +92,8 @@ def _section(title: str, lines: Iterable[str]) -> str:
 
 
 def _global(setup: Setup, lua: Iterable[str]) -> Iterator[str]:
-    yield "expose-experimental-directives"  # normalize-uri
-    yield "noreuseport"  # or a port that another HAProxy has would be shared with it
+    yield "expose-experimental-directives"  # needed for normalize-uri
+    yield "noreuseport"  # avoids sharing a port with another HAProxy
     yield f"maxconn {setup.connections_max}"
     yield f'stats socket "unix@${{{DIRECTORY_VARIABLE}}}/{ADMIN_SOCKET}" mode 600 level admin expose-fd listeners'
     yield "stats timeout 5m"
@@ -110,14 +110,14 @@ def _defaults(setup: Setup, longest_timeout_ms: int) -> Iterator[str]:
     yield "mode http"
     yield "balance roundrobin"
     yield "http-reuse safe"
-    # Together, these outlast a restart of the agent, during which the overlay drops packets.
+    # The timeout and retries together outlast an agent restart, during which the overlay drops packets.
     yield "timeout connect 5s"
     yield "retries 8"
     yield "retry-on conn-failure empty-response"
     yield "option redispatch 1"
     yield "timeout http-request 30s"
     yield "timeout http-keep-alive 75s"
-    yield f"timeout client {longest_timeout_ms}ms"  # it cannot be set for each route
+    yield f"timeout client {longest_timeout_ms}ms"  # HAProxy cannot set this per route
     yield f"timeout server {longest_timeout_ms}ms"
     yield "timeout client-fin 30s"
     yield "timeout tunnel 1h"
@@ -150,14 +150,14 @@ def _frontends(routing: Routing, setup: Setup, *, limits: bool, resets: bool) ->
         yield _section(f"frontend {scheme}", lines)
         server = f"server next unix@{handover if setup.user is None else f'/{handover.name}'} send-proxy-v2"
         for name, protocol in ((scheme, ""), (f"{scheme}-h2", " proto h2")):
-            silent = "http-request set-log-level silent"  # the new process logs it
+            silent = "http-request set-log-level silent"  # the new process logs the request
             reset = [_RESET_FILTER] if detour and not protocol else []
             yield _section(f"backend handover-{name}", [silent, *reset, "http-reuse never", server + protocol])
 
 
 def _certificates(certificates: Iterable[Certificate], http2_hosts: Collection[str] | None) -> dict[str, str]:
-    """Each is presented only for its hosts, whatever it names. The first line is the default.
-    `http2_hosts`: those of the routes that need HTTP/2; None: all hosts offer it."""
+    """Each certificate is presented only for its `hosts`, regardless of its own names. The first line is the default.
+    `http2_hosts`: the hosts whose routes need HTTP/2; None: all hosts offer HTTP/2."""
     found, lines = {}, []
     for number, certificate in enumerate(certificates):
         found[f"{number}.pem"] = certificate.pem

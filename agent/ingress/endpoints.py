@@ -14,7 +14,7 @@ from cloudless.agent.ingress.routes import Route
 from cloudless.core.service import CatalogueService, ServiceEndpoint, SessionAffinity
 from cloudless.resources.ingress.matching import port_index
 
-_WEIGHT_MAX: Final = 256  # HAProxy's
+_WEIGHT_MAX: Final = 256  # HAProxy's limit
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """The frontends of the proxy: normalisation, routing and forwarded headers. Pure.
 
-A request is routed by two map lookups, whatever the number of routes. The first gives the number of its host. The
-second finds the longest key that begins `NUMBER:PATH.`, with the decoded path in hexadecimal.
+A request is routed by two map lookups, whatever the number of routes. The first gives the number of the request's host.
+The second finds the longest key that begins `NUMBER:PATH.`, with the decoded path in hexadecimal.
 """
 
 from __future__ import annotations
@@ -65,12 +65,12 @@ def _entries(route: Route, guarded: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def rules(scheme: str, *, port: int, challenges: bool, detour: bool) -> Iterator[str]:
-    """The lines of a frontend. `port`: where clients reach it. `detour`: HTTP/2 requests other than gRPC enter a second
+    """The lines of a frontend. `port`: its public port. `detour`: HTTP/2 requests other than gRPC enter a second
     time, through the backend for the handover."""
     grpc = "{ req.hdr(content-type) -m beg application/grpc }"
     if detour:
         yield f"http-request set-var(txn.handover) bool(true) if {{ fc_http_major 2 }} !{grpc}"
-    # After a reload, the old process passes what still arrives on its connections to the new one.
+    # After a reload, the old process forwards later requests on its connections to the new process.
     yield "http-request set-var(txn.handover) bool(true) if { stopping }"
     yield "http-request allow if { var(txn.handover) -m found }"
     yield from _no_tunnels()
@@ -103,15 +103,15 @@ def _host() -> Iterator[str]:
 
 
 def _path() -> Iterator[str]:
-    """The replica gets the normalised path, so that it serves what was matched. These are the last rules, and a plain
-    path leaves them early."""
+    """The replica gets the normalised path, so it serves the path that was matched. These are the last rules, and a
+    plain path leaves them early."""
     lookup = "var(txn.site),concat(,txn.path,.),map_beg(paths.map)"
     yield "http-request set-var(txn.path) path,hex"
     yield f"http-request set-var(txn.route) {lookup}"
     yield r"http-request allow unless { path -m reg '[%;\\#]|/[./]' }"
     yield "http-request unset-var(txn.route)"
     yield "http-request deny deny_status 400 if { path -m sub %00 '#' }"
-    yield "http-request set-var(txn.query) query"  # which the normalisers would change too
+    yield "http-request set-var(txn.query) query"  # saved, as the normalisers would change it too
     yield "http-request set-pathq %[path]"
     for step in ("percent-decode-unreserved strict", "path-merge-slashes", "path-strip-dot", "path-strip-dotdot full"):
         yield f"http-request normalize-uri {step}"
@@ -132,7 +132,7 @@ def _quoted(expression: str) -> str:
 
 def _forwarded(scheme: str, port: int) -> Iterator[str]:
     """This is the edge proxy, so a client's own forwarding headers are removed, also in their CGI spelling."""
-    yield "http-request set-var(txn.client) src,lower"  # as text, which is costly to make
+    yield "http-request set-var(txn.client) src,lower"  # converted to text once, because that is costly
     yield "http-request del-header x-forwarded -m beg"
     yield "http-request del-header x_forwarded -m beg"
     yield "http-request del-header x_real -m beg"

@@ -1,4 +1,4 @@
-"""The addresses at which the proxy listens, and at which clients reach it."""
+"""The proxy's listening addresses and its public addresses."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ async def read(directory: Path, asked: AccessLogOpen) -> AsyncGenerator[bytes, N
 
 
 class _Cursor:
-    """Goes through the rotated file, then the current one, then each of its successors."""
+    """Reads the rotated log file, then the current file, then each later file."""
 
     def __init__(self, directory: Path) -> None:
         self._paths = directory / ROTATED_FILE, directory / FILE
@@ -55,7 +55,7 @@ class _Cursor:
     def piece(self) -> bytes:
         """The next whole lines; empty at the end. Blocks."""
         while True:
-            following = self._following()  # first, so that nothing is appended between the last read and the switch
+            following = self._following()  # looked up first, so that the last read misses no appended line
             data = b"" if self._file is None else self._file.read(_PIECE_BYTES)
             if data:
                 whole, newline, self._rest = (self._rest + data).rpartition(b"\n")

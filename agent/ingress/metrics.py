@@ -1,4 +1,4 @@
-"""Metrics by route, from HAProxy's counters. Those start at zero with each reload, so earlier ones are added here."""
+"""Metrics by route, from HAProxy's counters. A reload resets the counters, so their earlier values are added here."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ class RouteMetrics:
     """A collector for the agent's registry. Event loop only."""
 
     def __init__(self) -> None:
-        self._labels: dict[str, tuple[str, ...]] = {UNROUTED: _NO_ROUTE}  # by backend of the running process
-        self._earlier: dict[tuple[str, ...], Tally[str]] = {}  # of replaced processes
+        self._labels: dict[str, tuple[str, ...]] = {UNROUTED: _NO_ROUTE}  # by backend name in the running process
+        self._earlier: dict[tuple[str, ...], Tally[str]] = {}  # the totals of replaced processes
         self._current: dict[tuple[str, ...], Tally[str]] = {}
 
     def read(self, answer: str) -> None:
@@ -46,7 +46,7 @@ class RouteMetrics:
         for row in rows(answer, ("pxname", *_COUNTERS, *_GAUGES)):
             if labels := self._labels.get(row.pop("pxname")):
                 values, seen = {column: int(value or 0) for column, value in row.items()}, found[labels]
-                # An Exact and a Prefix route may have one path.
+                # An Exact and a Prefix route may share a path.
                 highest = {column: max(seen[column], values[column]) for column in ("act", "rtime")}
                 seen.update(values)
                 dict.update(seen, highest)

@@ -33,14 +33,14 @@ log = structlog.get_logger(__name__)
 _POLL_INTERVAL_S: Final = 0.5
 _RETRY_DELAY_S_MIN: Final = 0.5
 _PAUSE_S_MAX: Final = 0.3
-_REJECTIONS_MAX: Final = 1000  # of a report
+_REJECTIONS_MAX: Final = 1000  # per report
 _STEERED_FILE: Final = "steered"  # in memory: the catalog revision of the proxy's endpoints
 _network: Final = functools.cache(IPv4Network)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeContext:
-    """`services`: as this node sees them. `meshed`: whether it reaches other nodes' replicas."""
+    """`services`: this node's view of the services. `meshed`: whether this node reaches other nodes' replicas."""
 
     node_id: str
     fabric: str
@@ -50,7 +50,7 @@ class NodeContext:
 
 
 class IngressNode:
-    """Event loop only. `on_report` gets each report that differs from the last."""
+    """Event loop only. `on_report` gets each changed report."""
 
     def __init__(
         self, settings: IngressConfig, directory: Path, context: NodeContext, on_report: Callable[[IngressReport], None]
@@ -70,7 +70,7 @@ class IngressNode:
         self._needs_load.set()
 
     async def run(self) -> None:
-        """Returns when a table has switched the proxy off, and it is removed. Cancellation leaves it running."""
+        """Returns after removing the proxy when a route table disables it. Cancellation leaves the proxy running."""
         places = (memory.find(self._directory), self._directory)
         kept = await asyncio.to_thread(tables.load, *places, fabric=self._context.fabric)
         self._table = self._table or kept
@@ -108,7 +108,7 @@ class IngressNode:
                 self._failed(error)
                 backoff.fail()
             self._report()
-            if self._table is not table:  # a burst of changes: let more of them gather
+            if self._table is not table:  # batches a burst of changes
                 await asyncio.sleep(min(time.monotonic() - began_s, _PAUSE_S_MAX))
 
     async def _load(self, table: IngressTable, *, keep: bool) -> None:
@@ -154,9 +154,9 @@ class IngressNode:
                 generation, endpoints = self.proxy.generation, self._endpoints(self.proxy.serving)
                 if not await self.proxy.steer(endpoints) and generation is self.proxy.generation:
                     self._force_reload = True
-                    if not self._failure[0]:  # else a retry is due
+                    if not self._failure[0]:  # otherwise a retry is already due
                         self._needs_load.set()
-            except (CloudlessError, OSError):  # it has exited, or is being replaced
+            except (CloudlessError, OSError):  # the proxy has exited, or is being replaced
                 await asyncio.sleep(_RETRY_DELAY_S_MIN)
                 self._needs_steering.set()
                 continue
@@ -185,7 +185,7 @@ class IngressNode:
         context = self._context
         if not context.catalogue.admits_process(endpoint, port):
             return f"a network policy closes port {port} to the proxy: allow the port with a rule that has no peers"
-        if not endpoint.replica_id and self._is_inside(endpoint.address):  # it could be another namespace's
+        if not endpoint.replica_id and self._is_inside(endpoint.address):  # may belong to another namespace
             return f"the external address {endpoint.address} is in the fabric's own networks: select replicas instead"
         if not context.meshed and endpoint.node_id not in ("", context.node_id):
             return "this node has no overlay network to reach other nodes: it needs root, containerd and mesh.listen"

@@ -18,15 +18,15 @@ _APACHE: Final = re.compile(r"\$apr1\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}|\{SH
 # HAProxy hashes once for each user whenever it loads a configuration.
 _WORK_MAX: Final = 2**12
 _LIST_WORK_MAX: Final = 2**15
-_NAMESPACE_WORK_MAX: Final = 2**17  # a load that takes too long fails for all namespaces
+_NAMESPACE_WORK_MAX: Final = 2**17  # a slow configuration load fails for all namespaces
 _ROUNDS_PER_ITERATION: Final = 50
 _ROUNDS_DEFAULT: Final = 5_000
 
 
 @dataclass(frozen=True, slots=True)
 class Users:
-    """The (name, hash) pairs that crypt(3) checks, and those in Apache's own formats. `problem`: why some were omitted.
-    Without any user, all requests are denied."""
+    """The (name, hash) pairs that crypt(3) checks, and the pairs in Apache's own formats. `problem`: why some were
+    omitted. Without any user, all requests are denied."""
 
     crypt: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     apache: tuple[tuple[str, str], ...] = field(default=(), repr=False)

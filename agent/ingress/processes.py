@@ -1,8 +1,8 @@
 """Starts, finds and stops the HAProxy processes of one directory, and talks to them.
 
-Each configuration is a generation: a numbered directory, and a daemon that is no child of the agent. It binds its
-ports or inherits them from the previous generation, reads its files, and drops its privileges. The previous one then
-accepts nothing more, and exits when its last connection closes.
+Each configuration is a generation: a numbered directory, and a daemon that is not a child of the agent. It binds its
+ports or inherits them from the previous generation, reads its files, and drops its privileges. The previous generation
+then stops accepting, and exits when its last connection closes.
 """
 
 from __future__ import annotations
@@ -74,8 +74,8 @@ def check(haproxy: Program, directory: Path) -> str:
 
 
 def launch(haproxy: Program, directory: Path, *, replaces: Generation | None, log: int) -> str:
-    """Starts a generation, and returns why that failed; the running one is then unaffected. `log`: the descriptor of
-    the access log. Blocks."""
+    """Starts a generation, and returns the failure, if any. A failure does not affect the running generation. `log`:
+    the descriptor of the access log. Blocks."""
     argv = [haproxy.path, "-D", "-f", str(directory / MAIN_FILE), "-p", "pid"]
     if replaces is not None:
         argv += ["-x", str(replaces.directory / ADMIN_SOCKET)]
@@ -85,7 +85,7 @@ def launch(haproxy: Program, directory: Path, *, replaces: Generation | None, lo
 
 
 def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
-    # To a file, and in its own session: a launch must finish also if the agent is killed meanwhile.
+    # The launch must survive a killed agent, so it writes to a file and has its own session.
     with (directory / "output").open("w+b") as output:
         try:
             status = subprocess.run(
@@ -125,7 +125,7 @@ def running(root: Path) -> list[int]:
 
 
 def stop(pids: Iterable[int]) -> None:
-    """Returns when they have exited. Blocks."""
+    """Returns when the processes have exited. Blocks."""
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             handle = linux.open_process(pid)
@@ -160,7 +160,7 @@ async def ask(directory: Path, commands: Sequence[str]) -> str:
 
 
 class Predecessor:
-    """A connection to a process that is about to be replaced. It keeps the process alive until it is closed."""
+    """A connection to a process that is about to be replaced. The process stays alive until this is closed."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -179,7 +179,7 @@ class Predecessor:
     async def last_answer(self, command: str) -> str:
         """Waits until the process has handed all new requests to its successor. Raises OSError."""
         async with asyncio.timeout(_TIMEOUT_S):
-            while "Stopping: 1" not in await self._ask("show info"):  # noqa: ASYNC110 (it has no other way to tell)
+            while "Stopping: 1" not in await self._ask("show info"):  # noqa: ASYNC110 (HAProxy can only be polled)
                 await asyncio.sleep(_POLL_S)
         return await self._ask(command)
 

@@ -31,8 +31,8 @@ from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)
 
-PROCESSES_MAX: Final = 32  # the running one, and replaced ones that still have connections
-_NOTE_FILE: Final = "note.json"  # of a generation: its ports, and the digest of its files without endpoints
+PROCESSES_MAX: Final = 32  # the current process, plus replaced processes that still have connections
+_NOTE_FILE: Final = "note.json"  # holds a generation's ports, and the digest of its files without endpoints
 _NOTE_VERSION: Final = 1
 _CONNECTIONS_MAX: Final = 20_000
 _SPARE_FILES: Final = 500
@@ -50,11 +50,11 @@ def remove(directory: Path) -> None:
 
 
 class Proxy:
-    """Event loop only. `steer` may be called during a `load`; calls of each must not overlap."""
+    """Event loop only. `steer` may be called during a `load`; neither may overlap with itself."""
 
     def __init__(self, settings: IngressConfig, directory: Path) -> None:
         self.listeners: Mapping[str, Listener] = {}  # by scheme
-        self.serving = Routing()  # `rejected` includes what HAProxy refused
+        self.serving = Routing()  # `rejected` includes the items that HAProxy refused
         self.generation: Generation | None = None
         self.metrics = metrics.RouteMetrics()
         self._settings = settings
@@ -86,8 +86,8 @@ class Proxy:
         return True
 
     async def load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, force: bool = False) -> None:
-        """Returns when the proxy serves these routes, except those that HAProxy refuses. A process that has them
-        already is kept, unless `force`. Raises FailedPrecondition and OSError; the previous routes are then still
+        """Returns when the proxy serves these routes, except those that HAProxy refuses. Without `force`, a process
+        that already has these routes is kept. Raises FailedPrecondition and OSError; the previous routes are then still
         served."""
         await self.exited()
         self._loading = True
@@ -197,11 +197,11 @@ class Proxy:
         *,
         force: bool,
     ) -> str:
-        """Returns why it failed."""
+        """Returns the reason for a failure."""
         began_s, root, old = time.monotonic(), setup.jail.parent, self.generation
         digest = await asyncio.to_thread(_digest, routing, setup)
         if old is not None and digest == self._digest and not force:
-            if not self._backends:  # adopted
+            if not self._backends:  # the process was adopted
                 self._record_serving(routing, setup, {})
             self.serving = routing
             return ""

@@ -27,13 +27,13 @@ _TOKEN: Final = re.compile(r"[A-Za-z0-9_.-]{1,512}")
 _PEM: Final = r"-----BEGIN ({kind})-----\s[A-Za-z0-9+/=\s]+-----END \1-----"
 _CERTIFICATE: Final = re.compile(_PEM.format(kind="CERTIFICATE"))
 _KEY: Final = re.compile(_PEM.format(kind="(?:RSA |EC )?PRIVATE KEY"))
-_TIMEOUT_MS_MAX: Final = 2**31 - 1  # HAProxy's
+_TIMEOUT_MS_MAX: Final = 2**31 - 1  # HAProxy's limit
 _BODY_BYTES_MAX: Final = 2**62
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """As `IngressRoute`. `users`: None: no authentication."""
+    """Mirrors `IngressRoute`. `users` is None if the route has no authentication."""
 
     id: str
     namespace: str
@@ -73,7 +73,7 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class Routing:
-    """What the proxy serves. `challenges`: key authorizations by token. `rejected`: by id of route or certificate."""
+    """The served state. `challenges`: key authorizations by token. `rejected`: by route or certificate id."""
 
     routes: tuple[Route, ...] = ()
     certificates: tuple[Certificate, ...] = ()

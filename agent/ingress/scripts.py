@@ -1,4 +1,4 @@
-"""Lua for what HAProxy lacks. A script is loaded only if it is needed, and contains no user input."""
+"""Lua scripts for features that HAProxy lacks. A script is loaded only if it is needed, and contains no user input."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ core.register_filter("body_limit", Limit, function(limit, arguments)
 end)
 """
 
-# Where HAProxy would end an unfinished HTTP/2 response as if it were complete, this gives it a second response with a
-# status that it cannot encode, and it resets the stream. A client that was told a length checks that itself.
-# Each call into Lua is costly, so a stream has only the callbacks that it needs: false hides the class's.
+# HAProxy would end an unfinished HTTP/2 response as if it were complete. This script adds a second response with an
+# unencodable status, so HAProxy resets the stream. A client that knows the length detects the cut itself. Calls into
+# Lua are costly, so each stream disables the class's unneeded callbacks by setting them to false.
 RESET_CUT: Final = """
 local Reset = {id = "reset cut responses", flags = filter.FLT_CFG_FL_HTX}
 Reset.__index = Reset

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 
 def commands(backend: str, servers: Sequence[Mapping[str, str]], weights: Mapping[str, int]) -> tuple[list[str], bool]:
-    """`servers`: the backend's rows of `show stat`. Also returns whether they suffice; if not, a reload must follow.
+    """`servers`: the backend's rows of `show stat`. Also returns False if a reload must follow the commands.
 
     A server that still has requests keeps its address: their connections would be reused for the new one.
     """

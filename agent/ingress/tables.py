@@ -1,7 +1,7 @@
 """Keeps a node's route table, for an agent that starts while no coordinator is reachable.
 
 Keys and password hashes stay in memory (tmpfs), like the secrets of replicas. The copy on disk has only the routes:
-after a reboot, those serve plain HTTP, and routes with a password answer 503, until a coordinator sends the rest.
+after a reboot, routes serve plain HTTP (503 if they have a password) until a coordinator sends the rest.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ def parse_subnet(text: str) -> IPv4Network:
 
 
 def mesh_link(bridge: str) -> str:
-    """The name of the overlay device, derived from that of the agent's bridge."""
+    """The name of the overlay device, derived from the name of the agent's bridge."""
     name = f"{bridge}-m"
     return name if len(name) <= _LINK_NAME_MAX else "cm" + hashlib.sha256(bridge.encode()).hexdigest()[:12]
 
@@ -71,7 +71,7 @@ def choose(network: IPv4Network, replica_id: str, *, taken: Collection[IPv4Addre
 
 class AddressAllocator:
     """The addresses in use. Not persisted: `restore` rebuilds it from the running replicas. New addresses come from
-    `network`; existing ones are kept when that changes."""
+    `network`; existing addresses survive a change of `network`."""
 
     def __init__(self, network: IPv4Network | None) -> None:
         self.network = network  # None: this node has no subnet yet

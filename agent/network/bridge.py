@@ -63,7 +63,7 @@ _MTU = 1500
 _INNER = "eth0"
 _HARDWARE_PREFIX = b"\x02\xc1"  # locally administered
 _BRIDGE_NAME_MAX = 15
-# Few, because the kernel creates network namespaces one at a time.
+# A small pool, because the kernel creates network namespaces one at a time.
 _THREADS = 4
 _RETRY_DELAY_S = 5.0
 _TABLES_RETRY_S = 10.0
@@ -81,9 +81,9 @@ class ReplicaNetworks:
         subnets: Subnets | None = None,
         isolation: Isolation | None = None,
     ) -> None:
-        """`directory` holds the namespace files. Addresses come from `subnets`, or from `subnet` if that is not given.
-        `isolation` is kept informed of the local replicas; if None, they are isolated without knowledge of other nodes.
-        Raises InvalidArgument for a bad bridge or subnet."""
+        """`directory` holds the namespace files. Addresses come from `subnets`, or from `subnet` if `subnets` is not
+        given. `isolation` is kept informed of the local replicas; if None, they are isolated without knowledge of other
+        nodes. Raises InvalidArgument for a bad bridge or subnet."""
         if not 0 < len(bridge) <= _BRIDGE_NAME_MAX or not all(char.isalnum() or char in "._-" for char in bridge):
             raise InvalidArgument(
                 f"runtime.bridge: {bridge!r} is not a link name of at most {_BRIDGE_NAME_MAX} characters",
@@ -257,7 +257,7 @@ class ReplicaNetworks:
         followers, self._followers = self._followers, []
         await cancel_all(followers)
 
-    # the subnets may change while replicas run, which keep their addresses
+    # The subnets may change while replicas run. Running replicas keep their addresses.
 
     def _in_use(self) -> frozenset[IPv4Network]:
         return frozenset(self._subnets.of(address) for address in self._allocator.in_use())
@@ -294,7 +294,7 @@ class ReplicaNetworks:
 
     async def _keep_tables(self) -> None:
         """Restores the tables when another program removes them (`nft flush ruleset`), and the firewall exceptions when
-        one starts to drop forwarded traffic."""
+        a firewall starts to drop forwarded traffic."""
         async with contextlib.aclosing(netfilter.changes()) as events:
             async for _ in events:
                 failed = False
@@ -333,7 +333,7 @@ class ReplicaNetworks:
                 for gateway in wanted:
                     kernel.add_address(link.index, gateway)
                 for left in set(kernel.addresses(link.index, version=version)) - wanted:
-                    if version == 4 or not left.ip.is_link_local:  # of a subnet that no replica has any more
+                    if version == 4 or not left.ip.is_link_local:  # its subnet has no replicas left
                         kernel.delete_address(link.index, left)
         self._set("ipv4", "route_localnet", "1")
         self._set("ipv4", "forwarding", "1")

@@ -42,15 +42,15 @@ class CatalogueCache:
         self.nodes: dict[str, CatalogueNode] = {}  # by id
         self.policies: dict[tuple[str, str], NetworkPolicy] = {}
         self.isolated = False  # whether the coordinators send `nodes`; older versions do not
-        self.network = ""  # the virtual IP range; empty until a coordinator has sent it
+        self.network = ""  # the virtual IP range; empty until a coordinator has sent the range
         self.revision = 0
         self.changed = asyncio.Event()
         self.followers: list[Callable[[], None]] = []  # called with each change
-        self.told = False  # whether a coordinator has sent it since the agent started
+        self.told = False  # whether a coordinator has sent the catalog since the agent started
         self._path = path
         self._fabric = fabric
         self._unsaved = asyncio.Event()
-        self._urgent = asyncio.Event()  # a policy changed, which a reboot must not undo
+        self._urgent = asyncio.Event()  # set when a policy changes; a reboot must not undo that change
 
     def announce(self) -> None:
         """Signals a change of the catalog, or of the node's view of it."""
@@ -152,8 +152,8 @@ class CatalogueCache:
 
 
 def _sanitized_service(service: CatalogueService) -> CatalogueService:
-    """The service without invalid addresses and namespaces. The coordinators validate them too, but here they become
-    firewall rules."""
+    """The service without invalid addresses and namespaces. The coordinators validate them too, but here these values
+    become firewall rules."""
     if any(port.node_address and parse_address(port.node_address) is None for port in service.ports):
         closed = (dataclasses.replace(port, node_port=0) if port.node_address else port for port in service.ports)
         service = dataclasses.replace(service, ports=tuple(closed), bound_node_ports=())

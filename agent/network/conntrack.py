@@ -47,9 +47,9 @@ class Flow:
 
 
 def unanswered(network: IPv4Network, ipv6: Embedding | None = None) -> dict[bytes, tuple[str, int]]:
-    """The unanswered TCP connections to addresses in `network`: each one's translated destination, by the key that
-    `forget` takes. `ipv6` is None if this node has no IPv6. Blocks while the kernel dumps its table, which it does not
-    filter before Linux 5.18. Raises OSError."""
+    """The unanswered TCP connections to addresses in `network`: their translated destinations, keyed as for `forget`.
+    `ipv6` is None if this node has no IPv6. Blocks while the kernel dumps its table, unfiltered before Linux 5.18.
+    Raises OSError."""
     found = {}
     with netfilter.open_socket() as kernel:
         wanted = struct.pack("=HHI", 8, _STATUS, 0) + struct.pack("=HH", 8, _STATUS_MASK) + _SEEN_REPLY

@@ -49,7 +49,7 @@ async def watch(isolation: Isolation, tell: Callable[[EgressDenial], None]) -> N
 def more(known: Mapping[Denial, int], found: Mapping[Denial, int]) -> int:
     """The number of packets denied between two readings."""
     grown = ((times, known.get(denial, 0)) for denial, times in found.items())
-    return sum(times - before if times >= before else times for times, before in grown)  # lower: the counter was reset
+    return sum(times - before if times >= before else times for times, before in grown)  # a lower count means a reset
 
 
 def fresh(known: Mapping[Denial, int], found: Mapping[Denial, int]) -> Mapping[str, list[str]]:

@@ -2,7 +2,7 @@
 
 An nftables table filters the connections that a replica opens to other machines and to this host, after virtual IPs and
 host ports are translated. `isolation` filters traffic to replicas and prevents source address spoofing. DNS always
-works, because this host's resolver is open to its replicas; so is its S3 gateway, which requires an access key. For a
+works, because this host's resolver is open to its replicas. So is its S3 gateway, which needs an access key. For a
 rule that allows a name, a set holds the addresses that the workload's replicas resolved for it.
 
 The kernel records denied connections in a set that `denied` reads.
@@ -43,9 +43,8 @@ def leaving(
     s3: Collection[tuple[str, int]] = (),
 ) -> Table:
     """The egress table. `held`: the rules of each restricted replica, by address; others are unrestricted. `inside`:
-    the fabric's networks; while these are unknown (empty), packets that may be meant for them are dropped, so that a
-    retry can succeed. `named`: the addresses of each rule's `host`. `s3`: address and port of this node's S3
-    gateway."""
+    the fabric's networks; empty if unknown. Packets that may be for the fabric are then dropped, so that a retry can
+    succeed. `named`: the addresses of each rule's `host`. `s3`: address and port of this node's S3 gateway."""
     here, ip, kind = f'"{bridge}"', family.name, family.address_type
     fabric = ", ".join(map(family.address, inside))
     chains = {

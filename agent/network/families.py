@@ -1,7 +1,7 @@
 """Describes IPv4 and IPv6 in nftables syntax.
 
 Each table of the agent exists once per address family of the node, with the same rules. A fabric address in one family
-is derived from that in the other (`core.overlay.embedded`).
+is derived from its counterpart in the other (`core.overlay.embedded`).
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ IPV4: Final = Family("ip", "ipv4_addr", "icmp", 1, "127.0.0.0/8")
 
 
 def families(embedding: Embedding | None) -> tuple[Family, ...]:
-    """`embedding`: None where this node has no IPv6."""
+    """`embedding` is None if this node has no IPv6."""
     if embedding is None:
         return (IPV4,)
     return IPV4, Family("ip6", "ipv6_addr", "icmpv6", 58, "::1", embedding)

@@ -9,7 +9,7 @@ them (`allowFrom`). Two nftables tables enforce this, both named after the agent
 
 A node knows the namespace of its own replicas immediately, and learns the others from the service catalog. Packets of
 unknown addresses are dropped silently, so a connection that is merely early succeeds on retry. Both nodes check a
-connection between nodes, so stale information on one of them grants no access.
+connection between nodes, so stale information on one node grants no access.
 
 Established connections survive any change. Traffic from the host to its own replicas is not filtered.
 """
@@ -196,7 +196,7 @@ class Isolation:
     def __init__(
         self, bridge: str, ipv6: Embedding | None = None, *, restrictions: Callable[[], Policies] = Policies
     ) -> None:
-        """`ipv6`: None where this node has none. `restrictions` is read at each write, so that a new replica's first
+        """`ipv6` is None without IPv6. `restrictions` is read at each write, so that a new replica's first
         table has the policies that arrived before its assignment."""
         self._restrictions = restrictions
         self.bridge = bridge

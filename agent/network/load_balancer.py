@@ -25,7 +25,7 @@ from cloudless.agent.network.conntrack import Address, End, Flow
 from cloudless.agent.network.families import IPV4, Family, remove_tables
 from cloudless.core.service import WILDCARDS
 
-# The same in all tables, so that a client keeps its replica when the table is rewritten.
+# All tables use this seed, so that a client keeps its replica when the table is rewritten.
 _HASH_SEED: Final = "0xc10d1e55"
 
 
@@ -40,8 +40,8 @@ def stale_flows(
     *,
     is_own: Callable[[Address], bool],
 ) -> Callable[[Flow], bool]:
-    """A predicate for stale UDP flows to a virtual IP or node port: those whose destination is not a current backend.
-    `before`: the previous backends. `is_own`: whether this host has an address."""
+    """A predicate for UDP flows to a virtual IP or node port whose destination is no longer a backend. `before`: the
+    previous backends. `is_own`: whether this host has an address."""
     leads: dict[End, frozenset[IPv4Address]] = {
         (IPv4Address(address), port): frozenset(IPv4Address(target) for target, _ in each.targets)
         for (address, _, port), each in of_datagrams(backends).items()

@@ -1,7 +1,7 @@
 """Creates network, IPC, UTS and user namespaces that outlive the agent, each bind-mounted to a file.
 
 The kernel keeps a namespace while it is mounted. A network namespace is created in a thread that exits right
-afterwards, so no other code of the process runs inside it and no fork is needed (gRPC's threads forbid one). A
+afterwards, so no other code of the process runs inside it and no fork is needed (gRPC's threads forbid forking). A
 multithreaded process cannot enter a user namespace, so external programs create user namespaces and the network
 namespaces that they own.
 """
@@ -31,8 +31,8 @@ _MS_BIND = 4096
 
 
 def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc", "uts"] = "net") -> None:
-    """A new namespace of this kind, bound to `path`. An existing one is replaced. It belongs to the user namespace that
-    is bound to `users`, or to the agent's. Raises OSError."""
+    """Binds a new namespace of this kind to `path`, replacing any earlier one. Its owner is the user namespace bound to
+    `users`, or else the agent's user namespace. Raises OSError."""
 
     def make() -> None:
         linux.checked(linux.libc.unshare(_CLONE_FLAGS[kind]), "unshare")
@@ -51,8 +51,8 @@ def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc",
 
 
 def create_users(path: Path, *, first_id: int, count: int) -> None:
-    """A new user namespace, bound to `path`, whose users and groups 0 to `count` - 1 are the host's from `first_id` on.
-    An existing one is replaced. Raises OSError."""
+    """Binds a new user namespace to `path`, replacing any earlier one. Its user and group ids 0 to `count` - 1 map to
+    the host's ids starting at `first_id`. Raises OSError."""
     _prepare(path)
     try:
         with _running("unshare", "--user") as pid:
@@ -73,7 +73,7 @@ def exists(path: Path) -> bool:
 
 
 def inside(path: Path, work: Callable[[], T]) -> T:
-    """Runs `work` in a thread of its own inside the namespace. Raises OSError, or what `work` raises."""
+    """Runs `work` in a thread of its own inside the namespace. Raises OSError, and the errors of `work`."""
 
     def enter() -> T:
         with opened(path) as handle:

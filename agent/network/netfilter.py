@@ -18,7 +18,7 @@ from cloudless.aio.waiting import wait_for_event
 
 _NETLINK_NETFILTER: Final = 12
 _BUFFER: Final = 1 << 16
-_GET_TABLE, _GET_CHAIN, _GET_RULE = 0x0A01, 0x0A04, 0x0A07  # of nf_tables
+_GET_TABLE, _GET_CHAIN, _GET_RULE = 0x0A01, 0x0A04, 0x0A07  # nf_tables message types
 _TABLE_NAME: Final = 1
 _CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_POLICY = 1, 3, 4, 5
 _RULE_TABLE, _RULE_CHAIN, _RULE_HANDLE = 1, 2, 3
@@ -31,7 +31,7 @@ _NAMES: Final = {number: name for name, number in _FAMILIES.items()}
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """A base chain. `table`: with its family."""
+    """A base chain. `table` includes the table's family."""
 
     table: str
     name: str

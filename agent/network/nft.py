@@ -17,7 +17,7 @@ _PROGRAM: Final = "nft"
 _TIMEOUT_S: Final = 20
 _FAILURE_S: Final = 60.0
 # nft allocates about 0.5 MiB for each table on the machine, and starts over whenever another process commits. If glibc
-# returns that memory in between, each attempt faults it in again, and on a busy machine no attempt finishes in time.
+# returns that memory in between, each attempt faults it in again. On a busy machine, no attempt then finishes in time.
 _KEEP_HEAP: Final = {"MALLOC_TRIM_THRESHOLD_": str(2**28), "MALLOC_MMAP_THRESHOLD_": str(2**25)}
 
 

@@ -1,7 +1,7 @@
 """Reserves node ports, which expose services on this node's addresses to clients outside the fabric, and reports them.
 
 As with host ports, a bound socket that never listens holds each port. A program that already uses the port keeps it,
-and a later one finds it in use. While no replica is ready, this socket makes the kernel refuse connections.
+and a later program finds it in use. While no replica is ready, this socket makes the kernel refuse connections.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ class NodePorts:
     def __init__(self) -> None:
         self.name_servers: frozenset[str] = frozenset()
         self._held: dict[Entrance, socket.socket] = {}
-        self._refused: dict[Entrance, str] = {}  # the reason for each
+        self._refused: dict[Entrance, str] = {}  # the reason, by refused port
         self._absent: frozenset[Entrance] = frozenset()
         self._report: NodePortReport | None = None
-        self._reported = asyncio.Event()  # replaced when set
+        self._reported = asyncio.Event()  # replaced each time that it is set
 
     def hold(self, wanted: frozenset[Entrance]) -> frozenset[Entrance]:
         """Reserves these ports and releases all others; returns the reserved ones. A port that is in use is retried on

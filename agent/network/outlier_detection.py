@@ -33,7 +33,7 @@ _FAST_POLL_S: Final = 1.0
 _FAST_PAUSE_FACTOR: Final = 50.0
 _RETRY_S: Final = 300.0  # so that a device without connection tracking does not flood its log
 _PROBE_TIMEOUT_S: Final = 1.0
-_PROBES_MAX: Final = 32  # at a time
+_PROBES_MAX: Final = 32  # concurrent probes
 _REPROBE_S, _REPROBE_S_MAX = 2.0, 60.0
 
 
@@ -102,7 +102,7 @@ class OutlierDetector:
             self.changed()
 
     async def reroute_pending(self) -> None:
-        """Deletes the pending connections to unresponsive endpoints, so that their next packets go to other ones."""
+        """Deletes the pending connections to unresponsive endpoints, so that their next packets go elsewhere."""
         if self.addresses and (known := self.network()):
             try:
                 await asyncio.to_thread(_forget, IPv4Network(known), self.addresses, self.ipv6)

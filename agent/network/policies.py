@@ -4,7 +4,7 @@ The table filters forwarded packets after `isolation`, so it can only restrict f
 ports are translated. Each node checks the egress of its own clients and the ingress of its own servers. Traffic between
 a replica and its own node is not forwarded, so probes and DNS always pass.
 
-The node's replicas are matched by id, which the catalog has before they start. One that the catalog does not list is
+The node's replicas are matched by id, which the catalog has before they start. An unlisted replica is
 blocked in each direction that a policy of its namespace restricts.
 """
 
@@ -189,7 +189,7 @@ class _Compiler:
             yield f"{field} {network}{outside}"
         elif (
             topology.inside
-        ):  # "anywhere" means outside the fabric, which includes all that enters through a node's port
+        ):  # "anywhere" means outside the fabric, including all traffic that enters through a node's port
             yield f"{field} != {{ {', '.join(map(family.address, topology.inside))} }}{outside}"
             yield f"{field} @nodes{outside}"
             if direction is _INGRESS and topology.services:

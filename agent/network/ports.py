@@ -60,9 +60,9 @@ def ruleset(
     chunk_port: int = 0,
     name_servers: Collection[str] = (),
 ) -> str:
-    """The agent's whole table as an nft script that replaces it atomically. Pure. `networks` are those of its replicas,
-    `fabric` those of all nodes' replicas: traffic to those is not masqueraded. `chunk_port` is the one TCP port of this
-    host that the overlay may reach; 0: none. `name_servers`: as in `reservations.sparing`."""
+    """The agent's whole table as an nft script that replaces it atomically. Pure. `networks`: the local replica
+    networks. `fabric`: all nodes' replica networks; traffic to them is not masqueraded. `chunk_port` is the one TCP
+    port of this host that the overlay may reach; 0: none. `name_servers`: as in `reservations.sparing`."""
     ip, table = family.name, f"{family.name} {table_name(bridge)}"
     maps, chains, rules = [], [], []
     for protocol in ("tcp", "udp"):
@@ -94,7 +94,7 @@ def ruleset(
     # The kernel cannot forward ::1 to another link. A client that tries it first is refused, and falls back.
     here = f" {ip} daddr != {family.loopback}" if family.embedding else ""
     # Traffic between nodes may use only the overlay, even while the agent and its overlay device are down. Over the
-    # node's other routes it would be unencrypted, and a spoofed replica address would be accepted.
+    # node's other routes the traffic would be unencrypted, and a spoofed replica address would be accepted.
     spoofing, leaks = [], []
     if fabric and networks:
         fabric_set = f"{{ {', '.join(map(family.address, fabric))} }}"
@@ -248,7 +248,7 @@ class HostPorts:
         ]
         if self.shares:
             return wanted
-        # Replicas adopted from when the kernel could share ports: forward to one of them rather than none.
+        # These replicas were adopted from a kernel that could share ports. Forward to one rather than to none.
         return list({(forward.protocol, forward.host_port): forward for forward in wanted}.values())
 
     def close(self) -> None:

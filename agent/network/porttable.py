@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 
 class PortTable:
-    """Event loop only. `run` calls a function in a thread. `ipv6`: None where this node has none."""
+    """Event loop only. `run` calls a function in a thread. `ipv6` is None if this node has no IPv6."""
 
     def __init__(self, ports: HostPorts, run: Callable[..., Awaitable[Any]], ipv6: Embedding | None) -> None:
         self.writing = asyncio.Lock()  # one writer at a time
@@ -38,7 +38,7 @@ class PortTable:
             return
         async with self.writing:
             if not self._stale:
-                return  # a concurrent call has already written it
+                return  # a concurrent call has already written the table
             script, served = self._ports.table(), self._ports.datagram_ports()
             self._stale = False
             try:

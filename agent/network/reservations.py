@@ -2,7 +2,7 @@
 
 Port 53 is shared. Local name servers bind it on single addresses: the agent's resolver on the bridge, systemd-resolved
 on 127.0.0.53, libvirt's and LXD's on their bridges. They keep those addresses, and must be able to bind them again
-after a restart. So that port is reserved on the loopback address alone, and forwarding spares theirs.
+after a restart. So that port is reserved on the loopback address alone, and forwarding skips their addresses.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _SOCKETS: Final = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 
 
 def reserve(protocol: str, port: int, address: str = "") -> socket.socket:
-    """Holds a port (tcp or udp) on every address, or on one that the host need not have yet. Raises OSError."""
+    """Holds a port (tcp or udp) on every address, or on one address, which may not exist yet. Raises OSError."""
     if port != DNS_PORT or (address and address not in WILDCARDS):
         return _bind(protocol, port, address)
     for each in _addresses(bridges=False):

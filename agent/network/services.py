@@ -51,7 +51,7 @@ PROGRAMMED_SECONDS = Histogram(
 
 _GATHER_S: Final = 0.01
 _PORTS_INTERVAL_S: Final = 2.0
-_RETRY_S_MAX: Final = 300.0  # a device without nftables reports that in its features, and must not flood its log
+_RETRY_S_MAX: Final = 300.0  # a device without nftables must not flood its log; its features report the lack
 # The time that all nodes need to act on an endpoint's removal, which they receive simultaneously.
 _SPREAD_S: Final = 0.5
 # A stop must not wait long for an unreachable coordinator.
@@ -63,7 +63,7 @@ class ServiceNetwork:
     survive."""
 
     def __init__(self, *, bridge: str, node_id: str, path: Path, fabric: str, ipv6: Embedding | None = None) -> None:
-        """`path` is where the catalogue is kept. `ipv6`: None where this node has none."""
+        """`path` is the catalogue's file. `ipv6` is None if this node has no IPv6."""
         self.catalogue = CatalogueCache(path, fabric=fabric)
         self.isolation = Isolation(bridge, ipv6, restrictions=self.catalogue.restrictions)
         self._ipv6 = ipv6
@@ -80,17 +80,17 @@ class ServiceNetwork:
             resident_at=self.isolation.resident_at,
         )
         self._written: Sequence[Mapping[Key, Backends]] = ()  # by family
-        # Network of virtual IPs, own address, and name servers; None: unknown, so everything is written.
+        # The kernel table's virtual IP network, own address and name servers. None: unknown, so all is rewritten.
         self._written_as: tuple[IPv4Network, IPv4Address | None, frozenset[str]] | None = None
         self.entrances = NodePorts()
-        self._programming = False  # a port that was taken meanwhile would be reported before it is forwarded
+        self._programming = False  # keeps a newly reserved port from being reported before it is forwarded
         self._outliers = OutlierDetector(
             lambda: self.catalogue.network, self._endpoints, self.catalogue.changed.set, ipv6
         )
         self._local_endpoints: frozenset[str] = frozenset()  # local replicas that are endpoints in the catalog
-        self._left_s: dict[str, float] = {}  # when each recently left the catalog
+        self._left_s: dict[str, float] = {}  # when each recently removed endpoint left the catalog
         self._synced = asyncio.Condition()
-        self._reports: StatusReports | None = None  # once all of the node's replicas are known
+        self._reports: StatusReports | None = None  # set once all of the node's replicas are known
 
     def open(self, networks: Collection[IPv4Network]) -> None:
         """Loads the saved catalog, and starts answering DNS queries from these networks."""
@@ -130,7 +130,7 @@ class ServiceNetwork:
             group.create_task(self._program(lambda: reports if all_known.is_set() else None))
 
     def current(self) -> Mapping[tuple[str, str], CatalogueService]:
-        """The services as this node sees them now; `seen` has them once the kernel is updated."""
+        """This node's current view of the services. `seen` follows once the kernel is updated."""
         return self._local_view(self._reports)
 
     async def withdrawn(self, replica_id: str) -> None:
@@ -248,7 +248,7 @@ class ServiceNetwork:
         return dataclasses.replace(service, endpoints=tuple(each for each in found if each is not None))
 
     def _backends(self, services: Collection[CatalogueService]) -> list[Mapping[Key, Backends]]:
-        """By family."""
+        """One mapping for each address family."""
         held = self.entrances.hold(entrances_on(self._node_id, services))
         if silent := self._outliers.addresses:
             services = [without(service, silent) for service in services]
@@ -307,7 +307,7 @@ class ServiceNetwork:
             if link is None:
                 return  # no runtime gives replicas their own network
             # The route gives the node a source address that every replica can reply to. It may already exist, from this
-            # agent or another one on this machine.
+            # agent or another agent on this machine.
             for family in self._families:
                 with contextlib.suppress(FileExistsError):
                     kernel.add_link_route(link.index, ip_network(family.address(network)))

@@ -17,7 +17,7 @@ from cloudless.host.commands import run_command
 
 _TIMEOUT_S: Final = 10
 _BURST_BYTES_MIN: Final = 32 * 1024
-_BURST_MS: Final = 10  # at full speed; more would let short transfers exceed the limit
+_BURST_MS: Final = 10  # the burst at full speed; a longer one would let short transfers exceed the limit
 _LATENCY_MS: Final = 100
 
 _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)

@@ -26,22 +26,22 @@ _GIVEN_WITHIN_S: Final = 5.0
 
 class Subnets:
     """Event loop only. `configured`: the subnet that the operator has set, or ""; `mtu`: the largest packet between
-    nodes, in bytes; 0: as on the node itself; `ipv6`: None where this node has none. Raises InvalidArgument."""
+    nodes, in bytes; 0: as on the node itself; `ipv6` is None without IPv6. Raises InvalidArgument."""
 
     def __init__(self, configured: str = "", *, mtu: int = 0, ipv6: Embedding | None = None) -> None:
         self.configured = configured
         self.mtu = mtu
         self.ipv6 = ipv6
         self.own: tuple[IPv4Network, ...] = (parse_subnet(configured),) if configured else ()
-        """New replicas get their addresses from the first."""
-        self.fabric: tuple[IPv4Network, ...] = ()  # traffic to these is not masqueraded
+        """New replicas get their addresses from the first subnet."""
+        self.fabric: tuple[IPv4Network, ...] = ()  # traffic to these networks is not masqueraded
         self.used: frozenset[IPv4Network] = frozenset()  # the subnets in which replicas currently have addresses
         self.chunk_port = 0  # the chunk server's port on this node's first address; 0: none
         self._given = asyncio.Event()
         self._watchers: list[Callable[[], None]] = []
 
     def watch(self, watcher: Callable[[], None]) -> Callable[[], None]:
-        """Calls `watcher` after each change, until the function that is returned is called."""
+        """Calls `watcher` after each change, until the returned function is called."""
         self._watchers.append(watcher)
         return lambda: self._watchers.remove(watcher)
 

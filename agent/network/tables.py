@@ -11,7 +11,7 @@ Sets: TypeAlias = Mapping[str, tuple[str, frozenset[str]]]  # by name: the type,
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """`name` with its family; `hook` says when the chain `entry` is run. A set whose type has a `:` is a map."""
+    """`name` includes the family. `hook` specifies when the chain `entry` runs. A set with `:` in its type is a map."""
 
     name: str
     entry: str
@@ -31,7 +31,7 @@ def script(before: Table | None, after: Table) -> str:
 
 
 def _changes(before: Table, after: Table) -> Iterator[str]:
-    """Creates objects before their references, and deletes them after their references."""
+    """Creates objects before the references to them, and deletes them after those references."""
     table = after.name
     for name in sorted(after.sets.keys() - before.sets.keys()):
         kind = after.sets[name][0]

@@ -81,8 +81,8 @@ class Tun:
     def route(
         self, networks: Iterable[IPv4Network], *, source: IPv4Address | None, ipv6: Embedding | None = None
     ) -> None:
-        """Routes exactly these networks to this device. `source`: the host's preferred source address, if it has it.
-        `ipv6` is None if the node has no IPv6. Raises OSError."""
+        """Routes exactly these networks to this device. `source`: the host's preferred source address, if the host has
+        that address. `ipv6` is None if the node has no IPv6. Raises OSError."""
         networks = tuple(networks)
         metric = _METRIC + self._index  # unique, as equal routes would replace each other
         with Netlink() as kernel:

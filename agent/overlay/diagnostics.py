@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from cloudless.agent.overlay.peer_state import PeerState
 
 log = structlog.get_logger(__name__)
-_SMALL: Final = 16  # nodes
+_SMALL: Final = 16  # the node count of a small fabric
 _PATHS_MAX: Final = 64  # the most paths tested, failed ones first
 _AT_ONCE: Final = 16
-_TRIES: Final = 3  # for a full-size packet, as any link may lose a single one
+_TRIES: Final = 3  # attempts for a full-size packet, as any link may lose one packet
 _IPV4: Final = (socket.AF_INET, socket.IPPROTO_IP, 14)  # IP_MTU
 _IPV6: Final = (socket.AF_INET6, socket.IPPROTO_IPV6, 24)  # IPV6_MTU
 _FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
@@ -99,7 +99,7 @@ async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[PathProb
 async def _probe_path(mesh: Mesh, node_id: str, *, mtu: int) -> PathProbe:
     try:
         neighbour = await mesh.reach(node_id)
-    except CloudlessError as error:  # it was removed meanwhile
+    except CloudlessError as error:  # the peer was removed meanwhile
         return PathProbe(node_id, None, error.message)
     if neighbour.current is None or not await _echo_returns(mesh, neighbour, tries=_TRIES):
         return PathProbe(node_id, None, neighbour.unreachable or "it no longer responds")

@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False, repr=False)
 class Dialer:
-    """Event loop only. `refuse`, `own`, `changed` and `call` are those of the mesh. `configuration` applies to new
+    """Event loop only. `refuse`, `own`, `changed` and `call` are as in `Mesh`. `configuration` applies to new
     sessions."""
 
     here: str
@@ -62,7 +62,7 @@ class Dialer:
             self._begin_round(neighbour, time.monotonic(), relays_at=math.inf)
 
     def answered(self, neighbour: PeerState, session: Session) -> None:
-        """The peer answered this attempt. Cancels the others, except direct ones if this one is relayed."""
+        """The peer answered this attempt. Cancels the others, but a relayed answer keeps direct attempts."""
         self._stop_attempts(
             neighbour, [o for o in neighbour.attempts if o != session and not o.is_better_than(session)]
         )

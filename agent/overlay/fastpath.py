@@ -1,7 +1,7 @@
-"""Python interface of the fast path (fastpath.c): selects the sessions that it carries and handles what it passes back.
+"""Python interface of the fast path (fastpath.c): selects its sessions and handles the packets it returns.
 
 aioquic and the fast path take turns on the same QUIC connections, in one thread. `Channel.pull` updates aioquic with
-what the fast path sent and received; `Channel.push` updates the fast path with aioquic's changes.
+the fast path's traffic; `Channel.push` updates the fast path with aioquic's changes.
 """
 
 from __future__ import annotations
@@ -92,8 +92,8 @@ def why_unavailable() -> str:
 
 
 class FastPath:
-    """Event loop only. Packets on `tun` are prefixed with a `struct virtio_net_hdr`. `ipv6`: None where this node has
-    none. Raises OSError."""
+    """Event loop only. Packets on `tun` are prefixed with a `struct virtio_net_hdr`. `ipv6` is None if this node has no
+    IPv6. Raises OSError."""
 
     def __init__(self, tun: int, udp: UdpSocket, ipv6: Embedding | None = None) -> None:
         self._library = _library()
@@ -144,7 +144,7 @@ class FastPath:
         return bool(self._library.admits(self._path, datagram, len(datagram)))
 
     def add(self, session: Session) -> None:
-        """Moves the session's packets to the fast path, if that supports its cipher."""
+        """Moves the session's packets to the fast path, if the session's cipher is supported there."""
         secrets = quic.secrets(session.connection)
         if secrets is None or secrets[2] or session.peer_id not in self._nodes:
             return
@@ -172,7 +172,7 @@ class FastPath:
 
 
 class Channel:
-    """A session's part in the fast path."""
+    """A session's state in the fast path."""
 
     def __init__(self, library: Any, handle: int, path: int, session: Session, *, v6: bool) -> None:
         self.handle = handle

@@ -111,8 +111,8 @@ class Membership:
         )
 
     def relays(self) -> list[str]:
-        """The host:port of the relay nodes that this node may use. A relay uses none itself, as it could not tell
-        datagrams relayed to it from those that it should relay."""
+        """The host:port of the relay nodes that this node may use. A relay node uses no relays, as it could not tell
+        its own relayed datagrams from those to forward."""
         offering = [] if self._relays else [peer for _, peer in sorted(self.peers.items()) if peer.relays]
         return [endpoint(*each) for peer in offering[:_RELAYS_MAX] for each in peer.endpoints]
 

@@ -64,8 +64,8 @@ class Mesh:
     device's addresses. `changed` is called when a peer's reachability changes. `call` asks a peer, through the
     coordinators, to `meet` this node. `outside` does NAT traversal.
 
-    With `fast`, this class handles only what the fast path leaves. `ipv6` is None if this node has no IPv6, and `relay`
-    is None if it does not relay.
+    With `fast`, this class handles only the packets that the fast path returns. `ipv6` is None if this node has no
+    IPv6, and `relay` is None if it does not relay.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class Mesh:
         self.renew(credentials)
 
     def renew(self, credentials: Credentials) -> None:
-        """New sessions present this certificate; existing ones continue."""
+        """New sessions present this certificate; existing sessions continue."""
         self._dialler.configuration = quic.configuration(credentials, is_client=True, mtu=self.mtu)
         self.outside.renew(credentials)
         self._accepting = quic.configuration(credentials, is_client=False, mtu=self.mtu)
@@ -195,7 +195,7 @@ class Mesh:
     def read(self) -> None:
         """Processes the datagrams waiting on the socket."""
         now = time.monotonic()
-        touched: dict[Session, bool] = {}  # True: it has more to send than an acknowledgement, which can wait
+        touched: dict[Session, bool] = {}  # True: has data to send; a bare acknowledgement can wait
         source = self._fast.receive() if self._fast is not None else self._wire.socket.receive(BATCH)
         for datagram, endpoint in source:
             path = Path(*endpoint)
@@ -219,7 +219,7 @@ class Mesh:
                 log.debug("mesh.datagram_refused", address=endpoint[0], cause=f"{type(error).__name__}: {error}")
                 continue
             newest = quic.newest_packet(session.connection)
-            if newest > session.newest:  # authentic and the newest so far: it shows the peer's current address
+            if newest > session.newest:  # the newest authentic packet shows the peer's current address
                 session.newest, session.asked_at = newest, None
                 if path != session.path:
                     log.info("mesh.path_changed", peer=session.peer_id, was=str(session.path), now=str(path))
@@ -260,14 +260,14 @@ class Mesh:
         return session
 
     def _answer_forgotten(self, path: Path, now: float) -> None:
-        """A peer is still using a session from before this agent restarted: dials it, so that it gets a new one
+        """Dials a peer that still uses a session from before this agent restarted, so that it gets a new session
         soon."""
         for neighbour in self._roster.at(path):
             if neighbour.current is None:
                 self._dialler.dial(neighbour, now)
 
     def _handle_events(self, session: Session, now: float) -> bool:
-        """Handles the session's events, and returns whether any was not a received packet."""
+        """Handles the session's events. Returns True if there were any besides received packets."""
         rare = False
         while (event := session.connection.next_event()) is not None:
             if isinstance(event, DatagramFrameReceived):
@@ -295,7 +295,7 @@ class Mesh:
             self._deliver(packet)
 
     def _send_message(self, session: Session, message: bytes) -> None:
-        if len(message) <= self.mtu:  # a larger one would block the queue
+        if len(message) <= self.mtu:  # a larger message would block the queue
             self._put(session, message)
             self._wire.transmit(session)
 
@@ -354,7 +354,7 @@ class Mesh:
                     self._end(session, "it was removed, or its key changed", code=QuicErrorCode.CONNECTION_REFUSED)
                 elif event.data.startswith(_GREETING):
                     session.life = event.data
-                    if not session.expected:  # the accepting side greets last, and the dialler waits for that
+                    if not session.expected:  # the dialler waits for the accepting side, which greets last
                         self._greet(session)
                     self._establish(session, now)
             case ConnectionIdIssued():
@@ -428,7 +428,7 @@ class Mesh:
             metrics.RECEIVED.inc(received)
 
     def moved(self) -> None:
-        """Call when this device's address may have changed. Sends each peer a packet, from which it learns the
+        """Call when this device's address may have changed. Sends each peer a packet, which shows it the new
         address."""
         self.outside.moved()
         for neighbour in self._roster.neighbours.values():

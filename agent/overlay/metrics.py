@@ -31,7 +31,7 @@ RTT = Histogram(
 PACKETS_SENT = Counter("cloudless_network_packets_sent_total", "Replica packets sent to other nodes.")
 PACKETS_LOST = Counter("cloudless_network_packets_lost_total", "Packets to other nodes that were lost.")
 BYTES = Counter("cloudless_network_bytes_total", "Bytes of replica traffic to and from other nodes.", ["direction"])
-# Looked up once, as these are updated for every batch.
+# Looked up once, as these counters are updated for every batch.
 SENT, RECEIVED = BYTES.labels("sent"), BYTES.labels("received")
 RELAYED = Counter("cloudless_network_relayed_bytes_total", "Bytes that this node relayed between other nodes.")
 DROPPED = Counter(

@@ -48,9 +48,9 @@ class _Server:
 
 @dataclass(eq=False, repr=False)
 class NatTraversal:
-    """Event loop only. `coordinators` and `more` return STUN servers as host:port; of these, only the coordinators
-    relay. `relays` returns additional relays. `opened` returns the router's port mapping, and `own` the device's
-    addresses. `learnt` is called when the node's external addresses change."""
+    """Event loop only. `coordinators` and `more` return STUN servers as host:port; only the coordinators also relay.
+    `relays` returns additional relays. `opened` returns the router's port mapping, and `own` the device's addresses.
+    `learnt` is called when the node's external addresses change."""
 
     credentials: InitVar[Credentials]
     udp: UdpSocket

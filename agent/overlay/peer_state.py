@@ -32,23 +32,23 @@ class Session:
         self, connection: QuicConnection, path: Path, *, begun_by: str, now: float, expected: str = ""
     ) -> None:
         self.connection = connection
-        self.channel: Channel | None = None  # its part in the fast path
+        self.channel: Channel | None = None  # the session's state in the fast path
         self.path = path  # the source of the newest authentic datagram
         self.begun_by = begun_by  # node id; for an inbound session, empty until its certificate is verified
         self.expected = expected  # the node id that must answer; empty for an inbound session
         self.peer_id = ""  # the node that the certificate names, once it was checked
-        self.key_sha256 = ""  # of that certificate
+        self.key_sha256 = ""  # the key hash of the peer's certificate
         self.life = b""  # identifies the run of the peer's agent
         self.established = False  # both sides have accepted each other
         self.since = self.carried_at = self.sent_at = now
         self.asked_at: float | None = None
-        self.newest = -1  # packet number
+        self.newest = -1  # the highest packet number received
         self.ids: set[bytes] = set()
         self.timer: asyncio.TimerHandle | None = None
         self.timer_at = 0.0
 
     def is_better_than(self, other: Session) -> bool:
-        """Whether it is direct, and the other one goes through a relay."""
+        """Whether this session is direct and the other session is relayed."""
         return not self.path.alias and bool(other.path.alias)
 
     def condition(self) -> Condition:
@@ -59,15 +59,15 @@ class Session:
 class PeerState:
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
-        self.sessions: list[Session] = []  # established ones; at most one begun by each side
-        self.current: Session | None = None  # of these, the one that packets are sent on
+        self.sessions: list[Session] = []  # established sessions; at most one begun by each side
+        self.current: Session | None = None  # the session on which packets are sent
         self.attempts: list[Session] = []
         self.to_try: list[Path] = []
         self.trying: asyncio.TimerHandle | None = None  # the next step of the current round of attempts
-        self.relays_at = self.give_up_at = 0.0  # when that round tries the relays, and when it ends
-        self.calling: asyncio.TimerHandle | None = None  # when the peer is asked to begin a session itself
+        self.relays_at = self.give_up_at = 0.0  # when the current round tries the relays, and when it ends
+        self.calling: asyncio.TimerHandle | None = None  # timer for asking the peer to dial this node
         self.worked: Endpoint | None = None
-        self.decided = asyncio.Event()  # a round of attempts has ended, successfully or not
+        self.decided = asyncio.Event()  # set when a round of attempts ends, successfully or not
         self.failures = 0
         self.retry_at = 0.0
         self.direct_at = 0.0  # for a relayed peer: when to retry a direct path
@@ -100,8 +100,8 @@ class PeerState:
         return found
 
     def add(self, session: Session, *, now: float) -> list[Session]:
-        """Adds an established session, and returns those that it replaces: an earlier one started by the same side
-        (unless that is direct and this one is not), and all with an earlier run of the peer's agent."""
+        """Adds an established session, and returns the sessions that it replaces: all from an earlier run of the peer's
+        agent, and an earlier session started by the same side. A relayed session never replaces a direct one."""
         replaced = [
             other
             for other in self.sessions

@@ -45,7 +45,7 @@ class PeerTable:
                 self.neighbours[node_id] = PeerState(peer)
             else:
                 if neighbour.peer.endpoints != peer.endpoints:
-                    neighbour.retry_at = neighbour.direct_at = 0.0  # it may be reached now
+                    neighbour.retry_at = neighbour.direct_at = 0.0  # the peer may be reachable now
                 neighbour.peer = peer
         for node_id in set(self.neighbours) - set(known):
             gone.append((self.neighbours.pop(node_id), "it is no longer in the network"))

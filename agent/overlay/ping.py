@@ -19,7 +19,7 @@ class Pinger:
     """Event loop only."""
 
     def __init__(self) -> None:
-        self._asked: dict[bytes, asyncio.Future[float]] = {}  # by token: when the answer came
+        self._asked: dict[bytes, asyncio.Future[float]] = {}  # by token: the arrival time of the reply
 
     async def round_trip_s(self, send: Callable[[bytes], None], *, size_bytes: int = BYTES_MIN) -> float | None:
         """The round-trip time of a message of this size, sent with `send`; None if there is no reply."""

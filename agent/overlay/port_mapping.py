@@ -24,10 +24,10 @@ log = structlog.get_logger(__name__)
 
 _TRIES_S: Final = (0.25, 0.5, 1.0, 2.0)
 _LIFETIME_S: Final = 7200
-_REFRESH_S: Final = 600.0  # a restarted router loses the mapping, and one that refused may accept now
-_UPNP_RETRY_S: Final = 3600.0  # after a failure, as each attempt takes half a second of CPU
+_REFRESH_S: Final = 600.0  # a restarted router loses the mapping, and a refusal may be temporary
+_UPNP_RETRY_S: Final = 3600.0  # the delay after a failure; each attempt takes half a second of CPU
 _UPNP_TIMEOUT_S: Final = 20.0
-_RELEASE_TIMEOUT_S: Final = 5.0  # the limit for releasing the mapping at shutdown; it expires anyway
+_RELEASE_TIMEOUT_S: Final = 5.0  # for releasing the mapping at shutdown; the mapping expires anyway
 
 
 class PortMapper:

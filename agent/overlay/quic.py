@@ -87,7 +87,7 @@ def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> Qui
     """For connections that carry packets of up to `mtu` bytes. Raises ValueError for invalid credentials."""
     made = QuicConfiguration(
         alpn_protocols=[PROTOCOL],
-        # AES-GCM has to change keys after 8 million packets (RFC 9001, 6.6), which is minutes here.
+        # AES-GCM has to change keys after 8 million packets (RFC 9001, 6.6), which takes only minutes here.
         cipher_suites=[CIPHER],
         congestion_control_algorithm="inner",
         connection_id_length=CONNECTION_ID_BYTES,

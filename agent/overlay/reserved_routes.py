@@ -22,6 +22,6 @@ def networks(system: System, coordinators: Iterable[str]) -> tuple[IPv4Network, 
     ]
     hosts = [router(system), *nameservers(system.read("/etc/resolv.conf"))]
     for host in (*hosts, *(each.rpartition(":")[0] for each in coordinators)):
-        with contextlib.suppress(ValueError):  # a name, an IPv6 address, or nothing
+        with contextlib.suppress(ValueError):  # skips names, IPv6 addresses and empty values
             found.append(IPv4Network(host))
     return tuple(found)

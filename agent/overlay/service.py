@@ -99,12 +99,12 @@ class Overlay:
         return Feature(REACH, True, "; ".join(named + more))
 
     def renewed(self) -> None:
-        """Call when the credentials change. New sessions use the new ones."""
+        """Call when the credentials change. New sessions use the new credentials."""
         if self._mesh is not None:
             self._mesh.renew(self._credentials())
 
     def meet(self, node_id: str) -> None:
-        """Another node wants a session with this one and may not be able to begin it."""
+        """Dials a node that wants a session with this node but may be unable to begin one."""
         if self._mesh is not None:
             self._mesh.meet(node_id)
 
@@ -245,7 +245,7 @@ class Overlay:
             except OSError as error:
                 if error.errno != errno.EBADFD:
                     raise
-                loop.remove_reader(tun.fileno())  # it would stay readable forever
+                loop.remove_reader(tun.fileno())  # the descriptor would stay readable forever
                 if not gone.done():
                     gone.set_exception(OSError(errno.ENODEV, f"the device {self._name} was deleted"))
 
@@ -265,7 +265,7 @@ class Overlay:
                 group.create_task(watch_device())
                 group.create_task(self._follow(mesh, tun))
         except* (CloudlessError, OSError) as failed:
-            failure = failed.exceptions[0]  # raised here, it would be a group again
+            failure = failed.exceptions[0]  # raising it here would wrap it in a group again
         finally:
             loop.remove_reader(socket.fileno())
             loop.remove_reader(tun.fileno())

@@ -53,7 +53,7 @@ class SessionMux:
             session.timer = None
 
     def transmit(self, session: Session) -> None:
-        """Sends what the connection has to send now."""
+        """Sends the connection's pending datagrams now."""
         connection = session.connection
         if session.channel is not None:
             session.channel.pull(time.monotonic())
@@ -74,7 +74,7 @@ class SessionMux:
         self.arm(session)
 
     def arm(self, session: Session) -> None:
-        """Arms the connection's timer. One that is set for an earlier time is kept."""
+        """Arms the connection's timer, unless it is already set for an earlier time."""
         at = session.connection.get_timer()
         if at is None or (session.timer is not None and session.timer_at <= at):
             return

@@ -60,7 +60,7 @@ class Dialer:
         self._lookups = threading.Semaphore(_LOOKUPS_AT_ONCE)
 
     async def to_service(self, namespace: str, ways: Sequence[Target]) -> Connection:
-        """Connects to the first of these endpoints that answers. Raises the last one's error."""
+        """Connects to the first of these endpoints that answers. If all fail, raises the last error."""
         *others, last = ways[:_TRIED_MAX]
         for way in others:
             with contextlib.suppress(CloudlessError):

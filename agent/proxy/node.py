@@ -21,7 +21,7 @@ _PREFIXES: Final = range(8, 31)  # the prefix lengths of the fabric's networks
 
 
 class NodeProxy:
-    """`open` before there are replicas, then `run`."""
+    """Call `open` before any replica starts, then `run`."""
 
     def __init__(self, data_dir: Path, *, node_id: str, fabric: str, services: ServiceNetwork | None) -> None:
         """`services` is set if containers have their own networks. Otherwise this object keeps the node's catalog."""
@@ -51,7 +51,7 @@ class NodeProxy:
         return self._server.environment(replica_id)
 
     async def run(self, *, home: Callable[[str], str], meshed: Callable[[], bool], relay: Relay) -> None:
-        """For `home`, see `ServiceProxy.serve`; for the others, `Dialer`. Runs until cancelled."""
+        """For `home`, see `ServiceProxy.serve`; for the other arguments, see `Dialer`. Runs until cancelled."""
         dialer = Dialer(self._node_id, meshed=meshed, is_inside=self._is_inside, relay=relay)
         async with asyncio.TaskGroup() as group:
             if self._keeps:

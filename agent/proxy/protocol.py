@@ -122,7 +122,7 @@ async def _socks(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, adm
     if _BY_PASSWORD not in methods:
         raise Refused(bytes([_SOCKS, _NO_METHOD]))
     writer.write(bytes([_SOCKS, _BY_PASSWORD]))
-    await reader.readexactly(1)  # the version of the exchange
+    await reader.readexactly(1)  # the version of the authentication exchange
     caller, password = await _counted(reader), await _counted(reader)
     name = caller.decode(errors="replace")
     if not admit(name, password.decode(errors="replace")):

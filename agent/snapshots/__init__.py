@@ -1,7 +1,7 @@
 """Volume snapshots on a node: capturing them into an S3 bucket, and restoring them.
 
 In the agent, `tasks` starts one `worker` process for each task that a coordinator assigns, and reports on it. Only the
-worker reads, hashes and transfers data. `capture` walks the volume (`tree`), skips what `file_cache` knows, and pauses
-its writers briefly (`freezer`) while `staging` copies the rest. `restore` makes a volume equal to a snapshot.
-`manifest` and `repository` define the stored format, and `prune` deletes what no snapshot needs.
+worker reads, hashes and transfers data. `capture` walks the volume (`tree`), skips unchanged files (`file_cache`), and
+pauses its writers briefly (`freezer`) while `staging` copies the rest. `restore` makes a volume equal to a snapshot.
+`manifest` and `repository` define the stored format, and `prune` deletes unreferenced objects.
 """

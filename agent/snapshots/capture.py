@@ -32,7 +32,7 @@ from cloudless.errors import Corrupt, FailedPrecondition
 CACHE_FILE: Final = "snapshot-cache.json"
 ROUNDS_MAX: Final = 4
 SMALL_BYTES: Final = 8 * 2**20  # staging this much is no slower than another round's freeze
-_FILE_COST_BYTES: Final = 32 * 2**10  # opening a file takes as long as copying this
+_FILE_COST_BYTES: Final = 32 * 2**10  # opening a file takes as long as copying this many bytes
 
 Found = tuple[Parents, bytes, os.stat_result]
 
@@ -57,13 +57,13 @@ def capture(
     progress: Progress,
 ) -> Reference:
     """`top`: a descriptor of the volume's file system. `work`: a directory of this volume on the node's own disk.
-    `stopped`: no replica uses the volume, but one waits for the snapshot. Blocks. Raises CloudlessError, OSError."""
+    `stopped`: the volume is unused, and a replica awaits the snapshot. Blocks. Raises CloudlessError, OSError."""
     with contextlib.ExitStack() as stack:
         freezer = stack.enter_context(contextlib.closing(Freezer(top, pause_ms_max=0 if stopped else pause_ms_max)))
         writer = stack.enter_context(contextlib.closing(SnapshotWriter(repository, snapshot_id)))
         tree = stack.enter_context(contextlib.closing(Tree(top)))
         if parent is not None:
-            with contextlib.suppress(Corrupt):  # then this snapshot is a full one, and depends on nothing
+            with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
                 writer.build_on(parent, compact=not stopped)
         cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
         taking = _Capture(tree, freezer, writer, cache, progress)
@@ -88,10 +88,10 @@ class _Capture:
 
     def __post_init__(self) -> None:
         self._entries: list[Entry] = []
-        self._inodes: dict[int, int] = {}  # by inode: the index of its first entry
+        self._inodes: dict[int, int] = {}  # the index of each inode's first entry
 
     def upload_idle_files(self, *, stopped: bool) -> list[Found]:
-        """Uploads the files that are not changing, and returns those known to remain."""
+        """Uploads the files that are not changing, and returns the files known to need a later upload."""
         before_bytes, left = None, self._changed()
         for _ in range(ROUNDS_MAX):
             cost_bytes = sum(_allocated(status) + _FILE_COST_BYTES for _, _, status in left)
@@ -115,7 +115,7 @@ class _Capture:
         except FailedPrecondition:
             barrier_ns = 0  # nothing is remembered, so the next snapshot reads these files again
         for parents, name, status in self.tree.walk(live=True):
-            # The last step of the move adds everything else, which takes no time to send.
+            # The move's last step adds the remaining metadata, which is fast to send.
             entry = Entry(parents, name, status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns)
             if stat.S_ISDIR(status.st_mode):
                 self._entries.append(entry)
@@ -172,7 +172,7 @@ class _Capture:
         return snapshot
 
     def _list(self, clones: reflinks.Clones, stage: staging.Stage, check: Callable[[], None]) -> Iterator[_Staged]:
-        """While the file system is frozen."""
+        """Call while the file system is frozen."""
         for parents, name, status in self.tree.walk(live=False):
             index, mode = len(self._entries), status.st_mode
             if index % 64 == 0:
@@ -217,7 +217,7 @@ class _Capture:
 
     @contextlib.contextmanager
     def _opened(self, parents: Parents, name: bytes) -> Iterator[int | None]:
-        """A file of the running workload; None if it is gone. A concurrent change only ends the block."""
+        """Opens a file in use; None if it is gone. A concurrent change ends the block without an error."""
         file = None
         try:
             try:

@@ -1,9 +1,9 @@
 """Remembers the chunks of each file, so that an unchanged file is not read again.
 
-A file is unchanged if its inode, size, mtime and ctime are. That holds only if every later write sets a new ctime,
-which three kinds of write do not: one that is already under way, one through a mapped page that is already dirty, and
-one in the same tick of the clock. Freezing the file system ends the first two. So a file is remembered only if its
-ctime is older than a `barrier`: a time at which the file system was frozen or had no user.
+A file is unchanged if its inode, size, mtime and ctime are. That requires every later write to set a new ctime. Three
+kinds do not: writes in progress, writes through an already dirty mapped page, and writes in the same clock tick.
+Freezing the file system ends the first two kinds. So a file is remembered only if its ctime is older than a `barrier`:
+a time at which the file system was frozen or had no user.
 
 After a power cut, data may be newer than its ctime. A reboot therefore invalidates the cache.
 """
@@ -27,7 +27,7 @@ _SECOND_NS: Final = 10**9
 
 
 def file_clock_ns() -> int:
-    """No later change of a file gets an earlier ctime."""
+    """The current file system time: no later change of a file gets an earlier ctime."""
     return time.clock_gettime_ns(_CLOCK_REALTIME_COARSE)
 
 
@@ -54,7 +54,7 @@ class FileCache:
         return known[1] if known is not None and known[0] == _stamp(status) else None
 
     def put(self, status: os.stat_result, pieces: Sequence[Piece], *, barrier_ns: int) -> None:
-        """`status` is from before the file was read, and the barrier from before that or the same freeze."""
+        """`status` must predate the read of the file. The barrier must predate `status`, or be of the same freeze."""
         if is_before(status, barrier_ns):
             self._files[status.st_ino] = _stamp(status), pieces
 

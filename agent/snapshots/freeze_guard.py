@@ -26,7 +26,7 @@ def is_mount_root(descriptor: int) -> bool:
 
 
 def thaw(descriptor: int) -> bool:
-    """Whether it was frozen."""
+    """Thaws the file system, and returns whether it was frozen."""
     try:
         fcntl.ioctl(descriptor, _FITHAW, 0)
     except OSError as error:

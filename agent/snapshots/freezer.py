@@ -2,7 +2,7 @@
 
 Freezing the cgroups of its replicas would miss `cp`, a replica that starts meanwhile and asynchronous writes, and would
 fail their probes. A frozen file system has finished all writes, synced them and write-protected all mapped pages, and
-it still serves reads. `freeze_guard` does the freezing; if it is killed, this module thaws, and if both are, the agent.
+it still serves reads. `freeze_guard` freezes. If it is killed, this module thaws; if both die, the agent does.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from cloudless.host.files import opened
 
 
 def thaw(mount: Path) -> bool:
-    """Whether a volume was frozen at this path. Raises OSError."""
+    """Thaws the volume at this path, and returns whether it was frozen. Raises OSError."""
     with opened(mount, os.O_DIRECTORY) as descriptor:
         return freeze_guard.is_mount_root(descriptor) and freeze_guard.thaw(descriptor)
 
@@ -57,8 +57,8 @@ class Freezer:
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[Callable[[], None]]:
-        """Gives a function to call often, which ends the block once the volume is no longer frozen. Raises
-        FailedPrecondition (PauseExceeded) unless it was frozen throughout, and OSError."""
+        """Yields a check to call often. The check ends the block once the volume has thawed. Raises
+        FailedPrecondition (PauseExceeded) unless the volume was frozen throughout, and OSError."""
         status, value = self._ask(b"%f\n" % (self._pause_ms_max / 1000))
         if status == "failed":
             raise OSError(int(value), f"cannot freeze its file system: {os.strerror(int(value))}")
@@ -76,7 +76,7 @@ class Freezer:
         finally:
             status, value = self._ask(b"\n")
             self.longest_pause_ms = max(self.longest_pause_ms, 1, round(float(value) * 1000))
-            if status != "held":  # also explains any error of the block, which then saw files change
+            if status != "held":  # replaces any error from the block, as files may have changed under it
                 raise FailedPrecondition(
                     f"the changes could not be staged within the longest allowed pause of {self._pause_ms_max} ms; "
                     "writes have resumed",

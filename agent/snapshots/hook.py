@@ -12,7 +12,7 @@ from cloudless.agent.runtime_api import ExecRequest, Runtime
 from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.errors import CloudlessError, FailedPrecondition
 
-TIMEOUT_MS: Final = 60_000  # unless the hook has its own
+TIMEOUT_MS: Final = 60_000  # the default, if the hook sets no timeout
 _OUTPUT_BYTES_MAX: Final = 300
 
 

@@ -19,7 +19,7 @@ from cloudless.s3.endpoint import S3Location
 async def run_worker(
     task: VolumeTask, location: S3Location, key: bytes, mount: Path | None, progress: Progress
 ) -> None:
-    """`mount`: of the task's volume. However this ends, the worker has ended and the volume is not frozen. Raises
+    """`mount`: the mount point of the task's volume. On any exit, the worker has ended and the volume is thawed. Raises
     FailedPrecondition with the worker's reason, and OSError."""
     job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex()}
     pipe = asyncio.subprocess.PIPE

@@ -28,7 +28,7 @@ DEPTH_MAX: Final = 256
 BYTES_MAX: Final = 2**30
 PACK: Final = re.compile(r"[0-9]{19}-[0-9a-f]{16}")
 DIGEST: Final = re.compile(r"[0-9a-f]{64}")
-# The only device that is kept is 0:0, with which overlayfs marks a deleted file.
+# Device 0:0 is the only one kept: overlayfs uses it to mark a deleted file.
 _TYPES: Final = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK, stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR)
 _OFFSET_MAX: Final = 2**63 - 1
 _TIME_NS_MAX: Final = 2**62 * 10**9

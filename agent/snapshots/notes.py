@@ -1,5 +1,5 @@
-"""The agent's own files in a volume that are included in a snapshot, so that a restored volume is not filled a second
-time from the image or by `copyFrom`. They are beside the directory that containers see."""
+"""The agent's own files that a snapshot includes. They keep a restored volume from being filled again from the image or
+by `copyFrom`, and are stored beside the directory that containers see."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a worker reports about its task."""
+"""A worker's progress report on its task."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from dataclasses import dataclass
 @dataclass(slots=True)
 class Progress:
     step: str = "starting"
-    done_bytes: int = 0  # of this step
+    done_bytes: int = 0  # bytes done in the current step
     total_bytes: int = 0
     transferred_bytes: int = 0  # uploaded by a capture, or downloaded by a restore
-    size_bytes: int = 0  # of the snapshot's files, without holes; for a prune, the bytes that it freed
+    size_bytes: int = 0  # the size of the snapshot's files, without holes; for a prune, the bytes freed
     files: int = 0
     pause_ms: int = 0  # the longest pause of writes
     root: str = ""  # the digest of a finished capture
-    reason: str = ""  # why the task failed; empty: it has not
+    reason: str = ""  # why the task failed; empty if it has not failed
     message: str = ""
 
     def begin(self, step: str, total_bytes: int = 0) -> None:

@@ -21,14 +21,14 @@ FILE_BYTES_MIN: Final = 4 * 2**20
 CLONES_MAX: Final = 4096
 _FICLONE, _FIEMAP = 0x4004_9409, 0xC020_660B
 _REQUEST, _EXTENT = struct.Struct("=QQIIII"), struct.Struct("=QQQ16xI12x")
-_EXTENTS: Final = 1024  # for each request
+_EXTENTS: Final = 1024  # extents per request
 _LAST, _SHARED = 0x1, 0x2000
 _WATCH_INTERVAL_S: Final = 0.05
 
 
 class Clones:
     """File clones on the file system of the descriptor `top`. Rewritten blocks take space twice while a clone exists,
-    so the clones are given up before the workload could run out of it. `close` it."""
+    so the clones are dropped before the volume fills up. Call `close`."""
 
     def __init__(self, top: int) -> None:
         self._top = top
@@ -46,7 +46,7 @@ class Clones:
             self.release(inode)
 
     def add(self, original: int) -> bool:
-        """Whether further files can be cloned."""
+        """Clones the file, and returns whether more files can be cloned."""
         if len(self._clones) >= CLONES_MAX or not self._has_space(factor=2):
             return False
         clone = -1
@@ -72,7 +72,7 @@ class Clones:
                 os.close(clone)
 
     def check(self) -> None:
-        """Raises FailedPrecondition if what was read from the clones so far may be incomplete."""
+        """Raises FailedPrecondition if the data read from the clones so far may be incomplete."""
         if self._given_up:
             raise FailedPrecondition(
                 "the volume has too little free space for the blocks that are rewritten during the snapshot",
@@ -95,7 +95,7 @@ class Clones:
 
 
 def shared_ranges(original: int, clone: int) -> list[Range]:
-    """Where both files have the same block. The file system must be frozen."""
+    """The ranges in which both files share their blocks. The file system must be frozen."""
     ours, theirs = _extents(original), _extents(clone)
     size, shared, i, j = os.fstat(clone).st_size, [], 0, 0
     while i < len(ours) and j < len(theirs):
@@ -110,7 +110,7 @@ def shared_ranges(original: int, clone: int) -> list[Range]:
 
 
 def _extents(descriptor: int) -> list[tuple[int, int, int]]:
-    """Start, end, and the distance to its place on the disk, of each extent that is plainly written."""
+    """The start, end and disk displacement of each ordinary written extent."""
     extents, start = [], 0
     while True:
         buffer = bytearray(_REQUEST.pack(start, 2**63 - 1 - start, 0, 0, _EXTENTS, 0) + bytes(_EXTENTS * _EXTENT.size))

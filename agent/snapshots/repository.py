@@ -31,12 +31,12 @@ from cloudless.errors import Corrupt, FailedPrecondition, NotFound
 
 PACKS, ROOTS = "packs/", "roots/"
 PACK_BYTES: Final = 8 * 2**20
-TRANSFERS: Final = 3  # at a time
+TRANSFERS: Final = 3  # concurrent transfers
 _MAGIC, _FORMAT = b"CLSN", b"\x01"
 _FRAME: Final = struct.Struct(">II")
 _ROOT_BYTES_MAX: Final = 64 * 2**20
 _CHUNK_BYTES_MIN: Final = 128 * 2**10
-_GAP_BYTES_MAX: Final = 64 * 2**10  # cheaper to download than another request
+_GAP_BYTES_MAX: Final = 64 * 2**10  # downloading a gap of this size is cheaper than another request
 
 
 class Objects(Protocol):
@@ -63,27 +63,27 @@ class Reference(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Root:
     manifest: Sequence[Piece]
-    locations: dict[str, Location]  # by chunk id; `Repository.entries` adds those of the files
-    packs: Mapping[str, int]  # the size of each
+    locations: dict[str, Location]  # by chunk id; `Repository.entries` adds the files' chunks
+    packs: Mapping[str, int]  # sizes, by pack
     notes: Mapping[str, bytes]  # the agent's own files, by name
 
 
 class Repository:
-    """Every method blocks, and raises Corrupt (SnapshotCorrupt) and what `objects` raises."""
+    """Every method blocks, and raises Corrupt (SnapshotCorrupt) and the errors of `objects`."""
 
     def __init__(self, objects: Objects, key: bytes) -> None:
         self.objects = objects
         self.cipher = ChunkCipher(key)
         self._id_key = blake3(key, derive_key_context="cloudless snapshot chunk id v1").digest()
         seed = blake3(key, derive_key_context="cloudless snapshot chunker v1").digest(4)
-        # Chunks average half of the largest that the cipher takes.
+        # The average chunk is half of the cipher's maximum size.
         self._chunker = FastCDC(384 * 2**10, min_size=_CHUNK_BYTES_MIN, max_size=CHUNK_BYTES, seed=int.from_bytes(seed))
 
     def chunk_id(self, data: bytes) -> str:
         return blake3(data, key=self._id_key).hexdigest()
 
     def split(self, blocks: Iterable[bytes]) -> Iterator[bytes]:
-        """The same bytes, split by content-defined chunking. The boundaries do not depend on those of `blocks`."""
+        """Splits the bytes by content-defined chunking. The boundaries do not depend on how `blocks` is divided."""
         pending = bytearray()
         for block in blocks:
             pending += block
@@ -190,12 +190,12 @@ def _ranges(ids: Iterable[str], locations: Mapping[str, Location]) -> Iterator[l
 
 
 class SnapshotWriter:
-    """Uploads the chunks that the parent snapshot lacks, then the root. For one thread; `close` it."""
+    """Uploads the chunks that the parent snapshot lacks, then the root. Not thread-safe. Call `close`."""
 
     def __init__(
         self, repository: Repository, snapshot_id: int, *, token: Callable[[int], str] = secrets.token_hex
     ) -> None:
-        self.locations: dict[str, Location] = {}  # by chunk id: what need not be uploaded
+        self.locations: dict[str, Location] = {}  # the chunks that need no upload, by id
         self._repository = repository
         self._id = snapshot_id
         self._token = token
@@ -208,8 +208,8 @@ class SnapshotWriter:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def build_on(self, parent: Reference, *, compact: bool) -> None:
-        """Reuses the chunks of `parent`, except in packs that the bucket has lost. With `compact` also not in packs of
-        which the parent uses less than half, so that a few old chunks do not keep a whole pack forever."""
+        """Reuses the chunks of `parent`, except in packs that the bucket has lost. `compact` also excludes packs that
+        the parent uses less than half of, so that a few old chunks do not keep a whole pack forever."""
         root = self._repository.root(parent)
         self._repository.entries(root)
         present = self._repository.objects.sizes(PACKS)

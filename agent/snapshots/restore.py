@@ -1,8 +1,8 @@
-"""Makes a volume that nothing uses equal to a snapshot.
+"""Restores a snapshot into an unused volume.
 
-It compares the snapshot with what the volume has, and downloads only the difference. So the same code resumes an
+It compares the snapshot with the volume's files, and downloads only the difference. So the same code resumes an
 interrupted restore, and brings an earlier restore up to a later snapshot. Owners are written as the snapshot has them:
-a volume stores the ids that containers see, and each node maps them when it mounts the volume.
+a volume stores the ids that containers see, and each node maps them at mount time.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from cloudless.agent.snapshots.repository import Reference, Repository
 from cloudless.agent.snapshots.tree import Tree, data_ranges, without, write_all
 from cloudless.host import linux
 
-_SPARE: Final = b"restore.spare"  # beside the data: files that the snapshot has under another name
+_SPARE: Final = b"restore.spare"  # a directory beside the data, for files that the snapshot has under another name
 _PUNCH_HOLE: Final = 0x3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 _TICK_S: Final = 0.02
 
@@ -85,10 +85,10 @@ class _Restore:
         self._wanted = {entry.path: entry for entry in self.entries}
         self._contents = {tuple(entry.pieces) for entry in self.entries if entry.pieces}
         self._spares: dict[tuple[Piece, ...], bytes] = {}
-        self._taken: set[int] = set()  # inodes that an entry has
+        self._taken: set[int] = set()  # inodes already assigned to an entry
 
     def remove_extras(self) -> None:
-        """Before anything is written, because the volume may have no space for both."""
+        """Call before any write, because the volume may lack space for both the old and the new files."""
         self.remove((), _SPARE)
         os.mkdir(_SPARE, 0o700, dir_fd=self.tree.top)
         extras = []
@@ -195,7 +195,7 @@ def _set_metadata(tree: Tree, entry: Entry) -> None:
     path = tree.link_path(entry.parents, entry.name)
     for name in xattrs.keys() - entry.xattrs.keys():
         os.removexattr(path, name, follow_symlinks=False)
-    os.chown(path, entry.uid, entry.gid, follow_symlinks=False)  # first: it clears setuid and capabilities
+    os.chown(path, entry.uid, entry.gid, follow_symlinks=False)  # must come first: it clears setuid and capabilities
     for name, value in entry.xattrs.items():
         os.setxattr(path, name, value, follow_symlinks=False)
     if not stat.S_ISLNK(status.st_mode):

@@ -25,7 +25,7 @@ class Segment(NamedTuple):
 
 
 class Stage:
-    """It leaves a twentieth of the disk free, at most 1 GiB. Blocks; `close` it."""
+    """A staging file that leaves a twentieth of the disk free, at most 1 GiB. Blocks. Call `close`."""
 
     def __init__(self, directory: Path) -> None:
         self.size_bytes = 0

@@ -1,6 +1,6 @@
 """Runs the snapshot tasks that a coordinator assigns to this node, and reports on them.
 
-The list is level-triggered: a task that is no longer in it is cancelled, and every task can run again from the start.
+The list is level-triggered: a task that is no longer listed is cancelled, and every task can run again from the start.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class NodeVolumes(Protocol):
         ...
 
     def task_obstacle(self, task: VolumeTask) -> str:
-        """What the task must wait for; empty: nothing. Raises FailedPrecondition if it must not run."""
+        """Why the task must wait; empty if it can start. Raises FailedPrecondition if it must not run."""
         ...
 
     def replicas(self) -> Iterable[ReplicaState]: ...
@@ -79,7 +79,7 @@ class VolumeTasks:
         self._busy: dict[str, asyncio.Event] = {}  # by volume uid: set when its task has ended
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Runs until cancelled."""
         await asyncio.to_thread(self._thaw_all)
         running: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
@@ -118,13 +118,13 @@ class VolumeTasks:
             PAUSE_SECONDS.observe(progress.pause_ms / 1000)
         log_result = log.warning if progress.reason else log.info
         log_result("volume_task.ended", task=task.id, kind=kind, uid=task.volume_uid, **dataclasses.asdict(progress))
-        while True:  # for as long as it is listed: even a recorded result is lost if the coordinators are restored
+        while True:  # repeats while the task is listed: restoring the coordinators loses even a recorded result
             recorded = await self._report(task, state, progress)
             await asyncio.sleep(10 * REPORT_INTERVAL_S if recorded else _RETRY_S)
 
     @contextlib.asynccontextmanager
     async def _turn(self, task: VolumeTask, progress: Progress) -> AsyncIterator[None]:
-        """One task at a time uses a volume, also while a cancelled one is still ending."""
+        """Lets one task at a time use a volume. A cancelled task counts until it has ended."""
         progress.begin("waiting for other snapshot tasks")
         owner = task.volume_uid or task.repository
         while owner in self._busy:

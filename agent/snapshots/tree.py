@@ -17,7 +17,7 @@ from cloudless.archive import metadata
 from cloudless.errors import FailedPrecondition
 
 _SAFELY: Final = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOATIME | os.O_NOCTTY
-# The file was deleted, replaced by another kind of file, or is leased.
+# The file was deleted, replaced by another kind of file, or has a lease.
 CHANGED: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EAGAIN, errno.EACCES)
 
 Range = tuple[int, int]  # start, end
@@ -35,7 +35,7 @@ class Tree:
         self.directory(())
 
     def directory(self, path: Parents) -> int:
-        """Its descriptor, valid until the next call."""
+        """The directory's descriptor, valid until the next call."""
         if path != self._path:
             while self._path != path[: len(self._path)]:
                 self._path = self._path[:-1]
@@ -61,7 +61,7 @@ class Tree:
         return descriptor
 
     def link_path(self, parents: Parents, name: bytes) -> bytes:
-        """For the calls that take no directory descriptor, with `follow_symlinks=False`. Valid until the next call."""
+        """A path for calls without `dir_fd`; pass `follow_symlinks=False`. Valid until the next call."""
         return b"/proc/self/fd/%d/%s" % (self.directory(parents), name)
 
     def xattrs(self, parents: Parents, name: bytes) -> dict[bytes, bytes]:
@@ -70,8 +70,8 @@ class Tree:
         return {one: os.getxattr(path, one, follow_symlinks=False) for one in names}
 
     def walk(self, *, live: bool) -> Iterator[tuple[Parents, bytes, os.stat_result]]:
-        """Every entry in the order of a manifest. `live`: skips what changes under it. Raises FailedPrecondition at the
-        limits of a manifest."""
+        """Every entry in the order of a manifest. `live`: skips entries that change during the walk. Raises
+        FailedPrecondition at the limits of a manifest."""
         self.close()  # a directory that is still open may have been renamed
         pending: list[tuple[Parents, bytes]] = [((), manifest.ROOT)]
         count = 0

@@ -1,7 +1,7 @@
 """The process that runs one snapshot task, so that hashing and a stalled disk never delay the agent.
 
-The first line of its input is the job, as JSON, because it holds keys. It writes a line of `Progress` every second,
-and a last one. It ends at once when its input closes, so it never outlives the agent.
+The job holds keys, so it arrives as JSON on the first line of the input. It writes a line of `Progress` every second,
+and at the end. It ends at once when its input closes, so it never outlives the agent.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ from cloudless.s3.endpoint import S3Directory, S3Location
 
 T = TypeVar("T")
 
-PAUSE_MS_MAX: Final = 10_000  # unless the task has its own
-PATIENCE_S: Final = 90.0  # for one request
-_DENIED_S: Final = 6.0  # a gateway remembers for 5 s that it refused a key, as between two tasks
+PAUSE_MS_MAX: Final = 10_000  # the default, if the task sets no limit
+PATIENCE_S: Final = 90.0  # how long one request is retried
+_DENIED_S: Final = 6.0  # a gateway caches a key's refusal for 5 s, which can happen between two tasks
 _REPORT_INTERVAL_S: Final = 1.0
 _DESCRIPTORS: Final = 16384
 
 
 @dataclass(eq=False, repr=False)
 class RetryingObjects:
-    """Retries each request while the endpoint is unavailable, and counts the bytes that it writes, or with
-    `reading` those that it reads."""
+    """Retries each request while the endpoint is unavailable. Counts the bytes written, or with `reading` the bytes
+    read."""
 
     objects: Objects
     progress: Progress
@@ -105,7 +105,7 @@ def run(job: dict[str, Any], progress: Progress) -> None:
     top = os.open(mount, os.O_RDONLY | os.O_DIRECTORY)
     if not freeze_guard.is_mount_root(top):
         raise OSError(errno.ENODEV, "its file system is not mounted")
-    fcntl.flock(top, fcntl.LOCK_EX)  # shared with the guard; those of an earlier agent may still be ending
+    fcntl.flock(top, fcntl.LOCK_EX)  # the guard shares it; an earlier agent's worker may still be exiting
     if (taking := task["capture"]) is None:
         restore(repository, top, mount.parent, snapshot=Reference(**task["restore"]["snapshot"]), progress=progress)
         return

@@ -27,8 +27,8 @@ class Child:
         assert process.stdin is not None
         assert process.stdout is not None
         self.pid = process.pid
-        self.metrics = ""  # its latest, in Prometheus' text format
-        self.failure = ""  # its last error message
+        self.metrics = ""  # the latest metrics, in Prometheus' text format
+        self.failure = ""  # the process's last error message
         self._process, self._input, self._output = process, process.stdin, process.stdout
         self._sent: Orders | None = None
         self._answered = asyncio.Event()

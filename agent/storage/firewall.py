@@ -1,5 +1,5 @@
-"""Lets replicas reach their node's S3 gateway despite their egress rules and the host's firewall, and other nodes its
-chunk server through the overlay. The host's other links stay as its administrator has set them."""
+"""Opens the firewalls for storage. Replicas reach their node's S3 gateway despite their egress rules, and other nodes
+reach the chunk server through the overlay. The rules for the host's other links do not change."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The certificate of the S3 gateway's HTTPS listener: the operator's own, or one from the fabric's CA.
 
-The fabric's is for a key that exists only in this process. Each new session asks for another, which follows the node's
-certificate through renewals and CA rotations.
+The key of the fabric's certificate exists only in this process. Each session requests a new certificate, which follows
+the node's certificate through renewals and CA rotations.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ EXPIRY = Gauge(
     "When the S3 gateway's certificate from the fabric's CA expires; 0: it has none.",
 )
 
-_RENEW_BEFORE_MS: Final = 20 * 24 * 3_600_000  # of 30 days
+_RENEW_BEFORE_MS: Final = 20 * 24 * 3_600_000  # the certificate is valid for 30 days
 _RETRY_MS: Final = 3_600_000
 
 
@@ -61,7 +61,7 @@ class GatewayTls:
     def maintain(
         self, report: pb.ConnectStorageRequest, endpoints: Sequence[str], credentials: Credentials, now_ms: int
     ) -> None:
-        """Reloads the operator's files if they changed, or asks for a certificate in `report` if one is due."""
+        """Reloads the operator's files if they changed, or requests a due certificate in `report`."""
         if self._files is not None:
             try:
                 self._load_files(*self._files)

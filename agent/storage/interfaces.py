@@ -49,7 +49,7 @@ class Holders(Protocol):
         ...
 
     async def confirm(self, node_id: str, names: Sequence[bytes], ticket: int) -> Sequence[bytes]:
-        """Durably raises the stamps of those chunks that the holder has to at least `ticket`, and returns them."""
+        """Durably raises each stored chunk's stamp to at least `ticket`, and returns the names that were found."""
         ...
 
     async def get(self, node_id: str, name: bytes) -> bytes:
@@ -59,7 +59,7 @@ class Holders(Protocol):
 
 class StoredChunk(NamedTuple):
     name: bytes
-    stamp: int  # the highest ticket with which it was put or confirmed
+    stamp: int  # the highest ticket of any put or confirm
     size: int
 
 
@@ -88,11 +88,11 @@ class ChunkStore(Protocol):
         ...
 
     async def empty_trash(self, before_ms: int) -> None:
-        """Deletes what was discarded before that time, which counts in whole hours."""
+        """Deletes the chunks discarded before that time, at a granularity of whole hours."""
         ...
 
     async def list(self, prefix: bytes) -> Sequence[StoredChunk]:
-        """The chunks whose names begin with `prefix`, which has at least one byte, sorted by name. It opens each."""
+        """The chunks whose names begin with `prefix` (at least one byte), sorted by name. Opens each file."""
         ...
 
     async def names(self, prefix: bytes) -> Sequence[bytes]:
@@ -100,7 +100,7 @@ class ChunkStore(Protocol):
         ...
 
     async def damaged(self) -> Sequence[bytes]:
-        """Waits until there are copies that were set aside, also before a restart, and returns their names."""
+        """Waits for copies that were set aside, including before a restart, and returns their names."""
         ...
 
     async def discard_damaged(self, names: Sequence[bytes]) -> None:
@@ -108,7 +108,7 @@ class ChunkStore(Protocol):
         ...
 
     async def load_note(self) -> bytes:
-        """What `save_note` stored in this chunk directory; empty if nothing."""
+        """The note that `save_note` stored in this chunk directory; empty if there is none."""
         ...
 
     async def save_note(self, note: bytes) -> None: ...

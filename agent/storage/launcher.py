@@ -1,8 +1,8 @@
-"""Runs the storage process while the coordinators want one on this node. This module is the agent's side, and imports
+"""Runs the storage process while the coordinators want it on this node. This module is the agent's side, and imports
 none of the process's libraries.
 
-The agent opens the listening sockets. It keeps those of its own replicas, so their connections wait while the process
-starts. When the set of sockets changes, the process is restarted.
+The agent opens the listening sockets. It keeps the sockets for its own replicas open, so their connections wait while
+the process starts. When the set of sockets changes, the process is restarted.
 
 The agent measures the process's memory itself, because a cgroup needs root or delegation, and its OOM kill is abrupt.
 """
@@ -45,7 +45,7 @@ FAILURES = Counter("cloudless_storage_process_failures_total", "Times that the s
 
 _LOOK_INTERVAL_S: Final = 0.5
 _HEALTHY_AFTER_S: Final = 60.0
-_FAILURES_REPORTED: Final = 4  # consecutive; the node's features then report that it has no storage process
+_FAILURES_REPORTED: Final = 4  # consecutive failures before the node's features report no storage process
 _DISK_THRESHOLD_BYTES_MAX: Final = 2**30
 
 
@@ -55,10 +55,10 @@ class NodeFacts:
 
     credentials: Credentials
     coordinators: Sequence[str]
-    addresses: Sequence[str]  # the device's own
+    addresses: Sequence[str]  # the device's own addresses
     capacity_bytes: int
     resting: str
-    meshed: bool  # other nodes reach its subnet through the overlay
+    meshed: bool  # whether other nodes reach this node's subnet through the overlay
     avoided: Sequence[str]
 
 
@@ -74,7 +74,7 @@ class StorageLauncher:
         self._role_assigned = asyncio.Event()
         self._local: dict[str, socket.socket] = {}  # by host
         self._opening = asyncio.Lock()
-        self._bound: dict[str, tuple[str, int]] = {}  # of the running process, by role
+        self._bound: dict[str, tuple[str, int]] = {}  # the running process's addresses, by role
         self._child: Child | None = None
         self._problem = ""  # why the process keeps failing
         self._changed: Callable[[], None] = lambda: None
@@ -93,7 +93,7 @@ class StorageLauncher:
         return Feature(STORAGE_FEATURE, True), Feature(HOLDER_FEATURE, holds, "" if holds else why_not)
 
     async def endpoint(self, *, own_network: bool = False) -> str:
-        """The URL of this node's S3 gateway: for a replica that has a network of its own, or else on loopback. Raises
+        """The URL of this node's S3 gateway, as seen from a replica's own network or else from loopback. Raises
         FailedPrecondition."""
         if problem := support.missing():
             raise FailedPrecondition(
@@ -120,7 +120,7 @@ class StorageLauncher:
             yield from text_string_to_metric_families(self._child.metrics)
 
     async def run(self, facts: Callable[[], NodeFacts], *, features_changed: Callable[[], None]) -> None:
-        """Ends by cancellation, and the process with it."""
+        """Runs until cancelled, which also stops the process."""
         self._changed = features_changed
         loop, failures = asyncio.get_running_loop(), 0
         REGISTRY.register(self)
@@ -145,7 +145,7 @@ class StorageLauncher:
                     if failures >= _FAILURES_REPORTED:
                         self._report(f"its process keeps failing: {cause}"[:200])
                     await asyncio.sleep(delay_s)
-                    self._report("")  # or the coordinators would refuse the next attempt's session
+                    self._report("")  # otherwise the coordinators would refuse the next attempt's session
         finally:
             REGISTRY.unregister(self)
             for listener in self._local.values():
@@ -157,7 +157,7 @@ class StorageLauncher:
             self._changed()
 
     async def _run_once(self, facts: Callable[[], NodeFacts]) -> str:
-        """Returns why the process ended; empty if it is no longer wanted as it was started."""
+        """Returns why the process ended; empty if it was stopped because its desired setup changed."""
         await self._open_local()
         public = self._public(facts())
         local = list(self._local.values())
@@ -217,7 +217,7 @@ class StorageLauncher:
     async def _start(self, public: dict[str, str], local: Sequence[socket.socket]) -> Child:
         config, numbers = self._config, {}
         self._bound = {}
-        with contextlib.ExitStack() as stack:  # only the process keeps them: while it is down, others are refused
+        with contextlib.ExitStack() as stack:  # only the process keeps these sockets, so connects fail while it is down
             for role, address in public.items():
                 listener = await asyncio.to_thread(listeners.listen, config.data_dir, role, address)
                 stack.enter_context(listener)

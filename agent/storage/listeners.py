@@ -1,5 +1,5 @@
-"""Opens the listening sockets of the storage process. If a port is taken, as by another agent on this machine, a free
-one is used, and remembered so that URLs stay valid across restarts."""
+"""Opens the listening sockets of the storage process. If a port is taken, for example by another agent, a free port is
+used. It is saved, so that URLs stay valid across restarts."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from cloudless.host.files import write_private
 
 log = structlog.get_logger(__name__)
 
-PORTS_FILE: Final = "storage-ports.json"  # in the data directory; the port of each role
+PORTS_FILE: Final = "storage-ports.json"  # stores the port of each role, in the data directory
 CHUNKS, HTTPS, PLAIN, LOOPBACK, BRIDGE = "chunks", "https", "plain", "loopback", "bridge"
-TAKEN: Final = ".taken"  # after a role in that file: its configured port, if that could not be used
+TAKEN: Final = ".taken"  # key suffix in that file for a role's configured port that was unavailable
 _IP_FREEBIND: Final = 15
 _BACKLOG: Final = 1024
 _ADDRESSES_MAX: Final = 8
@@ -39,7 +39,7 @@ def listen(data_dir: Path, role: str, address: str) -> socket.socket:
     """Blocks. Raises FailedPrecondition."""
     host, port = split(address)
     ports = remembered_ports(data_dir)
-    # Running replicas have the last port in their environment. Firewalls and clients know the configured one.
+    # Running replicas have the last port in their environment. Firewalls and clients know the configured port.
     preferred = (ports.get(role), port) if role in (LOOPBACK, BRIDGE) else (port, ports.get(role))
     try:
         listener = _first_free(host, [*filter(None, preferred), 0], free_bind=role == BRIDGE)
@@ -59,7 +59,7 @@ def listen(data_dir: Path, role: str, address: str) -> socket.socket:
 
 
 def advertised(bound: tuple[str, int], configured: Sequence[str], own: Sequence[str]) -> tuple[str, ...]:
-    """host:port at which others reach a listener: as `configured`, else its address, else the device's `own`."""
+    """A listener's advertised host:port: `configured`, else its bound address, else the device's `own` addresses."""
     host, port = bound
     if configured:
         return tuple(endpoint(name, stated or port) for name, stated in map(split, configured))

@@ -91,7 +91,7 @@ class StorageNode:
         self._view.report_due.set()
 
     async def run(self) -> None:
-        """Ends by cancellation, or with the first error of a part."""
+        """Runs until it is cancelled or one of its parts fails."""
         session = StorageSession(
             self._coordinators,
             self._view,

@@ -1,6 +1,6 @@
-"""What the agent tells its storage process, as lines of JSON on its standard input: `Setup` once, then `Orders` on
-change, or `METRICS`. It answers that with {"metrics": text}, and writes {"failure": cause} before it exits with an
-error. The end of its input stops it."""
+"""The agent's messages to its storage process, as JSON lines on standard input: `Setup` once, then `Orders` on change,
+or `METRICS`. The process answers `METRICS` with {"metrics": text}, and writes {"failure": cause} before it exits with
+an error. It stops at the end of its input."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LINE_BYTES_MAX: Final = 16 * 2**20
 
 
 class Setup(msgspec.Struct, frozen=True):
-    """Sockets are inherited file descriptors that listen already; -1: there is none."""
+    """Sockets are inherited file descriptors that are already listening; -1: none."""
 
     agent_pid: int
     data_dir: str
@@ -33,15 +33,15 @@ class Orders(msgspec.Struct, frozen=True):
     key_pem: bytes
     chain_pem: bytes
     bundle_pem: bytes
-    coordinators: tuple[str, ...]  # the coordinator of the agent's session first
+    coordinators: tuple[str, ...]  # starts with the coordinator of the agent's session
     capacity_bytes: int
     resting: str  # see `interfaces.Terms`
     addresses: tuple[str, ...]  # host:port of the chunk server
     s3_endpoints: tuple[str, ...]
-    avoided: tuple[str, ...]  # overlay addresses of the nodes that this one reaches only through a coordinator
+    avoided: tuple[str, ...]  # overlay addresses of the nodes that are reachable only through a coordinator
 
     def __repr__(self) -> str:
-        return "Orders()"  # never the key
+        return "Orders()"  # hides the key
 
 
 def line(message: Setup | Orders | dict[str, str]) -> bytes:

@@ -1,4 +1,4 @@
-"""Checks that the holders which the coordinators name can be reached from this node. An unreachable holder would
+"""Checks that this node can reach the holders in the storage map. An unreachable holder would
 otherwise count for write quorums and never get a copy."""
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ log = structlog.get_logger(__name__)
 
 INTERVAL_S: Final = 60.0
 RETRY_S: Final = 4.0
-FAILURES_REPORTED: Final = 5  # in a row
+FAILURES_REPORTED: Final = 5  # consecutive failures
 _TIMEOUT_S: Final = 20.0
 _AT_ONCE: Final = 16
 
@@ -60,7 +60,7 @@ class Prober:
         return holder is not None and not holder.online
 
     def _recent(self, node_id: str) -> bool:
-        """Whether it was probed just now. A success from before it became unreachable says nothing."""
+        """Whether the holder was just probed. An older success may predate its becoming unreachable."""
         return self._due_s.get(node_id, 0.0) - asyncio.get_running_loop().time() > INTERVAL_S - 3 * RETRY_S
 
     async def _check(self, node_id: str) -> None:

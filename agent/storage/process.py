@@ -46,7 +46,7 @@ def _send(**message: str) -> None:
 
 def _tune(agent_pid: int) -> None:
     libc = ctypes.CDLL(None)
-    # EOF on its input stops a responsive process. This also stops one that hangs.
+    # EOF on its input stops a responsive process. This signal also stops a hung process.
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != agent_pid:
         sys.exit(0)
@@ -57,15 +57,15 @@ def _tune(agent_pid: int) -> None:
         libc.mallopt(_M_ARENA_MAX, 1)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _OPEN_FILES)), hard))
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # its memory holds the keys of buckets
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # the process's memory holds the keys of buckets
     with contextlib.suppress(OSError):  # the agent may be shielded from the OOM killer; this process can be restarted
         Path("/proc/self/oom_score_adj").write_text("0")
     gc.freeze()
 
 
 def _limit_allocations(memory_limit_bytes: int) -> None:
-    """The agent enforces the limit. This stops a growth that is too fast for it. The kernel counts what is mapped,
-    used or not, so it is set well above the limit, and leaves room for the stacks of threads."""
+    """Stops memory growth that is too fast for the agent, which enforces the limit. The kernel also counts unused
+    mappings, so this bound is well above the limit and leaves space for thread stacks."""
     stack_bytes = max(resource.getrlimit(resource.RLIMIT_STACK)[0], 8 * 2**20)
     wanted = 2 * memory_limit_bytes + _THREADS * stack_bytes
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
@@ -104,7 +104,7 @@ async def _run() -> None:
 
 
 def main() -> int:
-    # A terminal and systemd signal the whole group. The agent stops this process when it has stopped using it.
+    # A terminal and systemd signal the whole group. The agent stops this process once it no longer needs it.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     try:

@@ -33,7 +33,7 @@ _LOOK_INTERVAL_S: Final = 0.5
 
 
 class StorageSession:
-    """`addresses` has the coordinator of the agent's session first. `take` gets each response after the view."""
+    """`addresses` starts with the agent's coordinator. `take` gets each response after the view is updated."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class StorageSession:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        failed: list[str] = []  # in this round
+        failed: list[str] = []  # the coordinators that failed in this round
         backoff, last_cause = Backoff(first_s=0.1, max_s=3.0), ""
         while True:
             address = next((each for each in self._addresses() if each not in failed), "")
@@ -119,7 +119,7 @@ class StorageSession:
         raise Unavailable("the coordinator ended the session", reason="StreamClosed")
 
     async def _write(self, call: Any) -> None:
-        """The reader learns why a write failed."""
+        """If a write fails, the reading task gets the cause."""
         due = self._view.report_due
         with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
             while True:

@@ -1,7 +1,7 @@
 """Accepts TLS connections, with a limit on unfinished handshakes.
 
-`loop.create_server` has none, and tells a protocol of a connection only after the handshake. So anybody who reaches the
-port could use up the file descriptors of the process.
+`loop.create_server` has no such limit, and notifies a protocol only after the handshake. So any client could use up the
+file descriptors of the process.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class TlsListener:
 
     def __init__(self, listener: socket.socket, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext) -> None:
         self._protocol, self._tls = protocol, tls
-        self._pending: dict[socket.socket, str] = {}  # the client's address, oldest first
+        self._pending: dict[socket.socket, str] = {}  # client addresses, oldest connection first
         self._handshakes = TaskSet()
         listener.setblocking(False)
         self._accepting = asyncio.create_task(self._accept(listener))
@@ -63,7 +63,7 @@ class TlsListener:
             self._pending.pop(connection, None)
 
     def _drop(self, connection: socket.socket) -> None:
-        """Its handshake then fails."""
+        """Drops a pending connection, which fails its handshake."""
         del self._pending[connection]
         with contextlib.suppress(OSError):
             connection.shutdown(socket.SHUT_RDWR)

@@ -14,7 +14,7 @@ from cloudless.errors import Unavailable
 
 _TICKET_TIMEOUT_S: Final = 30.0
 _TICKET_ASK_S: Final = 1.0
-_NEW_CLIENT_S: Final = 5.0  # a node that has just connected may be faster than the map that names it
+_NEW_CLIENT_S: Final = 5.0  # a new node may connect before the map that lists it arrives
 
 
 class MapView:
@@ -28,7 +28,7 @@ class MapView:
         self.inline_max_bytes = 0
         self.probe: tuple[str, ...] = ()
         self.known = asyncio.Event()
-        self.report_due = asyncio.Event()  # the session sends a report, and gets a ticket in return
+        self.report_due = asyncio.Event()  # set to make the session send a report, which returns a ticket
         self.on_change: Callable[[], None] = lambda: None
         self._monotonic_ms = monotonic_ms
         self._offset_ms = 0
@@ -39,7 +39,7 @@ class MapView:
         return self._monotonic_ms() + self._offset_ms
 
     def take(self, message: pb.ConnectStorageResponse) -> None:
-        # Not the highest so far: the log's index falls when a backup is restored.
+        # The ticket may decrease: the log's index falls when a backup is restored.
         self.ticket, self.inline_max_bytes = message.ticket, message.inline_max_bytes
         self._offset_ms = message.wall_clock_ms - self._monotonic_ms()
         self.probe = tuple(message.probe)
@@ -62,7 +62,7 @@ class MapView:
             raise Unavailable("no coordinator has issued a new upload ticket", reason="NoTicket") from None
 
     async def client_of(self, key: str) -> str:
-        """The node that has the key with this hash; empty if it is no client."""
+        """The node that has the key with this hash; empty if that node is not a client."""
         if key not in self._clients:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_NEW_CLIENT_S):

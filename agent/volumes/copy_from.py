@@ -2,7 +2,7 @@
 
 A file is copied when it is new or has changed in the source, unless the application has changed, created or deleted it
 in the volume. Nothing is deleted. The digests of the copied files are kept in the volume, hidden from containers; a
-file that matches none belongs to the application.
+file that matches no digest belongs to the application.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from cloudless.host import linux
 from cloudless.host.files import opened, write_private
 
 _LEDGER: Final = "copied.json"
-# In the ledger, beside the workloads' names: the last copy by any of them, and the last version that was not copied,
-# which the user may then copy by hand.
+# Special keys in the ledger, beside the workloads' names. _NEWEST: the last copy by any workload. _WITHHELD: the last
+# version that was not copied, which the user may copy by hand.
 _NEWEST, _WITHHELD = "", ":withheld"
 _FILE_BYTES_MAX: Final = 2 * 2**20  # more than any source of a file volume holds
 _SAFELY: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
@@ -47,15 +47,15 @@ class Verdict(enum.Enum):
 
 
 def compare(data: Path, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
-    """What `copy_changed` would do now with a source of these files. Blocks. Raises OSError, BadArchive."""
+    """The verdicts that `copy_changed` would reach now for these source files. Blocks. Raises OSError, BadArchive."""
     with opened(data, os.O_DIRECTORY) as root:
         return _verdicts(root, _ledger(data), digests, workload=workload)
 
 
 def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int, is_new: bool = False) -> list[str]:
-    """`source` is written by the agent alone; `data` is as `VolumeStore.open` returns it. `is_new`: it has only the
-    image's files, which are replaced. The copies belong to `uid` and `gid`. Returns the files that were not copied
-    because of what the application did. Blocks. Raises OSError."""
+    """`source` is written by the agent alone; `data` is as `VolumeStore.open` returns it. `is_new`: the volume has only
+    the image's files, which are replaced. The copies belong to `uid` and `gid`. Returns the files that were not copied
+    because of the application's changes. Blocks. Raises OSError."""
     files = {path.relative_to(source).as_posix(): path for path in sorted(source.rglob("*")) if path.is_file()}
     digests = {name: upload_digest(path.read_bytes(), path.stat().st_mode) for name, path in files.items()}
     ledger, kept = _ledger(data), []
@@ -118,14 +118,14 @@ def _verdicts(root: int, ledger: _Ledger, digests: Mapping[str, str], *, workloa
 
 
 def _same_database(name: str) -> list[str]:
-    """The other files that are only consistent together with this one."""
+    """The other files that must stay consistent with this file."""
     base = next((name.removesuffix(each) for each in (*_JOURNALS, "-shm") if name.endswith(each)), name)
     return [each for each in (base, *(base + suffix for suffix in _JOURNALS)) if each != name and parts(each)]
 
 
 def _stored(root: int, name: str) -> frozenset[str] | None:
-    """The digests that the volume's file may have been uploaded with: none for a link or a directory. None if nothing
-    is there."""
+    """The possible upload digests of the volume's file. Empty for a link or a directory; None if the path does not
+    exist."""
     try:
         with _file(root, name) as file, open(file, "rb", closefd=False) as stream:
             content = stream.read(_FILE_BYTES_MAX + 1)
@@ -146,7 +146,7 @@ def _is_open_for_writing(root: int, name: str) -> bool:
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)
     except OSError as error:
-        return error.errno not in (errno.EINVAL, errno.EACCES)  # those two: leases are not available
+        return error.errno not in (errno.EINVAL, errno.EACCES)  # these two mean that leases are unavailable
     return False
 
 

@@ -1,8 +1,8 @@
 """Formats, checks, mounts and grows the file system of a volume. Every function blocks and raises OSError.
 
-XFS is preferred: it allocates inodes on demand, and it grows while mounted with CAP_SYS_ADMIN alone. ext4 serves small
-volumes, of which the XFS log would take too much, and nodes without XFS. It grows while mounted only if the agent has
-CAP_SYS_RESOURCE, which containers and some virtual machines withhold.
+XFS is preferred: it allocates inodes on demand, and it grows while mounted with CAP_SYS_ADMIN alone. ext4 serves nodes
+without XFS, and volumes too small for the XFS log. ext4 grows while mounted only if the agent has CAP_SYS_RESOURCE,
+which containers and some virtual machines withhold.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ EXT4: Final = "ext4"
 XFS_BYTES_MIN: Final = 512 * 2**20
 _PROGRAMS: Final = {XFS: ("mkfs.xfs", "xfs_growfs"), EXT4: ("mkfs.ext4", "e2fsck", "resize2fs")}
 _BLOCK: Final = str(loop.BLOCK_BYTES)
-# Nothing may be discarded: that punches holes into the image, and gives up the space that was reserved for it.
+# Discarding is disabled: it would punch holes into the image and release its reserved space.
 _FORMAT: Final = {
     XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}", "-d", "agcount=2"),
     EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
@@ -33,7 +33,7 @@ _FORMAT: Final = {
 _OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro"}
 _MS_NOSUID, _MS_NODEV = 2, 4
 _FSCK_CORRECTED: Final = (0, 1, 2)
-_TIMEOUT_S: Final = 1800  # a full check of a large volume on a memory card
+_TIMEOUT_S: Final = 1800  # enough for a full check of a large volume on a memory card
 
 _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
@@ -74,7 +74,7 @@ def make(kind: str, image: Path) -> None:
 
 
 def check(kind: str, device: str, *, force: bool = False) -> None:
-    """Replays the journal of an unmounted file system, and repairs what is safe to repair. XFS does both when it is
+    """Replays the journal of an unmounted file system, and makes safe repairs. XFS does both when it is
     mounted, and refuses the mount if it is damaged."""
     if kind == EXT4:
         _run("e2fsck", "-p", *(["-f"] if force else []), device, accepted=_FSCK_CORRECTED)
@@ -85,7 +85,7 @@ def mount(kind: str, device: str, target: Path) -> None:
 
 
 def unmount(target: Path, *, detach: bool = False) -> None:
-    """`detach`: also while files are open in it. Idempotent."""
+    """With `detach`, unmounts even while files are open. Idempotent."""
     while is_mounted(target):
         linux.checked(linux.libc.umount2(os.fsencode(target), linux.MNT_DETACH if detach else 0))
 

@@ -18,13 +18,13 @@ _DEPTH_MAX: Final = 256  # one descriptor for each level; deeper files are left 
 
 
 def is_applied(root: Path, gid: int) -> bool:
-    """Judged by the root alone, as with `fsGroupChangePolicy: OnRootMismatch`. Raises OSError."""
+    """Checks only the root directory, as with `fsGroupChangePolicy: OnRootMismatch`. Raises OSError."""
     status = root.stat()
     return status.st_gid == gid and status.st_mode & _DIRECTORY_BITS == _DIRECTORY_BITS
 
 
 def apply(root: Path, gid: int) -> None:
-    """Makes everything readable and writable for the group, and directories pass it on to new files. The root changes
+    """Makes all files readable and writable for the group. New files inherit the group. The root changes
     last, so an interrupted call is repeated. Blocks. Raises OSError."""
     top = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     levels = [(top, iter(os.listdir(root)))]

@@ -28,8 +28,8 @@ _ATTEMPTS: Final = 64  # other programs compete for the same free device
 
 @contextlib.contextmanager
 def attached(image: Path) -> Iterator[str]:
-    """The device of `image`, attached now if it has none. The device detaches itself once the context has ended and
-    nothing has it mounted."""
+    """Yields the device of `image`, and attaches one if needed. The device detaches itself once the context has ended
+    and nothing has it mounted."""
     path, descriptor = _open_existing(image) or _attach(image)
     try:
         yield path
@@ -38,7 +38,7 @@ def attached(image: Path) -> Iterator[str]:
 
 
 def is_mounted(device: str) -> bool:
-    """In any mount namespace."""
+    """Whether the device is mounted in any mount namespace."""
     try:
         os.close(os.open(device, os.O_RDONLY | os.O_EXCL | os.O_CLOEXEC))
     except OSError as error:

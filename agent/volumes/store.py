@@ -8,7 +8,7 @@
     UID/restoring     exists while the files are not those of a whole snapshot; the volume cannot be opened
     UID/restored      the digest of the snapshot that the files equal, until the volume is opened
 
-A directory gets its uid as its name only when the volume is complete, and loses it before anything is deleted.
+A directory is named by its uid only once the volume is complete, and is renamed before anything is deleted.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ DIRECTORY: Final = "persistent"  # in the agent's data directory
 NEW_ROOT_MODE: Final = 0o777  # any user of a container can write to a new volume
 _RECORD, _IMAGE, _MOUNT, _DATA, _MAPPED = "volume.json", "disk.img", "mount", "data", "mapped"
 _RESTORING, _RESTORED = "restoring", "restored"
-INCOMPLETE: Final = "incomplete"  # beside the data, if it is only the copy ahead of a move
+INCOMPLETE: Final = "incomplete"  # marker beside the data: the volume is only the advance copy of a move
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
@@ -61,7 +61,7 @@ class _Record:
     namespace: str
     name: str
     filesystem: str
-    size_bytes: int  # of the file system; the image is larger while it grows
+    size_bytes: int  # the file system's size; the image is larger during growth
     epoch: int = 0
 
 
@@ -80,7 +80,7 @@ class VolumeStore:
         self._locks: defaultdict[str, threading.RLock] = defaultdict(threading.RLock)
         self._records: dict[str, _Record] = {}
         self._reserve_at_s: dict[str, float] = {}
-        self._failed: dict[str, tuple[str, int]] = {}  # by uid: why it did not mount, and scans until the next attempt
+        self._failed: dict[str, tuple[str, int]] = {}  # by uid: the mount error, and scans left until a retry
 
     async def scan(self) -> Sequence[StoredVolume]:
         return await asyncio.to_thread(self._scan)
@@ -133,7 +133,7 @@ class VolumeStore:
                     )
                 (directory / _RESTORED).unlink(missing_ok=True)
                 if (directory / _IMAGE).stat().st_size > record.size_bytes:
-                    with contextlib.suppress(OSError):  # `grow` reports it
+                    with contextlib.suppress(OSError):  # `grow` reports the error
                         self._grow_filesystem(uid, record, may_unmount=True)
                     _mount(directory, record)
                 return directory / _MOUNT / _DATA
@@ -142,19 +142,19 @@ class VolumeStore:
 
     @contextlib.asynccontextmanager
     async def pinned(self, uid: str, *, name: str) -> AsyncIterator[Path]:
-        """As `open`, and keeps it mounted: growth may unmount a volume in which nothing is open."""
+        """As `open`, and keeps the volume mounted: growth may unmount a volume in which nothing is open."""
 
         def pin() -> tuple[Path, contextlib.AbstractContextManager[object]]:
             with self._locks[uid]:
                 data = self.open(uid, name=name)
-                return data, os.scandir(data)  # unlike a bare descriptor, it is closed if the caller was cancelled
+                return data, os.scandir(data)  # unlike a bare descriptor, this closes if the caller was cancelled
 
         data, handle = await asyncio.to_thread(pin)
         with handle:
             yield data
 
     def begin_restore(self, uid: str, digest: str) -> Path | None:
-        """Where the file system is mounted; None: it has this snapshot already. Raises OSError."""
+        """The volume's mount point; None if the volume already has this snapshot. Raises OSError."""
         with self._locks[uid]:
             directory = self._directory(uid)
             with contextlib.suppress(FileNotFoundError):
@@ -214,7 +214,7 @@ class VolumeStore:
                 _unmount(directory)
 
     def _scan(self) -> list[StoredVolume]:
-        # Only `create` and `delete` leave these, and their caller does not scan meanwhile.
+        # Only `create` and `delete` leave such directories, and their caller does not scan meanwhile.
         for leftover in self.root.glob(f"{_UNFINISHED}*"):
             with contextlib.suppress(OSError):
                 _remove(leftover)
@@ -237,11 +237,11 @@ class VolumeStore:
                 log.error("volume.unavailable", uid=uid, cause=_cause(error))
                 return replace(found, error=_cause(error))
             self._keep_reserved(uid)
-        # In steps, so that a few bytes cause no report.
+        # Usage is rounded, so that a change of a few bytes causes no report.
         return replace(found, used_bytes=record.size_bytes - usage.f_bavail * usage.f_frsize // _MIB * _MIB)
 
     def _keep_reserved(self, uid: str) -> None:
-        """fstrim, or a copy of the data directory, leaves holes. On ZFS they cannot be filled, hence the interval."""
+        """Refills the holes left by fstrim or by copying the data directory. Rate-limited, as ZFS cannot fill them."""
         if time.monotonic() < self._reserve_at_s.get(uid, 0.0):
             return
         self._reserve_at_s[uid] = time.monotonic() + _RESERVE_INTERVAL_S
@@ -347,7 +347,7 @@ def _format(directory: Path, record: _Record) -> None:
     directory.mkdir(mode=0o700)
     image, data = directory / _IMAGE, directory / _MOUNT / _DATA
     with image.open("xb") as file, contextlib.suppress(OSError):
-        # A copy-on-write file system (btrfs) would need new blocks for each write, whatever was allocated.
+        # A copy-on-write file system (btrfs) would need new blocks for each write, despite preallocation.
         fcntl.ioctl(file, _FS_IOC_SETFLAGS, struct.pack("l", _FS_NOCOW_FL))
     _allocate(image, record.size_bytes)
     filesystems.make(record.filesystem, image)

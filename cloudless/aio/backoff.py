@@ -14,7 +14,7 @@ _DOUBLINGS_MAX: Final = 64  # reaches any limit, and cannot overflow a float
 
 
 def exponential_delay(retries: int, *, first: Duration, limit: Duration) -> Duration:
-    """`first`, doubled for each earlier retry, and at most `limit`. Exact for integers, in any unit."""
+    """`first`, doubled for each earlier retry and capped at `limit`. Exact for integers, in any unit."""
     return min(first * (1 << min(max(retries, 0), _DOUBLINGS_MAX)), limit)
 
 
@@ -22,11 +22,11 @@ def exponential_delay(retries: int, *, first: Duration, limit: Duration) -> Dura
 class Backoff:
     first_s: float
     max_s: float
-    failures: int = 0  # since the last `reset`
+    failures: int = 0  # failures since the last `reset`
 
     @property
     def delay_s(self) -> float:
-        """The delay that the next failure gets. A loop that polls waits this long between any two attempts."""
+        """The delay after the next failure. A polling loop waits this long between attempts."""
         return exponential_delay(self.failures, first=self.first_s, limit=self.max_s)
 
     @property

@@ -29,7 +29,7 @@ class UdpSocket:
 
     def __init__(self, host: str, port: int) -> None:
         if host == "::" and not has_ipv6():
-            host = "0.0.0.0"  # noqa: S104 - it is for every peer
+            host = "0.0.0.0"  # noqa: S104 - any peer may send to this socket
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self.v6 = family == socket.AF_INET6
         self._socket = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
@@ -38,7 +38,7 @@ class UdpSocket:
                 self._socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
             for option, forced in ((socket.SO_RCVBUF, _SO_RCVBUFFORCE), (socket.SO_SNDBUF, _SO_SNDBUFFORCE)):
                 self._socket.setsockopt(socket.SOL_SOCKET, option, _SOCKET_BYTES)
-                with contextlib.suppress(OSError):  # exceeds the system limit, if this process is privileged
+                with contextlib.suppress(OSError):  # a privileged process may exceed the system limit
                     self._socket.setsockopt(socket.SOL_SOCKET, forced, _SOCKET_BYTES)
             self._socket.bind((host, port))
         except OSError:
@@ -75,8 +75,8 @@ class UdpSocket:
                 yield bytes(view[start : min(start + size, length)]), endpoint
 
     def send(self, datagrams: Sequence[bytes], endpoint: Endpoint) -> None:
-        """Sends the datagrams in order. Those that cannot be sent are dropped, which QUIC treats as packet loss: the
-        link is down or full, the datagram exceeds its MTU, or the device lacks the address family."""
+        """Sends the datagrams in order. Unsendable datagrams are dropped, which QUIC treats as loss. Causes: the link
+        is down or full, the datagram exceeds its MTU, or the device lacks the address family."""
         start = 0
         while start < len(datagrams):
             end = self._run(datagrams, start)

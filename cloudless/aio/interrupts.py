@@ -1,6 +1,6 @@
 """Makes Ctrl-C exit without a traceback while a program is loading, which takes seconds on a small device.
 
-Programs import this module before any heavy one; no call is needed. A program's own interrupt handling takes
+Programs import this module before any heavy module; no call is needed. A program's own interrupt handling takes
 precedence.
 """
 
@@ -61,7 +61,7 @@ def again(main_thread: int) -> None:
     """Repeats an interrupt whose KeyboardInterrupt was dropped; from another thread."""
     global _dropped
     _dropped = True
-    signal.pthread_kill(main_thread, signal.SIGINT)  # `interrupt_main` would not wake it
+    signal.pthread_kill(main_thread, signal.SIGINT)  # `interrupt_main` would not wake the main thread
 
 
 sys.excepthook = _without_interrupts

@@ -22,9 +22,9 @@ from cloudless.errors import ResourceExhausted
 
 T = TypeVar("T")
 
-THREADS: Final = 3  # they share the GIL with the event loop, so more would only slow it
+THREADS: Final = 3  # threads share the GIL with the event loop, so more would only slow the loop
 WAITING_MAX: Final = 1024  # waiting requests per share
-WAITING_BYTES_MAX: Final = 64 * 2**20  # total input size of those requests
+WAITING_BYTES_MAX: Final = 64 * 2**20  # total input size of a share's waiting requests
 # The event loop releases the GIL at each system call, and waits this long to get it back from a busy thread.
 _SWITCH_INTERVAL_S: Final = 0.00005
 
@@ -87,7 +87,7 @@ class _Switching:
             with self._guard:
                 self._working -= 1
                 if not self._working:
-                    sys.setswitchinterval(self._usual_s + 1e-7)  # it is rounded down to microseconds
+                    sys.setswitchinterval(self._usual_s + 1e-7)  # the interval is rounded down to microseconds
 
 
 _SWITCHING: Final = _Switching()
@@ -119,7 +119,7 @@ _POOLS: Final[weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pool]] = wea
 
 
 def share_of(actor: str, namespaces: Iterable[str]) -> str:
-    """For a request whose namespace is not known before it is parsed. `namespaces` are those of the caller's roles."""
+    """The share of a request whose namespace is unknown before parsing. `namespaces` come from the caller's roles."""
     distinct = set(namespaces)
     return distinct.pop() if len(distinct) == 1 and "*" not in distinct else actor
 

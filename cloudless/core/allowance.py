@@ -1,7 +1,7 @@
 """Interrupts a pure computation that is too long for the event loop, so that its caller can repeat it in a thread.
 
-Code whose work depends on a user's input calls `spend` before that work. Outside `Allowance.call` that does nothing, so
-a result never depends on the allowance. A unit is one operation of an expression: one to five microseconds.
+Code whose work depends on a user's input calls `spend` before that work. Outside `Allowance.call`, `spend` does
+nothing, so a result never depends on the allowance. A unit is one operation of an expression: one to five microseconds.
 """
 
 from __future__ import annotations

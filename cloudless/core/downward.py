@@ -26,7 +26,7 @@ _ESCAPES: Final = dict(zip('"\\\a\b\f\n\r\t\v', '"\\abfnrtv', strict=True))
 class NodeFacts:
     name: str = ""
     address: str = ""
-    lent: ResourceAmounts = ResourceAmounts()  # by the node's owner
+    lent: ResourceAmounts = ResourceAmounts()  # the resources that the node's owner lends
 
 
 @quick_frozen
@@ -41,7 +41,7 @@ class ReplicaFacts:
 
 
 def field_value(reference: FieldReference, facts: ReplicaFacts) -> str:
-    """A label or annotation that is not set is empty. All of them are `key="value"` lines, as in Kubernetes."""
+    """An unset label or annotation is empty. The full set is written as `key="value"` lines, as in Kubernetes."""
     maps = dict(zip(MAPS, (facts.labels, facts.spec.replica_annotations), strict=True))
     field = reference.field_path
     if found := _SUBSCRIPT.fullmatch(field):
@@ -61,7 +61,7 @@ def field_value(reference: FieldReference, facts: ReplicaFacts) -> str:
 
 
 def resource_value(reference: ResourceFieldReference, facts: ReplicaFacts, *, container: str) -> str:
-    """`container`: the default if the reference names none."""
+    """`container` is the default if the reference names no container."""
     name = reference.container_name or container
     resources = next(each.resources for each in all_containers(facts.spec) if each.name == name)
     side, _, resource = reference.resource.partition(".")
@@ -73,7 +73,7 @@ def resource_value(reference: ResourceFieldReference, facts: ReplicaFacts, *, co
 
 
 def _escaped(character: str) -> str:
-    """As Go's %q writes it."""
+    """Escapes text as Go's %q does."""
     if character in _ESCAPES:
         return "\\" + _ESCAPES[character]
     if character.isprintable():

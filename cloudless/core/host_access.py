@@ -20,7 +20,7 @@ def uses_host(spec: WorkloadSpec) -> bool:
 
 
 def host_access_refusal(spec: WorkloadSpec, *, host_paths: Iterable[str], devices: Iterable[str]) -> str:
-    """Why an owner who lists these host paths and devices does not allow the spec; empty if they do."""
+    """Why the owner's lists of host paths and devices do not allow the spec; empty if they allow it."""
     host_paths, devices = tuple(host_paths), tuple(devices)
     for volume in spec.volumes:
         if volume.host_path is not None:

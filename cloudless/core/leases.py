@@ -24,8 +24,8 @@ def lease_ms(spec: WorkloadSpec) -> int:
 
 
 def renewal_ms(assignments: Iterable[Assignment]) -> int | None:
-    """The renewal interval of a set's lease while its node is connected: a tenth of its replicas' shortest lease,
-    clamped to between 30 s and one hour, and never more than a third of that lease. None if no replica has a lease that
+    """The renewal interval of a set's lease while its node is connected: a tenth of its replicas' shortest lease. The
+    result is clamped to between 30 s and one hour, and to a third of that lease. None if no replica has a lease that
     could expire."""
     shortest_ms = min((lease_ms(each.spec) for each in assignments if not each.stopping), default=None)
     if shortest_ms is None:

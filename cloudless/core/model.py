@@ -82,7 +82,7 @@ class Role(StrEnum):
     VIEWER = "viewer"
     OPERATOR = "operator"
     ADMIN = "admin"
-    TASKS = "tasks"  # the lowest: it answers the forms and approvals that name the user
+    TASKS = "tasks"  # the lowest role: may answer the forms and approvals that name the user
 
 
 class Severity(StrEnum):
@@ -131,7 +131,7 @@ class OwnerTerms:
     not_accepting_reason: str = ""
     evicting: bool = False
     volume_bytes: int = 0  # disk space lent for persistent volumes
-    host_paths: tuple[str, ...] = ()  # mountable, with their subtrees; the suffix :ro allows reading only
+    host_paths: tuple[str, ...] = ()  # mountable paths, with their subtrees; the suffix :ro means read-only
     devices: tuple[str, ...] = ()  # device files and CDI names that workloads may use
 
 
@@ -180,7 +180,7 @@ class NodeReliability:
     failed_starts_milli: int = 0
     updated_at_ms: int = 0
     first_ready_at_ms: int = 0
-    # A short absence is a silence that ended within a minute. Their number and the longest one halve with every day.
+    # A short absence is a silence that ended within a minute. The count and the maximum halve every day.
     short_absences_milli: int = 0
     short_absence_ms: int = 0
     absent_since_ms: int = 0  # start of the latest absence that ended before the node was lost; 0: none
@@ -228,7 +228,7 @@ class Node:
     reliability: NodeReliability | None = None  # None: nothing is known yet
     presence: NodePresence | None = None
     clock_skew_ms: int = 0
-    network: NodeNetwork | None = None  # None: it has not asked to join the overlay
+    network: NodeNetwork | None = None  # None: the node has not asked to join the overlay
 
 
 @quick_frozen
@@ -330,11 +330,11 @@ class Replica:
     revision: int = 0
     phase_since_ms: int = 0
     attempt: int = 0
-    run: int = 0  # of a job or cron: the number of its run
-    replaces: str = ""  # the id of the replica that it replaced on a better node; that one may be gone
-    ordinal: int | None = None  # of a workload with ordinals: the replica's stable number
+    run: int = 0  # the run number, for a job or cron
+    replaces: str = ""  # the id of the replica that this one replaced in a move; it may no longer exist
+    ordinal: int | None = None  # the replica's stable number, if its workload has ordinals
     volumes: tuple[VolumeAttachment, ...] = ()  # each with the epoch that began when the replica was placed
-    finished: bool = False  # it has exited under `restartPolicy.keepFinished`, and is kept for its status and logs
+    finished: bool = False  # the replica exited, and `restartPolicy.keepFinished` keeps its status and logs
 
 
 @quick_frozen
@@ -352,9 +352,9 @@ class RolloutProgress:
     paused: bool = False
     promoted: bool = False
     message: str = ""
-    available: int = 0  # the highest number of its replicas that were available at once
+    available: int = 0  # the peak number of this generation's available replicas
     moves_failed: int = 0  # consecutive failed moves to a better node
-    move_failed_at_ms: int = 0  # when the last of these ended; 0: none
+    move_failed_at_ms: int = 0  # when the last failed move ended; 0: none
 
 
 @quick_frozen
@@ -384,8 +384,8 @@ class WorkloadStatus:
     message: str = ""
     completed: int = 0  # finished replicas of the current generation that exited with 0
     failed: int = 0  # finished replicas of the current generation that failed
-    exit_code: int = 0  # of the first of those that failed; 0: it has none, as after a failed start
-    reason: str = ""  # why a replica keeps failing, such as CrashLoopBackOff; empty: none does
+    exit_code: int = 0  # the exit code of the first failed replica; 0: none, as after a failed start
+    reason: str = ""  # why a replica keeps failing, such as CrashLoopBackOff; empty if none fails
 
 
 @quick_frozen
@@ -449,7 +449,7 @@ class JoinToken:
     created_by: str = ""
     used_by: tuple[str, ...] = ()
     revision: int = 0
-    coordinator_id: str = ""  # not empty: admits this coordinator, and no node
+    coordinator_id: str = ""  # if set, the token admits this coordinator and no node
 
 
 @quick_frozen
@@ -462,7 +462,7 @@ class Coordinator:
     api_addresses: tuple[str, ...] = ()
     enroll_addresses: tuple[str, ...] = ()
     member_address: str = ""
-    public_key_sha256: str = ""  # of the key that it joined with; empty: the first member
+    public_key_sha256: str = ""  # the hash of its join key; empty for the first member
     certificate_serial: str = ""
     joined_at_ms: int = 0
     removed: bool = False  # its id is never used again
@@ -504,8 +504,8 @@ class SignatureDemand:
     """Requires that one of the keys has signed an image or module before it starts. The node verifies this."""
 
     reference: str = ""  # as the spec names it
-    keys: tuple[str, ...] = ()  # PEM; any of them
-    policy: str = ""  # the rule that requires it, for messages: `policy signed, rule ours`
+    keys: tuple[str, ...] = ()  # PEM public keys; a signature by any one suffices
+    policy: str = ""  # the rule that requires the signature, for messages: `policy signed, rule ours`
 
 
 @quick_frozen
@@ -517,7 +517,7 @@ class AssignedVolume:
     name: str = ""
     size_bytes: int = 0
     epoch: int = 0
-    create: bool = False  # it may be created if it is missing, and no replica may use it yet
+    create: bool = False  # the node may create the volume if it is missing; no replica may use it yet
     deleted: bool = False
     restoring: bool = False  # it is being filled from a snapshot, and no replica may use it yet
 
@@ -537,7 +537,7 @@ class VolumeObservation:
     presence: VolumePresence | None = None
     size_bytes: int = 0
     used_bytes: int = 0  # including the file system's overhead: at `size_bytes` it is full
-    epoch: int = 0  # the newest that the node has seen
+    epoch: int = 0  # the newest epoch that the node has seen
     message: str = ""  # the latest error
 
 
@@ -563,7 +563,7 @@ class Assignment:
     stopping: bool = False
     stop_reason: str = ""
     signatures: tuple[SignatureDemand, ...] = ()
-    name: str = ""  # WORKLOAD-ORDINAL of a replica with an ordinal; empty: the replica's id
-    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # only if the downward API reads them
+    name: str = ""  # WORKLOAD-ORDINAL if the replica has an ordinal; empty: the name is the replica's id
+    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # set only if the downward API reads them
     volumes: tuple[VolumeAttachment, ...] = ()  # one for each persistent volume of the spec
-    config_maps: tuple[ConfigMapData, ...] = ()  # those of the spec that exist
+    config_maps: tuple[ConfigMapData, ...] = ()  # the spec's config maps that exist

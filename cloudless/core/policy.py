@@ -23,7 +23,7 @@ from cloudless.core.spec import Metadata, ResourceAmounts
 
 
 class PolicyEffect(StrEnum):
-    """Values are as spelled in the manifest; names are those of the proto enum."""
+    """Values are as spelled in the manifest; names match the proto enum."""
 
     ALLOW = "allow"
     DENY = "deny"
@@ -67,7 +67,7 @@ class RegistryCondition:
 
 @quick_frozen
 class SignatureCondition:
-    """Images and modules that must be signed by one of the keys (PEM). The node verifies it before a start."""
+    """Images and modules that must be signed by one of the keys (PEM). The node verifies this before a start."""
 
     references: tuple[str, ...] = ()
     keys: tuple[str, ...] = ()
@@ -90,7 +90,7 @@ class PrivilegedCondition:
 
 @quick_frozen
 class HostNamespaceCondition:
-    """The host's namespaces; none stated: all of them, and host paths and devices too."""
+    """The host's namespaces. If none is listed, selects all of them, and also host paths and devices."""
 
     network: bool = False
     pid: bool = False
@@ -107,7 +107,7 @@ class HostPortCondition:
 
 @quick_frozen
 class HostAccessCondition:
-    """Host paths and devices, by patterns; neither stated: all of both. `require_read_only` applies to host paths."""
+    """Host paths and devices, by patterns; without patterns, all of both. `require_read_only` applies to host paths."""
 
     paths: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()
@@ -176,8 +176,8 @@ class SELinuxCondition:
 
 @quick_frozen
 class SecurityContextCondition:
-    """Requirements on each container's security context, merged over the workload's. `containers` is the selector; all
-    other fields are requirements.
+    """Requirements on each container's security context, merged over the workload's context. `containers` is the
+    selector; all other fields are requirements.
 
     Users and groups are ranges (`1000`, `1000-65535`), which an unset id does not satisfy. An unset profile counts as
     `RuntimeDefault`. An unset runtime class follows from the container: `runc`, `wasm` or `process`. `sysctls` are

@@ -21,7 +21,7 @@ def quick_frozen(cls: type[T]) -> type[T]:
     The garbage collector does not track its instances. They are immutable, so they cannot be part of a cycle unless
     they hold a mutable object that refers back to them.
     """
-    cls.__doc__ = cls.__doc__ or cls.__name__  # else `dataclass` derives one, which takes most of its time
+    cls.__doc__ = cls.__doc__ or cls.__name__  # otherwise `dataclass` spends most of its time deriving a docstring
     described: Any = dataclass(init=False, repr=False, eq=False, match_args=False)(cls)
     fields = dataclasses.fields(described)
     namespace = {name: value for name, value in vars(cls).items() if name not in _OF_THE_FIRST}

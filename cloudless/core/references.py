@@ -1,4 +1,4 @@
-"""Finds what a workload spec reads from outside itself: config maps, secrets and its replicas' labels."""
+"""Finds a workload spec's external references: config maps, secrets and its replicas' labels."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ def environment_secrets(container: Container) -> Iterator[EnvReference | SecretK
 
 
 def secret_names(spec: WorkloadSpec) -> set[str]:
-    """The secrets in volumes and environments; not those for pulling images."""
+    """The secrets in volumes and environments, without image pull secrets."""
     names = {source.name for volume in spec.volumes for source in secret_sources(volume)}
     return names | {each.name for container in all_containers(spec) for each in environment_secrets(container)}
 
 
 @remembered
 def config_map_names(spec: WorkloadSpec) -> tuple[str, ...]:
-    """Sorted."""
+    """The names are sorted."""
     names = {source.name for volume in spec.volumes for source in config_map_sources(volume)}
     for container in all_containers(spec):
         names.update(source.config_map_ref.name for source in container.env_from if source.config_map_ref is not None)

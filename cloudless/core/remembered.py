@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 A = TypeVar("A")
 
-# Small, because the cache may be the last reference to large objects.
+# The cache is small, because it may hold the last reference to large objects.
 KEPT: Final = 64
 
 

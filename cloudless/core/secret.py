@@ -34,7 +34,7 @@ class Secret:
     revision: int = 0
     created_at_ms: int = 0
     updated_at_ms: int = 0
-    # Sorted. The workloads, by name, and the access tokens that may read it. Empty: every workload, and no token.
+    # The names of the workloads and access tokens that may read the secret, sorted. Empty: all workloads, no token.
     audiences: tuple[str, ...] = ()
     immutable: bool = False
     expires_at_ms: int = 0  # 0: never
@@ -84,7 +84,7 @@ class SecretTokens:
     """The access tokens of the secret that `metadata` names."""
 
     metadata: Metadata = Metadata()
-    tokens: tuple[AccessToken, ...] = ()  # by id; never empty in the state
+    tokens: tuple[AccessToken, ...] = ()  # ordered by id; never empty in the stored state
     first_expiry_ms: int = 0
     revision: int = 0
 

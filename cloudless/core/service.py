@@ -17,8 +17,8 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import ContainerPort, Metadata, Protocol
 
 DOMAIN: Final = "svc.cloudless"  # a service is NAME.NAMESPACE.svc.cloudless
-KUBERNETES_DOMAIN: Final = "svc.cluster.local"  # has the same names
-EVERYBODY: Final = "*"  # in `allow_from`
+KUBERNETES_DOMAIN: Final = "svc.cluster.local"  # serves the same names as DOMAIN
+EVERYBODY: Final = "*"  # the wildcard in `allow_from`
 IPV4, IPV6 = IP_FAMILIES = "IPv4", "IPv6"
 # A replica in one of these phases is an endpoint of a service with `publish_not_ready`, once it has an address.
 UNREADY_PHASES: Final = frozenset({ReplicaPhase.PREPARING, ReplicaPhase.STARTING, ReplicaPhase.RUNNING})
@@ -43,7 +43,7 @@ def addresses_overlap(one: str, other: str) -> bool:
 
 
 class SessionAffinity(StrEnum):
-    """Values are as spelled in the manifest; names are those of the proto enum."""
+    """Values are as spelled in the manifest; names match the proto enum."""
 
     NONE = "None"
     CLIENT_IP = "ClientIP"
@@ -131,7 +131,7 @@ class Service:
     revision: int = 0
     created_at_ms: int = 0
     updated_at_ms: int = 0
-    node_ports: tuple[int, ...] = ()  # in effect, for each port of the spec; empty unless one is allocated
+    node_ports: tuple[int, ...] = ()  # the effective node port of each spec port; empty if none is allocated
 
     @property
     def ports(self) -> tuple[ServicePort, ...]:
@@ -144,8 +144,8 @@ class Service:
 
 @quick_frozen
 class ServiceEndpoint:
-    """A ready replica, or an address outside of the fabric, which has no ids. `ports` are the replica's, one for each
-    port of the service in its order; 0: it has no port of that name. `backend`: its index in the service's `parts`."""
+    """A ready replica, or an address outside of the fabric, which has no ids. `ports`: the replica's port for each
+    service port, in order; 0: it has no port of that name. `backend`: its index in the service's `parts`."""
 
     replica_id: str = ""
     node_id: str = ""
@@ -153,13 +153,13 @@ class ServiceEndpoint:
     address: str = ""
     ports: tuple[int, ...] = ()
     backend: int = 0
-    hostname: str = ""  # its DNS name below the service's, besides the replica's id
+    hostname: str = ""  # its DNS label under the service's name, in addition to the replica's id
     not_ready: bool = False  # listed only because of `publish_not_ready`
 
 
 @quick_frozen
 class CatalogueService:
-    """A service as nodes see it. `weights` are those of its backends; empty if there is only one. `entrances`: the ids
+    """A service as nodes see it. `weights`: its backends' weights; empty for a single backend. `entrances`: the ids
     of the nodes that open its node ports; empty: all nodes."""
 
     namespace: str = ""
@@ -177,7 +177,7 @@ class CatalogueService:
     all_ports: bool = False
     publish_not_ready: bool = False
     external_name: str = ""
-    # For each port, its node port if it has a `node_address`. Older agents would open a `node_port` on every address.
+    # The node port of each port with a `node_address`. Older agents would open a `node_port` on every address.
     bound_node_ports: tuple[int, ...] = ()
 
     @property
@@ -185,7 +185,7 @@ class CatalogueService:
         return self.namespace, self.name
 
     def node_ports(self) -> Iterator[int]:
-        """For each port; 0: it has none."""
+        """The node port of each port; 0: none."""
         bound = self.bound_node_ports
         return (port.node_port or (bound[at] if at < len(bound) else 0) for at, port in enumerate(self.ports))
 
@@ -203,7 +203,7 @@ class CatalogueReplica:
 
     id: str = ""
     namespace: str = ""
-    address: str = ""  # empty: it has none yet
+    address: str = ""  # empty: the replica has no address yet
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
     ports: tuple[ContainerPort, ...] = ()
 

@@ -1,6 +1,6 @@
 """Divides a pool that all namespaces draw from, so that none can take all of it.
 
-A namespace may hold a multiple of what is still free (dynamic thresholds; Choudhury and Hahne, 1998). With the factor
+A namespace may hold a multiple of the free capacity (dynamic thresholds; Choudhury and Hahne, 1998). With the factor
 3, a namespace that is alone gets three quarters, the next one three quarters of the rest, and namespaces that keep
 asking converge to equal parts. The rule needs no setting, and no list of namespaces.
 """
@@ -22,7 +22,7 @@ def room(pool: int, *, used: int, own: int, factor: int = FACTOR) -> int:
 
 
 def has_room(pool: int, held: Counter[str], namespace: str) -> bool:
-    """Whether a namespace may take one more. `held` counts by namespace."""
+    """Whether a namespace may take one more unit. `held` counts by namespace."""
     return room(pool, used=held.total(), own=held[namespace]) > 0
 
 

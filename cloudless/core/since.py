@@ -1,7 +1,7 @@
 """Declares the log schema that introduced a stored field, and finds the newest one that a value uses.
 
-An older coordinator or agent drops a field that it does not know, and its state then differs from the others'. So a
-field that is added to a stored class is declared as `Annotated[T, Since(17)]`, and a member that is added to a stored
+An older coordinator or agent drops a field that it does not know, and its state then differs from its peers' state. So
+a field that is added to a stored class is declared as `Annotated[T, Since(17)]`, and a member that is added to a stored
 enum with `@members_since(17, "NAME")`. The parts of a new field, command or table inherit its schema.
 """
 
@@ -25,7 +25,7 @@ _MEMBERS: Final[dict[type, dict[Any, int]]] = {}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Since:
-    """The field's default must be the one of protobuf: it is what an entry of an older schema decodes to."""
+    """The field's default must be protobuf's default, because an entry of an older schema decodes to that value."""
 
     schema: int
 
@@ -66,7 +66,7 @@ def declared_fields(cls: type) -> tuple[DeclaredField, ...]:
 
 
 def type_parts(hint: Any) -> Iterator[Any]:
-    """The type and all that it is made of, annotations included."""
+    """The type and all its component types, including annotations."""
     yield hint
     for argument in typing.get_args(hint):
         yield from type_parts(argument)

@@ -46,8 +46,8 @@ def sources_for(spec: WorkloadSpec) -> tuple[Source, ...]:
 
 
 def narrowed(container: Container, source: Source) -> Container:
-    """The container with this source and no other. `process` is a whole argv; `command` and `args` go with images,
-    `args` with modules too."""
+    """The container with this source and no other. `process` is a whole argv; `command` applies to images, and `args`
+    to images and modules."""
     if source is Source.IMAGE:
         return replace(container, module="", process=()) if container.module or container.process else container
     if source is Source.MODULE:

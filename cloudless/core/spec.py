@@ -19,7 +19,7 @@ from cloudless.core.since import Since
 
 
 class WorkloadType(StrEnum):
-    """Values are as spelled in the manifest; names are those of the proto enum."""
+    """Values are as spelled in the manifest; names match the proto enum."""
 
     SERVICE = "service"
     SYSTEM = "system"
@@ -111,7 +111,7 @@ class FieldReference:
 
 @quick_frozen
 class ResourceFieldReference:
-    """A request or limit of a container. An unset limit gives what the node's owner lends."""
+    """A request or limit of a container. An unset limit resolves to the amount that the node's owner lends."""
 
     container_name: str = ""
     resource: str = ""
@@ -249,7 +249,7 @@ class Sysctl:
 
 @quick_frozen
 class SecurityContext:
-    """None means: not stated here; a container's value overrides the workload's."""
+    """None means unset. A container's value overrides the workload's value."""
 
     run_as_non_root: bool | None = None
     run_as_user: int | None = None
@@ -486,7 +486,7 @@ class Toleration:
 
 @quick_frozen
 class Affinity:
-    """Places a replica near those of other workloads in its namespace: the named one, or those whose labels match."""
+    """Places a replica near the replicas of other workloads in its namespace, selected by name or by labels."""
 
     workload: str = ""
     match_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -589,7 +589,7 @@ class Disruption:
 
 @quick_frozen
 class PreStop:
-    """Exactly one is set. Its time counts as part of the grace period."""
+    """Exactly one field is set. Its time counts as part of the grace period."""
 
     exec: ExecProbe | None = None
     http: HttpProbe | None = None
@@ -637,13 +637,13 @@ class EgressRule:
 
     cidr: str = ""
     ports: tuple[int, ...] = ()
-    protocol: Protocol | None = None  # of the ports; None: TCP and UDP
+    protocol: Protocol | None = None  # the protocol of the ports; None: TCP and UDP
     host: str = ""  # a name, or `*.NAME` for its subdomains; set either this or `cidr`
 
 
 @quick_frozen
 class Egress:
-    """Where replicas may connect to outside of the fabric; nowhere without rules."""
+    """The destinations outside the fabric that replicas may connect to. Without rules, none is allowed."""
 
     allow: tuple[EgressRule, ...] = ()
 
@@ -665,7 +665,7 @@ class Dependency:
 
 @quick_frozen
 class Ordinals:
-    """Gives replicas stable numbers, and the names WORKLOAD-NUMBER. A replacement takes its predecessor's."""
+    """Gives replicas stable numbers and the names WORKLOAD-NUMBER. A replacement inherits its predecessor's number."""
 
     start: int = 0
     parallel: bool = False

@@ -9,7 +9,7 @@ from cloudless.core.references import environment_secrets
 from cloudless.core.rules.volume import mount_path_problem, volume_mount_problem
 from cloudless.core.since import schema_used
 
-SPEC_SCHEMA: Final = 17  # the newest that this software understands
+SPEC_SCHEMA: Final = 17  # the newest schema that this software understands
 
 
 def spec_schema_of(spec: s.WorkloadSpec) -> int:

@@ -1,4 +1,4 @@
-"""Defaults that changed between releases. A stored workload keeps the earlier one, so that applying its unchanged
+"""Defaults that changed between releases. A stored workload keeps the earlier default, so that applying its unchanged
 manifest after an upgrade changes nothing."""
 
 from __future__ import annotations

@@ -24,9 +24,9 @@ class _Deferred(ModuleType):
 
 @contextlib.contextmanager
 def deferred(*names: str) -> Iterator[None]:
-    """Within the block, importing one of these modules gives a proxy, which imports it when an attribute is first read.
+    """Within the block, importing one of these modules gives a proxy. The real import runs on first attribute access.
 
-    The block must not import a submodule of one, which would then be executed twice.
+    The block must not import their submodules, or a module would be executed twice.
     """
     for name in names:
         sys.modules.setdefault(name, _Deferred(name))

@@ -7,7 +7,7 @@ import errno
 import os
 from typing import Final
 
-# The same numbers on every architecture.
+# These system call numbers are equal on all architectures.
 _PIDFD_SEND_SIGNAL: Final = 424
 _PIDFD_OPEN: Final = 434
 _MFD_CLOEXEC: Final = 1
@@ -56,7 +56,7 @@ def mount(
 
 
 def allocate(descriptor: int, start: int, end: int, *, mode: int = 0) -> None:
-    """fallocate(2). Unlike `os.posix_fallocate`, it never writes to the file instead. Raises OSError."""
+    """fallocate(2). Unlike `os.posix_fallocate`, it never falls back to writing the file. Raises OSError."""
     call = getattr(libc, "fallocate64", None) or libc.fallocate
     checked(call(descriptor, mode, ctypes.c_int64(start), ctypes.c_int64(end - start)))
 

@@ -3,7 +3,7 @@
 Its directory (mode 0700) holds `root.key`, `root.pem`, `issuing.key` and `issuing.pem`. `root.key` is needed only to
 renew the intermediate, once in 16 months, and may be kept offline until then. Each coordinator has a copy of the
 directory. A renewed intermediate keeps its key and is sent with each certificate that it signed, so members accept
-certificates from every copy, renewed or not. `ca_files` describes the files that a rotation adds.
+certificates from every coordinator. `ca_files` describes the files that a rotation adds.
 """
 
 from __future__ import annotations
@@ -68,13 +68,13 @@ class IssuedCertificate:
 
 
 def backdate_ms(ttl_ms: int) -> int:
-    """How long before its issue a certificate becomes valid, for peers whose clock is behind: five minutes, but at most
-    a tenth of its lifetime, so that the renewal point at two thirds still lies after the issue."""
+    """How long before its issue a certificate becomes valid, for peers whose clock is behind. It is five minutes,
+    capped at a tenth of the lifetime so that renewal never falls due before the issue."""
     return min(BACKDATE_MS_MAX, ttl_ms // 10)
 
 
 def issued_at_ms(certificate: requests.CertificateInfo) -> int:
-    """When the CA signed it: the inverse of `backdate_ms`."""
+    """When the CA signed the certificate: the inverse of `backdate_ms`."""
     life_ms = certificate.expires_at_ms - certificate.not_before_ms
     return certificate.not_before_ms + min(BACKDATE_MS_MAX, life_ms // 11)
 
@@ -115,7 +115,7 @@ class CertificateAuthority:
 
     @property
     def public(self) -> AuthorityRoot:
-        """The certificates under which it signs."""
+        """The certificates under which the CA signs."""
         pems = to_pem(self._root), to_pem(self._issuing), self._cross_pem
         return AuthorityRoot(self.root_sha256, *(pem.decode() for pem in pems))
 
@@ -146,7 +146,7 @@ class CertificateAuthority:
         return ""
 
     def next_root(self, *, holder: str) -> AuthorityRoot:
-        """Creates the root that replaces this one, and stores its keys. `holder` is this coordinator's id. Blocks.
+        """Creates the next root, and stores its keys. `holder` is this coordinator's id. Blocks.
 
         Raises FailedPrecondition with reason `RootKeyNeeded` or `RootKeyUnreadable`, Corrupt, OSError."""
         path = self._directory / "root.key"
@@ -163,7 +163,7 @@ class CertificateAuthority:
         now_ms, domain = self._clock.now_ms(), self.trust_domain
         begin_ms = now_ms - BACKDATE_MS_MAX
         root, issuing = _new_certificates(root_key, issuing_key, domain, now_ms)
-        # Each is sent in every handshake, so the chain leads to two earlier roots at most.
+        # Every handshake sends all cross-certificates, so the chain leads to at most two earlier roots.
         crossings = [cross_certificate(root, issuer=self._root, signer=signer), *_certificates(self._cross_pem)[:1]]
         # `signing.Verifier` and Go count a cross-signed root towards the path length, so they need a direct path.
         crossings.append(
@@ -248,7 +248,7 @@ class CertificateAuthority:
 
     def issuing_is_due(self) -> bool:
         """Whether the intermediate should be renewed, because two thirds of its lifetime have passed. Never if it
-        expires with the root, as a new one would last no longer, and never during a rotation."""
+        expires with the root, as a new intermediate would last no longer, and never during a rotation."""
         if self.rotation.phase != STABLE:
             return False
         end_ms = self.issuing_expires_at_ms
@@ -256,7 +256,7 @@ class CertificateAuthority:
 
     def renew_issuing(self) -> bool:
         """Re-signs the intermediate for the same key, if that is due and `root.key` is present. Certificates signed by
-        the old one stay valid. Returns whether it did. Blocks.
+        the old intermediate stay valid. Returns whether it was renewed. Blocks.
 
         Raises FailedPrecondition with reason `RootKeyUnreadable`, Corrupt when the key is not the root's, OSError.
         """
@@ -274,7 +274,7 @@ class CertificateAuthority:
                 root_key,
                 self._root,
                 trust_domain=self.trust_domain,
-                # Keep the old start time, so that a clock that jumped ahead cannot create one that is not yet valid.
+                # Keep the old start time, so that a clock that jumped ahead cannot postdate the certificate.
                 begin_ms=begins_at_ms(self._issuing),
                 end_ms=self._clock.now_ms() + ISSUING_TTL_MS,
             )

@@ -1,6 +1,6 @@
 """The files that a CA rotation adds to the CA's directory.
 
-    rotation.json       the last `Authority` that this coordinator followed; it always has the key of its signing root
+    rotation.json       the last `Authority` that this coordinator followed; its signing root's key is always here
     next-root.key       the keys of the new root, from `rotate` until the rotation ends
     next-issuing.key    written last and removed last, so it marks a complete pair
 
@@ -83,7 +83,7 @@ def holds(directory: Path, root: AuthorityRoot) -> bool:
 
 
 def next_keys(directory: Path) -> tuple[PrivateKey, PrivateKey]:
-    """The root key and the issuing key for a new rotation. Those of an earlier attempt are reused, because its log
+    """The root key and the issuing key for a new rotation. An earlier attempt's keys are reused, because its log
     entry may still be committed."""
     root, issuing = read_key(directory / NEXT_ROOT_KEY), read_key(directory / NEXT_ISSUING_KEY)
     if root is None or issuing is None:
@@ -115,7 +115,7 @@ def _remove_next(directory: Path) -> None:
 
 
 def promote(directory: Path, authority: Authority) -> None:
-    """Once the old root is retired, overwrites its files with those of the new one."""
+    """Once the old root is retired, overwrites its files with the new root's files."""
     issuing = read_key(directory / NEXT_ISSUING_KEY)
     if issuing is None or not authority.step:
         return
@@ -136,7 +136,7 @@ def promote(directory: Path, authority: Authority) -> None:
 
 
 def discard_unused(directory: Path, authority: Authority) -> None:
-    """Removes the keys of a rotation that was aborted, or that lost against another."""
+    """Removes the keys of a rotation that was aborted, or that lost to a concurrent rotation."""
     issuing = read_key(directory / NEXT_ISSUING_KEY)
     if not any(authority.accepts(root.sha256) and is_key_of(issuing, root.issuing_pem) for root in authority.roots):
         _remove_next(directory)

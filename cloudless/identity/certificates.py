@@ -79,7 +79,7 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
 
 
 def sha256_of(certificate: x509.Certificate) -> str:
-    """The SHA-256 of its DER form, in hex."""
+    """The SHA-256 of the certificate's DER form, in hex."""
     return hashlib.sha256(certificate.public_bytes(serialization.Encoding.DER)).hexdigest()
 
 
@@ -102,7 +102,7 @@ def authority_key_identifier(key: PrivateKey) -> x509.AuthorityKeyIdentifier:
 
 
 def trust_domain_of(root: x509.Certificate) -> str:
-    """Raises Corrupt with reason `CaDamaged` for a root that names none."""
+    """Raises Corrupt with reason `CaDamaged` if the root names no trust domain."""
     try:
         names = root.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         (uri,) = names.get_values_for_type(x509.UniformResourceIdentifier)

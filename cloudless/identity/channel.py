@@ -30,8 +30,8 @@ KEEPALIVE_TIMEOUT_MS = 5_000
 # acknowledged, whatever arrives meanwhile, so a short timeout would always drop a working connection on a link with one
 # third packet loss. Coordinators therefore wait long, and agents detect failures by their heartbeats.
 SERVER_KEEPALIVE_TIMEOUT_MS = 600_000
-# gRPC's own timeout for a ping. A hung coordinator still acknowledges TCP packets, so only this detects it: after half
-# a minute, where gRPC's default takes more than one. Even with one third packet loss, a reply rarely takes this long.
+# gRPC's own timeout for a ping. A hung coordinator still acknowledges TCP packets, so only pings detect it. That takes
+# 30 s, against over 60 s by default. Even with one third packet loss, a reply rarely takes this long.
 PING_TIMEOUT_MS = 20_000
 _NEVER = 2**31 - 1  # gRPC's value for "never"
 
@@ -40,15 +40,15 @@ ERROR_TRAILER = "cloudless-error"
 REASON_TRAILER = "cloudless-reason"
 REMEDY_TRAILER = "cloudless-remedy-bin"
 REQUEST_ID_METADATA = "cloudless-request-id"
-IDEMPOTENCY_KEY_METADATA = "idempotency-key"  # over HTTP also the request id; it starts a workflow once
+IDEMPOTENCY_KEY_METADATA = "idempotency-key"  # deduplicates workflow starts; over HTTP, it is also the request id
 # On a write retried under its request id: the ms since it was first sent.
 REQUEST_AGE_METADATA = "cloudless-request-age"
 # The consistency level of a read (`coordinator.rpc.interceptors.consistency`).
 CONSISTENCY_METADATA = "cloudless-consistency"
 LINEARIZABLE = "linearizable"
 STALE = "stale"
-# A request carries the `addresses_digest` of the coordinator addresses that the client knows. If that is outdated, the
-# response's trailer lists the current addresses, separated by commas.
+# A request carries the `addresses_digest` of the coordinator addresses that the client knows. If the digest is
+# outdated, the response's trailer lists the current addresses, separated by commas.
 COORDINATORS_METADATA = "cloudless-coordinators"
 COORDINATORS_NOW_TRAILER = "cloudless-coordinators-now"
 # A response trailer after a CA rotation: the `bundle_digest` of the current trust bundle, then " renew" if the caller's
@@ -68,7 +68,7 @@ CLIENT_OPTIONS: tuple[Option, ...] = (
     ("grpc.keepalive_timeout_ms", KEEPALIVE_TIMEOUT_MS),
     ("grpc.http2.ping_timeout_ms", PING_TIMEOUT_MS),
     ("grpc.http2.max_pings_without_data", 0),
-    # A channel with a renewed certificate must make its own connection, not share the old one's.
+    # A channel with a renewed certificate must make its own connection, not share the old channel's.
     ("grpc.use_local_subchannel_pool", 1),
     # Callers have their own retry policies, so gRPC must not back off for two minutes between attempts.
     ("grpc.initial_reconnect_backoff_ms", 200),
@@ -157,7 +157,7 @@ class ServerCertificate:
 
 
 def _pinnable_roots(credentials: Credentials) -> bytes:
-    """The roots that a join token may pin. Older agents check only the last one, so that is the one of new tokens."""
+    """The roots that a join token may pin. Older agents check only the last one, so new tokens' root comes last."""
     trusted = [_BEGIN + part for part in credentials.bundle_pem.split(_BEGIN)[1:]]
     return b"".join((*credentials.former_bundles[-_RETIRED_ROOTS_SENT:], *reversed(trusted)))
 

@@ -32,10 +32,10 @@ def renew_at_ms(*, not_before_ms: int, expires_at_ms: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """PEM texts of one member. `chain_pem` is the leaf, then the intermediate. Times are wall clock ms; both 0 when
-    not known (credentials read from a context file). A client with a `token` has no key and no chain; the function is
-    called for each RPC, so that a renewed token file takes effect. `former_bundles` are the trust bundles from
-    before CA rotations, oldest first; they verify stored signatures, never connections."""
+    """PEM texts of one member. `chain_pem` is the leaf, then the intermediate. Times are wall clock ms; both 0 when not
+    known (credentials read from a context file). A client with a `token` has no key and no chain; `token` is called for
+    each RPC, so that a renewed token file takes effect. `former_bundles` are the trust bundles from before CA
+    rotations, oldest first; they verify stored signatures, never connections."""
 
     trust_domain: str
     spiffe_id: SpiffeId
@@ -48,11 +48,11 @@ class Credentials:
     former_bundles: tuple[bytes, ...] = ()
 
     def __repr__(self) -> str:
-        return f"Credentials({self.spiffe_id}, expires_at_ms={self.expires_at_ms})"  # never the key
+        return f"Credentials({self.spiffe_id}, expires_at_ms={self.expires_at_ms})"  # hides the key
 
     @property
     def renew_at_ms(self) -> int:
-        """Wall clock ms at which it should be renewed: two thirds of its life."""
+        """Wall clock ms at which the certificate is due for renewal: two thirds of its life."""
         return renew_at_ms(not_before_ms=self.not_before_ms, expires_at_ms=self.expires_at_ms)
 
     @property
@@ -124,8 +124,8 @@ class Credentials:
 
 
 def load(directory: Path) -> Credentials:
-    """What `Credentials.save` wrote. Raises NotFound with reason `NoCredentials` (not enrolled yet), Corrupt with
-    reason `CredentialsDamaged`, OSError."""
+    """Reads the file that `Credentials.save` wrote. Raises NotFound with reason `NoCredentials` (not enrolled yet),
+    Corrupt with reason `CredentialsDamaged`, OSError."""
     path = directory / FILE_NAME
     try:
         with path.open("rb") as file:

@@ -49,7 +49,7 @@ def make_csr(key: PrivateKey, spiffe_id: SpiffeId) -> bytes:
 
 
 def read_csr(der: bytes) -> CsrInfo:
-    """Checks a request: parses, its signature is valid, its key is P-256 or P-384, exactly one URI name, a SPIFFE id.
+    """Parses a request. It must have a valid signature, a P-256 or P-384 key, and a SPIFFE id as its only URI name.
     Raises InvalidArgument with reason `CsrInvalid`."""
     return open_csr(der)[0]
 
@@ -64,7 +64,7 @@ def open_csr(der: bytes) -> tuple[CsrInfo, ec.EllipticCurvePublicKey]:
         valid = csr.is_signature_valid
         uris = _uris(csr.extensions)
     except Exception as error:
-        # The parsers raise a dozen types on hostile bytes; for the caller they are one case.
+        # The parsers raise a dozen exception types on hostile bytes; the caller needs no distinction.
         raise InvalidArgument("the certificate request cannot be parsed", reason="CsrInvalid") from error
     if not valid:
         raise InvalidArgument("the certificate request's signature is not valid", reason="CsrInvalid")
@@ -83,7 +83,7 @@ def open_csr(der: bytes) -> tuple[CsrInfo, ec.EllipticCurvePublicKey]:
 
 def read_certificate(pem: bytes) -> CertificateInfo:
     """Parses the first certificate of a PEM text. Signature and validity are not checked: for certificates that TLS has
-    verified, or one's own. Raises Unauthenticated with reason `CertificateInvalid`."""
+    verified, or the member's own. Raises Unauthenticated with reason `CertificateInvalid`."""
     if len(pem) > CERTIFICATE_MAX_BYTES:
         raise Unauthenticated("the certificate is too long", reason="CertificateInvalid")
     try:

@@ -59,7 +59,7 @@ async def enroll(
 ) -> Enrollment:
     """Enrols this device as `node_name`, trying each endpoint (default: the token's) once, in order.
 
-    Give the same `key` (see `keys.ensure_private_key`) when repeating an attempt whose outcome is unknown: for the same
+    Give the same `key` (see `keys.ensure_private_key`) when retrying an attempt whose outcome is unknown: for the same
     token, name and key the answer is the same. `trusted_root_pem` skips fetching the presented root; the pin is still
     checked.
 
@@ -86,8 +86,8 @@ async def enroll(
 
 
 async def readmit(entrances: Sequence[str], credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
-    """A new certificate chain (PEM) and its expiry (wall clock ms) for a device whose last one has expired, from the
-    first of these enrolment listeners that answers. Raises what `enroll` raises, and PermissionDenied
+    """A new certificate chain (PEM) and its expiry (wall clock ms) for a device whose certificate has expired, from the
+    first of these enrolment listeners that answers. Raises as `enroll` does, and PermissionDenied
     (ApprovalNeeded)."""
     if not entrances:
         raise InvalidArgument(
@@ -124,7 +124,7 @@ async def ask_endpoints(
     """Makes one call of EnrollmentService at the first endpoint that answers, tried in order, each verified against
     the token's pin; returns the answer and the root (PEM). `ask(stub, options)` makes the call with these options.
 
-    Raises what `enroll` raises.
+    Raises as `enroll` does.
     """
     addresses = tuple(endpoints) if endpoints is not None else claims.endpoints
     if not addresses:
@@ -144,7 +144,7 @@ async def ask_endpoints(
             return await _call(address, root_pem, claims.trust_domain, ask, request_id=request_id), root_pem
         except (Unavailable, DeadlineExceeded, Unauthenticated) as error:
             if isinstance(error, Unauthenticated) and error.reason not in ("RootPinMismatch", "CoordinatorNotTrusted"):
-                raise  # the coordinator's own refusal; any other would give the same
+                raise  # the coordinator refused, and so would every other coordinator
             log.warning("enrollment.endpoint_failed", address=address, reason=error.reason, cause=error.message)
             # A wrong root is more informative than an unreachable address.
             if failure is None or isinstance(error, Unauthenticated):
@@ -163,7 +163,7 @@ def _is_pinned(root_pem: bytes, claims: TokenClaims) -> bool:
 
 
 def check_pin(root_pem: bytes, claims: TokenClaims, *, address: str) -> None:
-    """Raises Unauthenticated with reason `RootPinMismatch` when the root is not the one that the token names."""
+    """Raises Unauthenticated with reason `RootPinMismatch` if the root does not match the token's pin."""
     if not _is_pinned(root_pem, claims):
         raise Unauthenticated(
             f"the server at {address} does not have the root certificate that the join token pins",
@@ -173,7 +173,7 @@ def check_pin(root_pem: bytes, claims: TokenClaims, *, address: str) -> None:
 
 
 def fetch_root(address: str, claims: TokenClaims) -> bytes:
-    """The certificate (PEM) presented at `host:port` that the token pins, else the last one. As `fetch_chain`."""
+    """The pinned certificate (PEM) in the chain at `host:port`, or else the chain's last one. See `fetch_chain`."""
     chain = fetch_chain(address, claims.trust_domain)
     return next((pem for pem in chain if _is_pinned(pem, claims)), chain[-1])
 
@@ -252,7 +252,7 @@ def accept_certificate(key: PrivateKey, spiffe_id: SpiffeId, *, chain_pem: bytes
 
 
 def _cause(error: OSError | SSL.Error | UnicodeError) -> str:
-    if isinstance(error, UnicodeError):  # `c2..lan`, or a part of over 63 characters
+    if isinstance(error, UnicodeError):  # as for `c2..lan`, or a label of over 63 characters
         return "invalid host name"
     if isinstance(error, OSError):
         return error.strerror or str(error) or type(error).__name__

@@ -35,9 +35,9 @@ class Renewer:
     returns numbers in [0, 1), so that nodes that enrolled together do not renew together.
 
     The wall clock may be wrong on a device without a battery-backed clock. So a certificate obtained here is also
-    renewed after two thirds of its lifetime by the monotonic clock, and immediately if the wall clock says that it is
-    not yet valid, but at most once per tenth of its lifetime. The key is kept: it is the member's identity, and the old
-    certificate must stay usable if a response is lost.
+    renewed after two thirds of its lifetime by the monotonic clock, or immediately if it is not yet valid by the wall
+    clock. That happens at most once per tenth of its lifetime. The key is kept: it is the member's identity, and the
+    old certificate must stay usable if a response is lost.
     """
 
     credentials: Credentials
@@ -49,7 +49,7 @@ class Renewer:
     jitter: Callable[[], float]
 
     def __post_init__(self) -> None:
-        self._obtained_at_ms: int | None = None  # monotonic; None: before this process
+        self._obtained_at_ms: int | None = None  # monotonic time; None: obtained before this process started
         self._behind = False  # whether the certificate was not yet valid by the wall clock when it arrived
         self._spread = self.jitter()
         self._forced = False
@@ -60,7 +60,7 @@ class Renewer:
         self._forced = True
 
     def delay_ms(self) -> int:
-        """How long until the certificate is due, 0 when it is: by whichever clock comes first."""
+        """The time until the certificate is due by the earlier of the two clocks; 0 if it is due now."""
         if self._forced:
             return 0
         life_ms = self.credentials.expires_at_ms - self.credentials.not_before_ms
@@ -113,7 +113,7 @@ class Renewer:
                 await asyncio.sleep(retry_ms * (0.75 + 0.5 * self.jitter()) / 1000)
 
     async def renew_now(self) -> Credentials:
-        """One renewal: request, verify, save, notify. Raises what `renew` and `save` raise, and Unauthenticated when
+        """One renewal: request, verify, save, notify. Raises the errors of `renew` and `save`, and Unauthenticated when
         the answer is for another id or key; the current credentials then stay."""
         key = load_key_pem(self.credentials.key_pem)
         chain_pem, _ = await self.renew(make_csr(key, self.credentials.spiffe_id))
@@ -124,7 +124,7 @@ class Renewer:
         return fresh
 
     async def adopt(self, fresh: Credentials) -> None:
-        """Saves and uses credentials that were obtained elsewhere, after a CA rotation. Raises what `save` raises."""
+        """Saves and uses credentials that were obtained elsewhere, after a CA rotation. Raises as `save` does."""
         if fresh == self.credentials:
             return
         await asyncio.to_thread(self.save, fresh)

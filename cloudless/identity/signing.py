@@ -2,8 +2,8 @@
 
 A coordinator signs with the key of its own certificate. A signature is ECDSA with SHA-256 over a context (a constant
 per use, for domain separation) and the data. It carries its chain: the coordinator's certificate and the issuing
-certificate. Verification checks that the chain ends at the fabric's root and was valid at the stated signing time; it
-may have expired since.
+certificate. Verification checks that the chain ends at the fabric's root and was valid at the stated signing time; the
+chain may have expired since.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from cloudless.identity.credentials import Credentials
 from cloudless.identity.keys import PrivateKey, load_key_pem
 from cloudless.identity.spiffe import SpiffeId
 
-ASSIGNMENT_LEASE: Final = b"cloudless assignment lease v1\n"  # a context
+ASSIGNMENT_LEASE: Final = b"cloudless assignment lease v1\n"  # the signature context of assignment leases
 
 CERTIFICATES_MAX: Final = 4
 CERTIFICATE_BYTES_MAX: Final = 16 * 1024
@@ -38,7 +38,7 @@ _ALGORITHM: Final = ec.ECDSA(hashes.SHA256())
 
 @dataclass(frozen=True, slots=True)
 class Signature:
-    """`certificates` is DER: the signer's, then those between it and the root."""
+    """`certificates` is DER: the signer's certificate, then the intermediates up to the root."""
 
     signature: bytes
     certificates: tuple[bytes, ...]
@@ -68,7 +68,7 @@ class Signer:
         current = self._certificate.current
         if current is not self._loaded:
             self._key = load_key_pem(current.key_pem)
-            # Without cross-signed roots: `Verifier` cannot use them.
+            # Omit cross-signed roots, which `Verifier` cannot use.
             chain = [each for each in x509.load_pem_x509_certificates(current.chain_pem) if each.subject != each.issuer]
             self._chain = tuple(each.public_bytes(serialization.Encoding.DER) for each in chain)
             self._loaded = current
@@ -134,7 +134,7 @@ class Verifier:
             who, key = spiffe.parse(uri), chain[0].public_key()
             in_time = all(begins_at_ms(c) <= at_ms <= ends_at_ms(c) for c in chain)
         except Exception as error:
-            # The parsers raise a dozen types on hostile bytes; for the caller they are one case.
+            # The parsers raise a dozen exception types on hostile bytes; the caller needs no distinction.
             raise Unauthenticated(
                 f"the signer's certificate does not belong to a member: {error}", reason="SignerNotTrusted"
             ) from None
@@ -144,7 +144,7 @@ class Verifier:
             moment = datetime.datetime.fromtimestamp(at_ms / 1000, tz=datetime.UTC)
             policy = verification.PolicyBuilder().store(self._store).time(moment).build_client_verifier()
             path = policy.verify(chain[0], chain[1:]).chain
-        except Exception as error:  # likewise: many types, for the path, an invalid time or a certificate's contents
+        except Exception as error:  # a bad path, time or certificate raises many exception types
             if not in_time:
                 raise _expired(who) from None
             raise Unauthenticated(

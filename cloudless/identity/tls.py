@@ -13,7 +13,7 @@ from typing import Final
 from cloudless.host import linux
 from cloudless.identity.credentials import Credentials
 
-# A client that asks for this server name (SNI) also gets the roots, to compare them with a hash that it knows.
+# A client that asks for this server name (SNI) also gets the roots, to check them against a pinned hash.
 WITH_ROOTS: Final = "roots.cloudless.invalid"
 
 
@@ -81,7 +81,7 @@ def load_pem(context: ssl.SSLContext, chain_and_key: bytes) -> None:
 
 
 def failure_reason(error: BaseException) -> str:
-    """The refusal reason for a failed handshake; "" if it shows nothing about the peer, as when that just disconnected.
+    """The refusal reason for a failed handshake; "" if it shows nothing about the peer, as after a plain disconnect.
 
     One of CertificateMissing, CertificateExpired, CertificateNotYetValid, CertificateInvalid (wrong purpose, or
     malformed), NotTrusted (another CA), HandshakeTimeout, HandshakeFailed (no TLS 1.3, or the peer refused us).

@@ -135,7 +135,7 @@ class TokenSigner:
         try:
             jwt.decode(token, self._public, algorithms=[ALGORITHM], options=_SIGNATURE_ONLY)
         except Exception as error:
-            # A token of another fabric also fails here. Its unverified claims suffice to give that as the reason.
+            # A token of another fabric also fails here. Its unverified claims suffice to report that cause.
             if header.get("kid") != self.key_id:
                 _check_addressee(claims, audience=audience, issuer=issuer)
             raise TokenRefused(

@@ -12,7 +12,7 @@ from prometheus_client.registry import Collector
 
 def from_zero(counter: Counter, *values: str) -> Counter:
     """Initialises the series of a single-label counter for these values. A series that starts with its first event
-    shows no increase for it, so alerts would miss it."""
+    shows no increase, so alerts would miss that event."""
     for value in values:
         counter.labels(value)
     return counter

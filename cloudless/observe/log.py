@@ -70,7 +70,7 @@ def _cleaned(value: Any, secrets: list[redaction.SecretValues], depth: int = 0) 
         if isinstance(value, list | tuple | set | frozenset):
             return [_cleaned(item, secrets, depth + 1) for item in value]
     if secrets and not isinstance(value, int | float | None):
-        shown = repr(value)  # as the renderers show it
+        shown = repr(value)  # the form that the renderers show
         if (cleaned := redaction.redact(shown, secrets)) != shown:
             return cleaned
     return value

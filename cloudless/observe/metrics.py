@@ -66,7 +66,7 @@ async def serve(
     Raises InvalidArgument for a bad address, FailedPrecondition when the port is taken.
     """
     BUILD_INFO.info({"version": version()})
-    disable_created_metrics()  # type: ignore[no-untyped-call]  # they add an unused series to each counter
+    disable_created_metrics()  # type: ignore[no-untyped-call]  # `_created` series are unused
     if not config.listen:
         return None
     host, separator, port = config.listen.rpartition(":")
@@ -103,7 +103,7 @@ async def serve(
             pass  # a peer that does not finish its request gets no answer
         finally:
             in_flight -= 1
-            writer.transport.abort()  # a peer that does not read its answer is not waited for
+            writer.transport.abort()  # do not wait for a peer that does not read its answer
 
     try:
         server = await asyncio.start_server(
@@ -115,7 +115,7 @@ async def serve(
             ssl_handshake_timeout=_REQUEST_TIMEOUT_S if guard is not None else None,
         )
     except OSError as error:
-        # asyncio's message repeats the address, so use the errno's. Resolver errors have their own numbers.
+        # asyncio's message repeats the address, so use the errno's text. Resolver errors have their own numbers.
         number = error.errno or 0
         cause = os.strerror(number) if number > 0 else error.strerror
         raise FailedPrecondition(

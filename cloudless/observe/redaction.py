@@ -3,8 +3,8 @@
 Code that holds a secret creates a `SecretValues` and keeps it for as long as it holds the secret. `redact` applies the
 instances that are alive; the log and the agent's status reports pass all free text through it.
 
-Text rarely quotes a value as it is, so both sides are compared as bytes without white space, control characters and
-backslashes, the text once as written and once with its escapes decoded. Any run of `FRAGMENT_BYTES` bytes of a value
+Text rarely quotes a value as it is, so both are compared as bytes without white space, control characters and
+backslashes. The text is checked as written and with its escapes decoded. Any run of `FRAGMENT_BYTES` bytes of a value
 counts, which also finds values that were truncated, split or escaped in an unknown way.
 """
 
@@ -28,7 +28,7 @@ _LINE_BYTES_MIN: Final = 16  # shortest line of a value that `masker` replaces o
 _SEARCHES_MAX: Final = 64  # beyond this, one pass over all fragments is faster than a search for each
 _FRAGMENT: Final = re.compile(b"." * FRAGMENT_BYTES, re.DOTALL)
 _IGNORED: Final = bytes(range(0x21)) + b"\\\x7f"
-_REPLACEMENT: Final = "\ufffd"  # what a decoder leaves of invalid UTF-8
+_REPLACEMENT: Final = "\ufffd"  # a decoder's substitute for invalid UTF-8
 _SEPARATORS: Final = re.compile(rb"[\0\r\n]+")
 _LATIN_1: Final = re.compile(rb"[\xc2\xc3][\x80-\xbf]")  # Python escapes these characters as if they were bytes
 _CHARACTER: Final = re.compile(r".", re.DOTALL)
@@ -50,9 +50,9 @@ _lock = threading.RLock()  # secrets are stored in worker threads
 class SecretValues:
     """Values that `redact` removes for as long as this object is referenced. Immutable.
 
-    With `replica`, they are that replica's own, and fragments of them are removed too. Without, they are credentials
-    that the node uses for `namespace` (empty: for all), and only whole values are removed: otherwise a workload could
-    guess such a value piece by piece, by watching which of its own output is redacted.
+    With `replica`, they are that replica's secrets, and fragments of them are removed too. Otherwise they are
+    credentials that the node uses for `namespace` (empty: for all), and only whole values are removed. With fragments,
+    a workload could guess such a value piece by piece, by watching which of its own output is redacted.
     """
 
     def __init__(self, values: Iterable[bytes], *, replica: str = "", namespace: str = "") -> None:
@@ -80,7 +80,7 @@ class SecretValues:
             _alive.add(self)
 
     def found_in(self, data: bytes) -> Iterator[range]:
-        """The offsets of `data`, which is compacted, that hold one of the values or a fragment."""
+        """The offsets in the compacted `data` that hold one of the values or a fragment."""
         for length in self._lengths:
             for start in range(len(data) - length + 1):
                 if data[start : start + length] in self._whole:
@@ -153,7 +153,7 @@ def _compact(data: bytes) -> bytes:
 
 
 def _decoded(text: str, tokens: re.Pattern[str]) -> tuple[bytes, list[tuple[int, int]]]:
-    """The compacted bytes that `text` stands for, and for each the span of `text` that it came from."""
+    """The compacted bytes that `text` stands for, and each byte's source span in `text`."""
     data = bytearray()
     spans: list[tuple[int, int]] = []
     for token in tokens.finditer(text):

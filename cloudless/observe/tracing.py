@@ -1,7 +1,7 @@
 """Creates spans and propagates trace context.
 
 A trace begins with an RPC or with background work of a coordinator or agent, if `TracingConfig` samples it. All
-resulting work follows that sampling decision. It does so on other machines too, which receive the `traceparent` (W3C
+resulting work follows that sampling decision. Other machines follow it too, and receive the `traceparent` (W3C
 Trace Context) in RPC metadata, a log entry or an assignment.
 
 Tracing is off unless `exporting.configure` finds an endpoint. While it is off, `span` costs one variable lookup and the
@@ -71,7 +71,7 @@ class Sampler:
         self._left -= 1
 
 
-Beginnings = Sampler  # its released name
+Beginnings = Sampler  # alias for the released name
 _sampler = Sampler()
 
 

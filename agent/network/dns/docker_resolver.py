@@ -1,4 +1,4 @@
-"""Makes the node's resolver answer at Docker's address for it, which configurations of nginx and HAProxy hard-code.
+"""Makes the node's resolver answer at Docker's DNS address, which nginx and HAProxy configurations hard-code.
 
 The translation is in the replica's own network namespace, so a program there can still listen on port 53.
 """
@@ -16,7 +16,7 @@ _TABLE: Final = "ip cloudless_resolver"
 
 
 def redirect(namespace: Path, link: str, resolver: IPv4Address) -> None:
-    """Idempotent. Blocks for about 10 ms. Raises OSError, and as `nft.run`."""
+    """Idempotent. Blocks for about 10 ms. Raises OSError, and the errors of `nft.run`."""
     script = f"""add table {_TABLE}
 delete table {_TABLE}
 table {_TABLE} {{

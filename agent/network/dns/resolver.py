@@ -45,7 +45,7 @@ _IDLE_S: Final = 10.0
 _REQUESTS_MAX: Final = 100  # per connection
 _TASKS_MAX: Final = 1024
 _OWN_UPSTREAMS_MAX: Final = 256
-_FALLBACK_S: Final = 1.0  # a node without a link to its name servers still resolves services in time
+_FALLBACK_S: Final = 1.0  # lets a node resolve services in time while its name servers are unreachable
 
 
 class _AliasAnswer(bytes):
@@ -55,8 +55,7 @@ class _AliasAnswer(bytes):
 @dataclass(eq=False, repr=False)
 class Resolver:
     """Answers on the gateway address of each network that it is told to `listen` for. Event loop only. `tell` is called
-    with a replica's address and an answer before it is sent; the coroutine that it returns, if any, is awaited
-    first."""
+    with a replica's address and an answer before it is sent; if `tell` returns a coroutine, the answer waits for it."""
 
     names: ServiceResolver
     upstream: Upstream
@@ -80,7 +79,7 @@ class Resolver:
 
     def listen(self, networks: Collection[IPv4Network]) -> None:
         """Also serves these networks from now on; the kernel queues early queries. Idempotent. Raises
-        FailedPrecondition (`PortInUse`, `ResolverUnavailable`) if one cannot be served, but still serves the others."""
+        FailedPrecondition (`PortInUse`, `ResolverUnavailable`) for a failed network, but still serves the others."""
         refusal: FailedPrecondition | None = None
         for network in networks:
             if network not in self._networks:
@@ -103,7 +102,7 @@ class Resolver:
             raise
         self.port = port
 
-        def close(_: object) -> None:  # even if it never started serving
+        def close(_: object) -> None:  # also runs if serving never started
             datagrams.close()
             streams.close()
 
@@ -147,7 +146,7 @@ class Resolver:
         fallback = self.names.unqualified(query, bytes_max=bytes_max, client=client)
         if fallback is None and (known := upstream.remembered(message)) is not None:
             _CACHED.inc()
-            # It may have been cached from a TCP response, and be too long.
+            # The answer may have been cached from a TCP response, and be too long.
             return known if len(known) <= bytes_max else dns.truncated(query)
         _ASKED.inc()
         return partial(self._ask, upstream, message, query, source, tcp=tcp, fallback=fallback)

@@ -30,12 +30,12 @@ CACHE_MAX: Final = 2048
 CACHE_BYTES_MAX: Final = 1232  # per response; longer ones are rarely requested twice
 _TTL_S_MAX: Final = 300
 _NEGATIVE_S_MAX: Final = 30
-_PENDING_MAX: Final = 256  # at a time
+_PENDING_MAX: Final = 256  # concurrent queries
 _REPLICA_PENDING_MAX: Final = 32
 _ATTEMPT_S: Final = 2.0
 _ROUNDS: Final = 2
 _CHECK_S: Final = 5.0
-_SERVERS_MAX: Final = 3  # as resolv.conf(5)
+_SERVERS_MAX: Final = 3  # the limit of resolv.conf(5)
 RESOLV_CONF: Final = Path("/etc/resolv.conf")
 
 
@@ -81,7 +81,7 @@ class Upstream:
     def __post_init__(self) -> None:
         # One replica's server must not exhaust the shared resolver.
         self._pending_max = _PENDING_MAX if self.namespace is None else _REPLICA_PENDING_MAX
-        # cached at, expires at
+        # The two times are when the entry was cached and when it expires.
         self._cache: OrderedDict[bytes, tuple[bytes, dns.UpstreamResponse, float, float]] = OrderedDict()
         self._pending = 0
 

@@ -15,7 +15,7 @@ from cloudless.agent.network.firewall.rule_evaluation import BaseChain, Drop, Pa
 from cloudless.core.overlay.diagnosis import FirewallBlock
 
 _RULE_CHARS_MAX: Final = 200
-_FAMILIES: Final = {"ip": "ipv4", "ip6": "ipv6"}  # a table of `inet` sees both
+_FAMILIES: Final = {"ip": "ipv4", "ip6": "ipv6"}  # an `inet` table sees both families
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ def flows(bridge: str, gateways: Iterable[IPv4Interface | IPv6Interface], *, upl
 
 
 def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[FirewallBlock, ...]:
-    """One for each firewall that blocks any of `needed`."""
+    """One result for each firewall that blocks a flow in `needed`."""
     found: dict[str, list[tuple[Ruleset, BaseChain, Flow, Drop]]] = {}
     for ruleset in rulesets:
         family = _FAMILIES.get(ruleset.table.partition(" ")[0])
@@ -72,9 +72,9 @@ def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Fire
 
 
 def _manager(ruleset: Ruleset, drop: Drop) -> str:
-    """The tool whose command overrides this drop. Rules added directly, bypassing ufw or firewalld, do not count as
-    theirs."""
-    if ruleset.table == "inet firewalld" or "FORWARD_ZONES" in ruleset.chains:  # its two backends
+    """The tool whose command overrides this drop. Rules added directly, bypassing ufw or firewalld, are not attributed
+    to those tools."""
+    if ruleset.table == "inet firewalld" or "FORWARD_ZONES" in ruleset.chains:  # firewalld's two backends
         return "firewalld"
     if ruleset.program == "nft":
         return "nftables"

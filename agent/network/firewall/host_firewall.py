@@ -50,7 +50,7 @@ def allow_forwarding(bridge: str) -> None:
 
 def allow_storage_ports(bridge: str, ports: Collection[tuple[str, int]], *, replace: bool) -> None:
     """Appends rules for the TCP ports of the object store where they are missing, each for one of the agent's links.
-    `replace`: earlier ones may be for other ports. Raises as `allow_forwarding`."""
+    `replace`: existing rules may be for other ports. Raises as `allow_forwarding`."""
     comment = _storage_comment(bridge)
     if replace:
         _remove(comment)
@@ -65,7 +65,7 @@ def allow_storage_ports(bridge: str, ports: Collection[tuple[str, int]], *, repl
 
 
 def remove_rules(bridge: str) -> None:
-    """Removes all those rules. Idempotent. Raises as `allow_forwarding`."""
+    """Removes all rules that the agent appended. Idempotent. Raises as `allow_forwarding`."""
     _remove(table_name(bridge))
     _remove(_storage_comment(bridge))
 

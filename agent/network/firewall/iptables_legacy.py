@@ -27,7 +27,7 @@ _LOCK_S: Final = 5  # the wait for the xtables lock, which other programs also t
 
 @dataclass(frozen=True, slots=True)
 class LegacyChain:
-    """A built-in chain of one family. `rules`: the arguments that each was added with, from the chain's name on."""
+    """A built-in chain of one family. `rules`: the arguments of each rule, starting with the chain's name."""
 
     program: str
     chain: str
@@ -42,12 +42,12 @@ class LegacyChain:
         return [rule for rule in self.rules if comment in rule]
 
     def append(self, rules: Iterable[tuple[str, ...]]) -> None:
-        """Raises Internal where the program refuses."""
+        """Raises Internal if the program fails."""
         for rule in rules:
             _run(self.program, "-A", self.chain, *rule)
 
     def delete(self, rules: Iterable[tuple[str, ...]]) -> None:
-        """Raises Internal where the program refuses."""
+        """Raises Internal if the program fails."""
         for rule in rules:
             _run(self.program, "-D", *rule)
 

@@ -41,7 +41,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class BaseChain:
-    """`hook`: input or forward. `drops`: its policy."""
+    """`hook`: input or forward. `drops`: its policy is DROP."""
 
     name: str
     hook: str
@@ -50,7 +50,7 @@ class BaseChain:
 
 @dataclass(frozen=True, slots=True)
 class Ruleset:
-    """One table. `program` changes it: nft, or a variant of iptables. `table`: with its family, as nft names it."""
+    """One table. `program`: nft or the iptables variant that changes it. `table`: its family and name in nft."""
 
     program: str
     table: str
@@ -97,7 +97,7 @@ def dropped(ruleset: Ruleset, base: BaseChain, packet: Packet) -> Drop | None:
 
 
 def _matches(match: Match, packet: Packet) -> bool | None:
-    """None: not known."""
+    """None if the result is unknown."""
     if match.field not in packet:
         return None
     try:

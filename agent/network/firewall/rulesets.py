@@ -140,7 +140,7 @@ def of_nft(document: str, listing: str) -> Iterator[Ruleset]:
 
 
 def _nft_rules(text: str, statements: list[Any]) -> Iterator[Rule]:
-    """One for each verdict: a verdict map has several."""
+    """One rule for each verdict; a verdict map has several."""
     matches: list[Match] = []
     for statement in statements:
         kind, body = _tagged(statement)
@@ -176,7 +176,7 @@ def _nft_matches(left: Any, operator: str, right: Any) -> Iterator[Match]:
     values = tuple(_nft_values(right))
     if operator not in ("==", "!=", "in") or UNKNOWN in values:
         field = UNKNOWN
-    if field == "protocol":  # numbers where /etc/protocols is missing
+    if field == "protocol":  # nft prints numbers if /etc/protocols is missing
         values = tuple(_PROTOCOLS.get(value, value) for value in values)
     yield Match(field, values, operator == "!=")
 

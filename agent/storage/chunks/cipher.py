@@ -3,8 +3,8 @@
     format (1 byte: 1) | seed (32 bytes) | ChaCha20-Poly1305 of: encoding (1 byte: 0 plain, 1 zstd), data
 
 The seed is a keyed BLAKE3 of the bytes that are encrypted, and selects the chunk's key. So no key encrypts two
-messages, the nonce can be constant, and equal data gives equal chunks within one bucket only. A chunk's name is the
-BLAKE3 of all its bytes, which holders verify without any key.
+messages, and the nonce can be constant. Equal data gives equal chunks only in one bucket. A chunk's name is the BLAKE3
+of all its bytes, which holders verify without any key.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
-CHUNK_BYTES: Final = 1 << 20  # of plaintext
+CHUNK_BYTES: Final = 1 << 20  # plaintext bytes per chunk
 NAME_BYTES: Final = 32
 _FORMAT: Final = b"\x01"
 _HEADER_BYTES: Final = 33
@@ -50,7 +50,7 @@ class ChunkCipher:
         return header + self._cipher(header).encrypt(_NONCE, payload, header)
 
     def decrypt(self, chunk: bytes, size: int) -> bytes:
-        """`size` is that of the plaintext, as the metadata has it. Raises Corrupt."""
+        """`size` is the plaintext size recorded in the metadata. Raises Corrupt."""
         header = chunk[:_HEADER_BYTES]
         try:
             payload = self._cipher(header).decrypt(_NONCE, memoryview(chunk)[_HEADER_BYTES:], header)

@@ -1,4 +1,4 @@
-"""Reads ranges of objects from their chunks. Nothing is returned that was not verified."""
+"""Reads ranges of objects from their chunks. Returns only verified data."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.object_pb2 import Extent
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
 
-READ_AHEAD: Final = 4  # chunks for each download; bounds its memory
-SPARE_AFTER_S: Final = 2.0  # after this long without an answer, one more holder is asked
-_SLOW_FOR_S: Final = 30.0  # a slow holder is then tried last for this long
+READ_AHEAD: Final = 4  # chunks per download, to bound its memory
+SPARE_AFTER_S: Final = 2.0  # the wait for an answer before one more holder is asked
+_SLOW_FOR_S: Final = 30.0  # how long a slow holder is tried last
 
 # The `ListExtents` call of one object: (start, stop) -> the first extents that overlap the range.
 ExtentSource = Callable[[int, int], Awaitable[Sequence[Extent]]]
@@ -122,7 +122,7 @@ class ChunkReader:
         return list(pieces.values())
 
     def _cost(self, source: tuple[int, bytes, str]) -> tuple[bool, ...]:
-        """An offline holder is tried last, but tried: it may only have lost its coordinator."""
+        """An offline holder is still tried, but last: it may only have lost its coordinator."""
         node_id, holders = source[2], self._view.holders
         holder, own = holders.get(node_id), holders.get(self._view.node_id)
         if holder is None:

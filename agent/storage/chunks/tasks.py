@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
-_THREAD_FROM_BYTES: Final = 64 << 10  # below this, handing over to a thread costs more than the work
+_THREAD_FROM_BYTES: Final = 64 << 10  # for less data, the handover to a thread costs more than the work
 
 
 async def compute(size: int, function: Callable[..., T], *arguments: Any) -> T:

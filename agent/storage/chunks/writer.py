@@ -23,9 +23,9 @@ from cloudless.errors import CloudlessError, DiskFull, Unavailable
 
 T = TypeVar("T")
 
-CHUNKS_IN_FLIGHT: Final = 4  # for each upload; bounds its memory
-STRAGGLER_S: Final = 2.0  # how long the remaining copies may take after the quorum; repair adds those that miss it
-SPARE_AFTER_S: Final = 5.0  # after this long without an answer, one more holder is asked
+CHUNKS_IN_FLIGHT: Final = 4  # per upload, to bound its memory
+STRAGGLER_S: Final = 2.0  # the wait for the remaining copies after the quorum; repair adds the late ones
+SPARE_AFTER_S: Final = 5.0  # the wait for an answer before one more holder is asked
 _MAP_DELAY_S: Final = 1.0  # the coordinator may know of holders that this node's map does not have yet
 _CONFIRM_BATCH: Final = 256
 _COMMIT_ATTEMPTS: Final = 4
@@ -44,7 +44,7 @@ class BlobWriter:
         self._view, self._holders, self._reader = view, holders, reader
 
     async def write(self, target: WriteTarget, body: AsyncIterable[bytes]) -> Blob:
-        """Stores a body that arrives in pieces of any size. Raises DiskFull, Unavailable, or what `body` raises."""
+        """Stores a body that arrives in pieces of any size. Raises DiskFull, Unavailable, or `body`'s errors."""
         blob = Blob(ticket=self._view.ticket)
         slow: set[str] = set()
         storing: deque[asyncio.Task[Extent]] = deque()
@@ -65,7 +65,7 @@ class BlobWriter:
 
     async def copy(self, target: WriteTarget, extents: Iterable[Extent]) -> Blob:
         """A blob of whole chunks that are stored already under the target's key. Their copies are stamped with a new
-        ticket; only a chunk that has too few is read and stored again."""
+        ticket; only a chunk with too few copies is read and stored again."""
         blob = Blob(ticket=self._view.ticket, extents=extents)
         slow: set[str] = set()
         confirmed = await self._confirm(blob.extents, blob.ticket)
@@ -82,7 +82,7 @@ class BlobWriter:
         return blob
 
     async def commit(self, target: WriteTarget, blob: Blob, send: Callable[[Blob], Awaitable[T]]) -> T:
-        """Calls `send`, which makes the committing RPC, until the coordinator takes the blob's ticket and form."""
+        """Calls `send`, which makes the committing RPC, until the coordinator accepts the blob's ticket and form."""
         for _ in range(_COMMIT_ATTEMPTS - 1):
             try:
                 return await send(blob)
@@ -114,8 +114,8 @@ class BlobWriter:
     async def _replicate(
         self, target: WriteTarget, name: bytes, chunk: bytes, ticket: int, slow: set[str]
     ) -> list[str]:
-        """The nodes that have synced the chunk: at least a quorum. `slow` collects the holders that this upload has
-        waited for in vain; they are asked only if the quorum needs them."""
+        """The nodes that have synced the chunk: at least a quorum. `slow` collects the holders that were too slow for
+        this upload; they are asked only if the quorum needs them."""
         members = tuple(self._view.holders.values())
         wanted = wanted_copies(target.replication_factor, members)
         quorum = write_quorum(target.replication_factor, members)
@@ -169,7 +169,7 @@ class BlobWriter:
                     present = await self._holders.confirm(node_id, chunks[start : start + _CONFIRM_BATCH], ticket)
                     confirmed.update((node_id, name) for name in present)
             except CloudlessError:
-                return  # its remaining copies do not count
+                return  # the chunk's remaining copies do not count
 
         online = {node_id for node_id, holder in self._view.holders.items() if holder.online}
         await asyncio.gather(*(at(node_id, chunks) for node_id, chunks in names.items() if node_id in online))

@@ -13,7 +13,7 @@ import zlib
 from typing import Final
 
 HEADER_BYTES: Final = 16
-CHUNK_BYTES_MAX: Final = 2**20 + 4096  # a full chunk with its cipher's overhead, and room to spare
+CHUNK_BYTES_MAX: Final = 2**20 + 4096  # a full chunk with its cipher's overhead, and a margin
 _MAGIC: Final = b"CLC1"
 _BLOCK_BYTES: Final = 4096
 
@@ -24,7 +24,7 @@ def header(stamp: int) -> bytes:
 
 
 def read_stamp(descriptor: int) -> int:
-    """0 if the header is damaged. The chunk behind it may still be good, and its next `confirm` stamps it again."""
+    """0 if the header is damaged. The chunk may still be intact; the next `confirm` stamps it again."""
     found = os.pread(descriptor, HEADER_BYTES, 0)
     stamp = int.from_bytes(found[4:12])
     return stamp if found == header(stamp) else 0
@@ -37,7 +37,7 @@ def read_chunk(descriptor: int) -> bytes:
 
 def write(descriptor: int, stamp: int, chunk: bytes) -> None:
     written = os.writev(descriptor, (header(stamp), chunk))
-    while written < HEADER_BYTES + len(chunk):  # a short write; the next one raises the cause
+    while written < HEADER_BYTES + len(chunk):  # after a short write, the next write raises the cause
         written += os.write(descriptor, (header(stamp) + chunk)[written:])
 
 

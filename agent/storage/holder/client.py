@@ -1,4 +1,4 @@
-"""`Holders`: this node's chunks directly, and those of other nodes through their chunk servers."""
+"""Implements `Holders`: accesses local chunks directly, and remote chunks through their nodes' chunk servers."""
 
 from __future__ import annotations
 

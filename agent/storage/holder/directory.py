@@ -1,8 +1,8 @@
 """Chunks as files. Blocking; safe to use from several threads.
 
-A file gets its name only after its content is synced, so a crash leaves no partial chunk. Whatever reads a stamp and
-acts on it holds the lock of the chunk's subdirectory. Syncs happen outside the lock, so that the file system can commit
-those of concurrent writes together.
+A file gets its name only after its content is synced, so a crash leaves no partial chunk. Code that acts on a stamp
+holds the lock of the chunk's subdirectory. Syncs happen outside the lock, so that the file system can commit concurrent
+writes together.
 """
 
 from __future__ import annotations
@@ -48,9 +48,9 @@ class ChunkDirectory:
         self.trash = Trash(self.root / "trash")
         self._locks = [threading.Lock() for _ in range(256)]
         self._saved = self._load_sizes()
-        self._sizes = list(self._saved)  # each under its subdirectory's lock
+        self._sizes = list(self._saved)  # each entry is guarded by its subdirectory's lock
         self._space = threading.Lock()
-        self._incoming_bytes = 0  # under `_space`
+        self._incoming_bytes = 0  # guarded by `_space`
         self._numbers = itertools.count()
 
     @property
@@ -162,7 +162,7 @@ class ChunkDirectory:
                     return False
                 if chunk_file.read_stamp(descriptor) < stamp:
                     os.pwrite(descriptor, chunk_file.header(stamp), 0)
-            os.fdatasync(descriptor)  # also if it was high enough: its writer may not have synced it yet
+            os.fdatasync(descriptor)  # even if the stamp was high enough: its writer may not have synced it
         return True
 
     def _write(self, name: bytes, chunk: bytes, stamp: int) -> None:
@@ -270,7 +270,7 @@ def _verified(descriptor: int, name: bytes) -> bytes | None:
 
 
 def _move_or_delete(path: str, move: Callable[[], None]) -> None:
-    """A full disk may have no room for a directory entry, and deleting is what frees it."""
+    """A full disk may have no space for a directory entry. Deleting the file then frees space."""
     try:
         move()
     except OSError as error:

@@ -63,7 +63,7 @@ def remove(root: Path) -> None:
 
 
 def prepare(root: Path, trust_domain: str) -> str:
-    """Creates what is missing, removes unfinished writes, and returns the disk id. Raises as `read_disk_id`."""
+    """Creates missing parts, removes unfinished writes, and returns the disk id. Raises as `read_disk_id`."""
     disk_id = read_disk_id(root, trust_domain)
     make_private_directory(root)
     shutil.rmtree(root / "incoming", ignore_errors=True)

@@ -15,10 +15,10 @@ from cloudless.errors import Unavailable
 
 CONNECTIONS_MAX: Final = 32
 CONNECT_TIMEOUT_S: Final = 15.0
-REQUEST_TIMEOUT_S: Final = 120.0  # a chunk beside others on a slow link
+REQUEST_TIMEOUT_S: Final = 120.0  # enough for a chunk that shares a slow link with others
 NEXT_ADDRESS_AFTER_S: Final = 1.0
 RETRY_AFTER_S: Final = 1.0
-_IDLE_S: Final = 90.0  # less than the server allows
+_IDLE_S: Final = 90.0  # shorter than the server's idle timeout
 _HEAD: Final = re.compile(rb"HTTP/1\.1 (\d{3}) .*?\r\ncontent-length: *(\d{1,8})\r\n", re.IGNORECASE | re.DOTALL)
 _BROKEN: Final = (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError)
 
@@ -29,7 +29,7 @@ class _Connection(NamedTuple):
 
 
 class Peer:
-    """The server must prove that it has the key with the hash `key`, which the coordinators recorded for the node. A
+    """The server must prove that it holds the node's key; `key` is its hash, as the coordinators recorded it. A
     node whose key or addresses change gets a new `Peer`."""
 
     def __init__(self, key: str, addresses: Sequence[str], tls: Callable[[], ssl.SSLContext]) -> None:
@@ -40,9 +40,9 @@ class Peer:
         self._idle: list[tuple[_Connection, float]] = []  # oldest first
         self._working = ""  # the address that answered last
         self._search: asyncio.Task[None] | None = None
-        self._failure: Unavailable | None = None  # of the last search
+        self._failure: Unavailable | None = None  # the error of the last connection attempt
         self._failed_s = 0.0
-        self._silent = False  # the last search ended by its time limit
+        self._silent = False  # the last connection attempt timed out
         self._closed = False
 
     def forgive(self) -> None:
@@ -58,13 +58,13 @@ class Peer:
             self._idle.pop(0)[0].writer.transport.abort()
 
     async def request(self, method: str, target: str, body: bytes = b"") -> bytes:
-        """The body of the answer. Raises the holder's error, or Unavailable. Every request may be repeated."""
+        """The body of the answer. Raises the holder's error, or Unavailable. Every request may be retried."""
         head = f"{method} {target} HTTP/1.1\r\nHost: holder\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S), self._slots:
                 try:
                     return await self._exchange(await self._connection(), head, body)
-                except _BROKEN:  # the pooled connections may be those of a process that has restarted
+                except _BROKEN:  # the pooled connections may predate a restart of the server
                     self.close_idle(0)
                     return await self._exchange(await self._connection(), head, body)
         except TimeoutError:
@@ -87,7 +87,7 @@ class Peer:
             raise
         if answer[1] in (b"200", b"404"):
             self._release(connection)
-        else:  # it may not have read the whole request
+        else:  # the server may not have read the whole request
             writer.transport.abort()
         if answer[1] != b"200":
             raise protocol.decode_error(int(answer[1]), content)
@@ -100,7 +100,7 @@ class Peer:
             self._idle.append((connection, self._loop.time()))
 
     async def _connection(self) -> _Connection:
-        """One connection attempt at a time. It outlives its callers, so that later ones fail fast on a dead node."""
+        """One connection attempt at a time. It outlives its callers, so later calls fail fast on a dead node."""
         self.close_idle()
         while not self._idle:
             if self._closed:
@@ -118,7 +118,7 @@ class Peer:
         return self._idle.pop()[0]
 
     async def _connect(self) -> None:
-        """Adds a connection to the pool, or notes the failure. Later addresses start while earlier ones are silent."""
+        """Adds a connection to the pool, or notes the failure. Attempts on the peer's addresses overlap."""
         waiting = sorted(self.addresses, key=lambda address: address != self._working)
         dialling: dict[asyncio.Task[_Connection], str] = {}
         causes: dict[str, str] = {}

@@ -25,7 +25,7 @@ _TEXT_MAX: Final = 300
 
 
 def peer_key(transport: Any) -> str:
-    """The SHA-256 of the public key whose possession the other side proved in the handshake; empty if none."""
+    """The SHA-256 of the public key that the peer authenticated with in the handshake; empty if none."""
     tls = transport.get_extra_info("ssl_object")
     try:
         key = x509.load_der_x509_certificate(tls.getpeercert(binary_form=True)).public_key()

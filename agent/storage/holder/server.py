@@ -22,7 +22,7 @@ from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, 
 REQUESTS = Counter("cloudless_storage_holder_requests_total", "Chunk requests from other nodes, by result.", ["result"])
 
 CONNECTIONS_MAX: Final = 2048
-CONNECTIONS_PER_CLIENT_MAX: Final = 96  # of one key, which may be that of any member of the fabric
+CONNECTIONS_PER_CLIENT_MAX: Final = 96  # per key; any member of the fabric may connect
 REQUESTS_PER_CLIENT_MAX: Final = 48  # above `peer.CONNECTIONS_MAX`: abandoned requests take a while to end
 _AT_ONCE: Final = 128  # requests that hold a chunk in memory
 _REQUEST_TIMEOUT_S: Final = 120.0
@@ -33,7 +33,7 @@ _STATUS: Final = {"invalid_argument": 400, "permission_denied": 403, "not_found"
 
 
 class _Connection(web.RequestHandler):
-    key = ""  # of the client
+    key = ""  # the client's key hash
     by_key: dict[str, list[asyncio.Transport]]  # all connections of the server, oldest first
 
     def connection_made(self, transport: Any) -> None:
@@ -41,7 +41,7 @@ class _Connection(web.RequestHandler):
         same = self.by_key.setdefault(self.key, [])
         same.append(transport)
         if len(same) > CONNECTIONS_PER_CLIENT_MAX:
-            same.pop(0).abort()  # the oldest may be left from before the client slept
+            same.pop(0).abort()  # the oldest connection may date from before the client slept
         super().connection_made(transport)
 
     def connection_lost(self, exc: BaseException | None) -> None:
@@ -51,7 +51,7 @@ class _Connection(web.RequestHandler):
 
 
 class ChunkServer:
-    """`client_of` returns the node that has a public key, or "" if that is no client."""
+    """`client_of` returns the node that has a public key, or "" if that node is not a client."""
 
     def __init__(self, store: ChunkStore, client_of: Callable[[str], Awaitable[str]]) -> None:
         self._store, self._client_of = store, client_of

@@ -28,16 +28,16 @@ READ = Counter("cloudless_storage_holder_read_bytes_total", "Bytes of chunks tha
 DAMAGED = Counter("cloudless_storage_holder_damaged_total", "Copies that failed verification and were set aside.")
 DISK_ERRORS = Counter("cloudless_storage_holder_disk_errors_total", "Operations that the disk failed.")
 
-# A ticket is a log index, and this node's own is seconds old. A much higher one would keep a chunk from collection.
+# A ticket is a log index; this node's is only seconds old. A much higher ticket would block a chunk's collection.
 TICKET_LEAD_MAX: Final = 1_000_000
-_WRITERS: Final = 16  # they mostly wait for syncs
+_WRITERS: Final = 16  # threads, which mostly wait for syncs
 _READERS: Final = 4
 _CHECK_INTERVAL_S: Final = 2.0
 _CHECKS_PER_SAVE: Final = 10
 
 
 class LocalStore:
-    """`ticket` returns the newest that this node has from a coordinator."""
+    """`ticket` returns the newest ticket that this node has received from a coordinator."""
 
     def __init__(self, directory: ChunkDirectory, terms: Terms, ticket: Callable[[], int]) -> None:
         self.directory = directory
@@ -76,7 +76,7 @@ class LocalStore:
             await self._loop.run_in_executor(self._writers, self.save_usage)
 
     def save_usage(self) -> None:
-        with contextlib.suppress(OSError):  # it is only an estimate for the next start
+        with contextlib.suppress(OSError):  # the saved usage is only an estimate for the next start
             self.directory.save_sizes()
 
     async def put(self, name: bytes, data: bytes, ticket: int) -> None:

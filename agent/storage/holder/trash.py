@@ -61,7 +61,7 @@ class Trash:
     def purge_before(self, before_ms: int) -> None:
         for hour in self._hours():
             while (hour + 1) * _HOUR_MS <= before_ms and self._delete(hour, 64 * 2**20):
-                pass  # in steps, so that a write that needs space gets the lock in between
+                pass  # purges in steps, so that a write that needs space can take the lock
 
     def _hours(self) -> list[int]:
         return sorted(self._sizes)

@@ -1,1 +1,1 @@
-"""A holder's part in repair (ADR 0047). It changes only its own disk, and reports only about that."""
+"""A holder's part in repair (ADR 0047). A holder changes and reports on only its own disk."""

@@ -49,7 +49,7 @@ class Batch:
         self._sources: dict[bytes, list[ChunkCopy]] = {}
         for source in orders.sources:
             self._sources.setdefault(source.chunk, []).append(source)
-        self._unreachable: set[str] = set()  # each would cost a timeout for every task
+        self._unreachable: set[str] = set()  # skipped holders, which would cost a timeout for every task
 
     async def run(self) -> list[bytes]:
         """For each task, the name of the file that is now synced, verified and stamped; empty if it failed."""
@@ -135,7 +135,7 @@ class Batch:
 
 
 async def verify(store: ChunkStore, name: bytes, ticket: int) -> int:
-    """Stamps a file, which brings it back from the trash, and reads it. Returns its size; 0 if it is not intact."""
+    """Stamps a file, restoring it from the trash, and reads it. Returns its size; 0 if it is not intact."""
     try:
         return len(await store.get(name)) if await store.confirm([name], ticket) else 0
     except (NotFound, Corrupt):

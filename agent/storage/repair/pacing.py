@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-_FILE_BYTES: Final = 16 << 10  # the least that a file costs, for its seeks and syncs
+_FILE_BYTES: Final = 16 << 10  # the minimum cost of a file, for its seeks and syncs
 _BURST_S: Final = 0.1
 
 

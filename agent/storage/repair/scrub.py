@@ -25,7 +25,7 @@ class Progress(msgspec.Struct):
 
     version: Literal[1] = 1
     started_at_ms: int = 0
-    request: int = 0  # the last `storage scrub` before it started
+    request: int = 0  # the last `storage scrub` request before this scrub started
     running: bool = False
     after: bytes = b""  # the last name that was verified
     chunks: int = 0
@@ -39,7 +39,7 @@ class Scrubber:
         self._progress: Progress | None = None
 
     async def step(self, orders: Callable[[], pb.PollRepairResponse]) -> None:
-        """Scrubs if one is due, until it ends or the owner's terms interrupt it. Raises CloudlessError."""
+        """Runs a due scrub until it ends or the owner's terms interrupt it. Raises CloudlessError."""
         progress = self._progress = self._progress or await self._load()
         interval_ms, now_ms = orders().scrub_interval_ms, self._view.now_ms()
         expired = not progress.running and 0 < interval_ms <= abs(now_ms - progress.started_at_ms)
@@ -63,7 +63,7 @@ class Scrubber:
                 size = 0
                 try:
                     size = len(await self._store.get(name))
-                except Corrupt:  # the store has set it aside, and the worker reports that
+                except Corrupt:  # the store has set the copy aside, and the worker reports the damage
                     progress.damaged += 1
                 except NotFound:  # discarded since the listing
                     continue
@@ -79,7 +79,7 @@ class Scrubber:
         note = await self._store.load_note()
         try:
             return msgspec.json.decode(note, type=Progress)
-        except msgspec.DecodeError:  # a new disk needs no scrub yet; one with an unreadable note does
+        except msgspec.DecodeError:  # a new disk needs no scrub yet; a disk with an unreadable note does
             progress = Progress(started_at_ms=self._view.now_ms(), running=bool(note))
             await self._save(progress)
             return progress

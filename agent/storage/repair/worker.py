@@ -44,8 +44,8 @@ class RepairWorker:
         self._orders = pb.PollRepairResponse()
         self._has_orders = asyncio.Event()
         self._sweep_changed, self._scrub_changed = asyncio.Event(), asyncio.Event()
-        self._finished = 0  # the last batch
-        self._compared: tuple[int, float] | None = None  # for which sweep, and when the next comparison is due
+        self._finished = 0  # the last finished batch
+        self._compared: tuple[int, float] | None = None  # the last compared sweep, and when the next is due
         self._emptied_s: float | None = None
 
     async def run(self) -> None:
@@ -114,7 +114,7 @@ class RepairWorker:
         if compared is None or (not self._terms.resting and (compared[0] != orders.sweep or now_s >= compared[1])):
             await self._comparison.everything()
             self._compared = orders.sweep, now_s + COMPARE_INTERVAL_S * self._rng.uniform(0.75, 1.0)
-        # Only after the comparison, which takes from the trash what a restored backup needs.
+        # Must follow the comparison, which recovers from the trash the chunks that a restored backup needs.
         due = self._emptied_s is None or now_s - self._emptied_s >= _TRASH_INTERVAL_S
         if due and self._orders.trash_retention_ms and self._compared and self._compared[0] == self._orders.sweep:
             await self._store.empty_trash(self._view.now_ms() - self._orders.trash_retention_ms)

@@ -25,13 +25,13 @@ KEY_TTL_S: Final = 300.0
 BUCKET_TTL_S: Final = 10.0  # a write may use the previous replication factor for this long
 UNKNOWN_TTL_S: Final = 5.0
 ENTRIES_MAX: Final = 4096
-# Lookups that found nothing: (burst, per second).
+# The rate limit for lookups that find nothing: (burst, per second).
 MISSES_PER_CLIENT: Final = (20, 2.0)
 MISSES_IN_ALL: Final = (200, 50.0)
 
 
 class Cache(Generic[V]):
-    """Drops an entry after its lifetime, or the oldest one when it is full."""
+    """Drops an entry after its lifetime. A full cache drops its oldest entry."""
 
     def __init__(self, ttl_s: float, clock: Callable[[], float]) -> None:
         self._ttl_s, self._clock = ttl_s, clock
@@ -78,7 +78,7 @@ class AccessCache:
         """`clock` is monotonic, in seconds."""
         self._coordinators, self._clock = coordinators, clock
         self._keys: Cache[pb.ResolveAccessKeyResponse] = Cache(KEY_TTL_S, clock)
-        self._seen_keys: Cache[bool] = Cache(24 * 3600, clock)  # a flood of unknown keys does not lock these out
+        self._seen_keys: Cache[bool] = Cache(24 * 3600, clock)  # valid keys, which a flood cannot lock out
         self._unknown_keys: Cache[S3Error] = Cache(UNKNOWN_TTL_S, clock)
         self._buckets: Cache[OpenBucket] = Cache(BUCKET_TTL_S, clock)
         self._cors: Cache[Sequence[CorsRule]] = Cache(UNKNOWN_TTL_S, clock)
@@ -87,7 +87,7 @@ class AccessCache:
         self._lookups: dict[tuple[str, str], asyncio.Event] = {}
 
     async def key(self, key_id: str, client: str) -> pb.ResolveAccessKeyResponse:
-        """`client` is its address. Raises S3Error or CloudlessError."""
+        """`client` is the client's address. Raises S3Error or CloudlessError."""
 
         async def fetch() -> bool:
             request = pb.ResolveAccessKeyRequest(access_key_id=key_id)
@@ -140,8 +140,8 @@ class AccessCache:
         self._keys.drop(key_id)
 
     async def _look_up(self, name: tuple[str, str], client: str | None, fetch: Callable[[], Awaitable[bool]]) -> None:
-        """Runs `fetch`, or waits for the same lookup of another request. It counts against `client` unless it finds
-        something."""
+        """Runs `fetch`, or joins another request's identical lookup. A lookup that finds nothing counts against
+        `client`."""
         if running := self._lookups.get(name):
             await running.wait()
             return

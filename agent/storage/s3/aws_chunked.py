@@ -25,8 +25,8 @@ class ChunkDecoder:
         """Without `signatures`, the chunks are unsigned."""
         self._signatures = signatures
         self._line = b""
-        self._remaining = 0  # of the data of the current chunk
-        self._after_data = False  # the next line is the empty one that ends a chunk
+        self._remaining = 0  # data bytes left in the current chunk
+        self._after_data = False  # the next line is the blank line that ends a chunk
         self._signature = ""
         self._hash = hashlib.sha256()
         self._trailer: bytes | None = None  # None until the last chunk

@@ -24,7 +24,7 @@ _SHA256: Final = re.compile(r"[0-9a-fA-F]{64}")
 _SIGNED_CHUNKS: Final = ("STREAMING-AWS4-HMAC-SHA256-PAYLOAD", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER")
 _UNSIGNED_CHUNKS: Final = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
 
-# Returns the next bytes from the client, and empty ones at the end.
+# Returns the next bytes from the client; empty at the end of the body.
 Receive = Callable[[], Awaitable[bytes]]
 
 
@@ -48,7 +48,7 @@ class Body:
                 raise S3Error("InvalidRequest", "x-amz-trailer needs a STREAMING-*-TRAILER body and no other checksum")
             algorithm = checksums.BY_HEADER[self._trailer]
         self._checksum_given = bool(algorithm)
-        # With a value, its header names the algorithm. SDKs send the name alone in presigned URLs.
+        # A checksum header takes precedence. In presigned URLs, SDKs send only the algorithm's name.
         named = checksums.algorithm_named(headers.get("x-amz-sdk-checksum-algorithm", ""))
         self.digests = checksums.Digests(algorithm or named)
 
@@ -57,7 +57,7 @@ class Body:
         return self.length is not None and self.length <= SMALL_BYTES
 
     def require_checksum(self, algorithm: str) -> None:
-        """Before reading: computes this checksum, whether or not the client gives one."""
+        """Call before reading. Computes this checksum even if the client sends none."""
         if self.digests.algorithm != algorithm:
             if self._checksum_given:
                 raise S3Error("InvalidRequest", f"the upload uses {algorithm} checksums, not {self.digests.algorithm}")

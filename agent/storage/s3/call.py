@@ -26,14 +26,14 @@ INLINE_XML_BYTES: Final = 4096  # parsed on the event loop, in about a milliseco
 
 @dataclass(frozen=True, slots=True)
 class Backend:
-    """What all requests share."""
+    """The state that all requests share."""
 
     coordinators: Coordinators
     writer: BlobWriter
     reader: ChunkReader
     access: AccessCache
     transfers: Slots = field(default_factory=lambda: Slots("transfers"))
-    listings: Slots = field(default_factory=lambda: Slots("listings"))  # apart: they must not wait for long transfers
+    listings: Slots = field(default_factory=lambda: Slots("listings"))  # separate: listings must not wait for transfers
     # A tree is far larger than its text, and a second thread would only compete for the interpreter.
     parser: Slots = field(default_factory=lambda: Slots("XML bodies", 1))
 
@@ -45,9 +45,9 @@ class Call:
     request: Request
     body: Body
     key_id: str
-    namespace: str  # of the key, and so the owner of every bucket that it may use
+    namespace: str  # the key's namespace, which owns every bucket that the key may use
     fresh: bool  # do not use cached buckets
-    held: AsyncExitStack = field(default_factory=AsyncExitStack)  # until the response is sent
+    held: AsyncExitStack = field(default_factory=AsyncExitStack)  # resources held until the response is sent
     has_slot: bool = False
 
     async def bucket(self, name: str = "", *, fresh: bool = False) -> OpenBucket:
@@ -62,7 +62,7 @@ class Call:
         return await self.backend.coordinators.call(f"S3GatewayService/{method}", request)
 
     async def hold(self, slots: Slots) -> None:
-        """Takes a slot until the response is sent, unless the request has one."""
+        """Takes a slot until the response is sent, unless the request already holds a slot."""
         if not self.has_slot:
             await self.held.enter_async_context(slots.hold(self.namespace))
             self.has_slot = True
@@ -87,7 +87,7 @@ class Call:
     @property
     def version_id(self) -> str:
         version_id = self.request.query.get("versionId")
-        # A deletion returns it in a header.
+        # Checked because a deletion echoes the version id in a header.
         if version_id is not None and not (0 < len(version_id) <= 1024 and version_id.isprintable()):
             raise S3Error("InvalidArgument", "versionId must have 1 to 1024 printable characters")
         return version_id or ""

@@ -31,7 +31,7 @@ class _Crc:
         self._value = self._model.calc(data, self._value)
 
     def append(self, digest: bytes, length: int) -> None:
-        """Like `update` with data of which only the CRC and the length are known."""
+        """Like `update`, but takes only the CRC and the length of the data."""
         self._value = self._model.combine(self._value, int.from_bytes(digest), length)
 
     def digest(self) -> bytes:
@@ -129,7 +129,7 @@ def as_headers(checksum: Checksum | None, *, with_type: bool = True) -> dict[str
 
 
 def as_fields(checksum: Checksum | None, *, with_type: bool = True) -> dict[str, str]:
-    """For an XML document."""
+    """The checksum as fields of an XML document."""
     if checksum is None or checksum.algorithm not in ALGORITHMS:
         return {}
     fields = {f"Checksum{checksum.algorithm}": checksum.value}

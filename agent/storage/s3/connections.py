@@ -1,4 +1,4 @@
-"""Bounds what clients can occupy: connections, and the size of request heads."""
+"""Limits the number of client connections and the size of request heads."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cloudless.core import shares
 
 CONNECTIONS_MAX: Final = 512
 HEAD_BYTES_MAX: Final = 64 << 10
-IDLE_S: Final = 60.0  # for a request head, for the next 64 KiB of a body, or for room to send
+IDLE_S: Final = 60.0  # the timeout for a request head, for the next 64 KiB of a body, or for a blocked send
 _PIPELINED_MAX: Final = 4
 _LINE_BYTES_MAX: Final = 16 << 10
 
@@ -29,8 +29,8 @@ _SILENT: Final = logging.Logger(__name__, logging.CRITICAL + 1)
 class Connections:
     def __init__(self) -> None:
         self.open: dict[Connection, None] = {}  # oldest first
-        self.idle: dict[Connection, None] = {}  # those without an authenticated request, oldest first
-        self.busy: dict[str, set[Connection]] = {}  # the others, by namespace
+        self.idle: dict[Connection, None] = {}  # connections without an authenticated request, oldest first
+        self.busy: dict[str, set[Connection]] = {}  # all other connections, by namespace
 
     def add(self, connection: Connection) -> None:
         self.open[connection] = self.idle[connection] = None
@@ -44,8 +44,8 @@ class Connections:
         metrics.CONNECTIONS.set(len(self.open))
 
     def _victim(self) -> Connection:
-        """The longest idle connection, so that idle clients cannot lock others out. If few are idle, or one address has
-        most of the connections, the address with the most gives up one of its own, even a busy one."""
+        """The longest idle connection, so that idle clients cannot lock others out. If few are idle or one address has
+        most connections, the victim belongs to the address with the most connections, and may be busy."""
         [(client, count)] = Counter(each.client for each in self.open).most_common(1)
         if count <= CONNECTIONS_MAX // 2 and len(self.idle) > CONNECTIONS_MAX // 8:
             return next(iter(self.idle))
@@ -66,7 +66,7 @@ class Connection(web.RequestHandler):
             read_bufsize=128 << 10,
             auto_decompress=False,  # a gzip upload is stored as it is
         )
-        self.client = ""  # its address
+        self.client = ""  # the client's address
         self._connections = connections
         self._socket: Any = None  # the transport, which aiohttp forgets before it is closed
         self._last_body: Any = None
@@ -77,7 +77,7 @@ class Connection(web.RequestHandler):
         super().connection_made(transport)
         self._socket = transport
         self.client = str((transport.get_extra_info("peername") or ("",))[0])
-        # Without it, closing would wait forever for a client that does not take the end of a response.
+        # Without this timeout, closing would wait forever for a client that stops reading a response.
         with contextlib.suppress(AttributeError, OSError):
             option = (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(2000 * IDLE_S))
             transport.get_extra_info("socket").setsockopt(*option)
@@ -88,11 +88,11 @@ class Connection(web.RequestHandler):
         if self._stalled:
             self._stalled.cancel()
         if self._last_body is not None and not self._last_body.is_eof():
-            self._last_body.set_exception(ConnectionResetError())  # or aiohttp waits for the rest of a refused body
+            self._last_body.set_exception(ConnectionResetError())  # stops aiohttp's wait for a refused body
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """aiohttp limits each line of a head, but neither their sum nor, tightly, the heads that it queues."""
+        """aiohttp limits each line of a head, but not the head's total size, and only loosely the queued heads."""
         queued, in_body = len(self._messages), self._last_body is not None and not self._last_body.is_eof()
         super().data_received(data)
         if len(self._messages) > queued:

@@ -29,7 +29,7 @@ def render(root: str, fields: Mapping[str, Any] | str) -> bytes:
 
 
 def joined(groups: Iterable[Mapping[str, Any]]) -> Markup:
-    """For elements of several names whose order matters."""
+    """Joins elements of different names, keeping their order."""
     return Markup("".join(map(_content, groups)))
 
 
@@ -49,14 +49,14 @@ def _content(value: Any) -> str:
 
 
 def _escape(match: re.Match[str]) -> str:
-    """XML 1.0 has no form for most control characters. Like S3, this writes a reference; clients that ask for
-    encoding-type=url never see one."""
+    """XML 1.0 has no form for most control characters. Like S3, this writes a character reference, which
+    encoding-type=url avoids."""
     character = match[0]
     return "\ufffd" if "\ud800" <= character <= "\udfff" else _ENTITIES.get(character) or f"&#{ord(character)};"
 
 
 def timestamp(at_ms: int) -> str:
-    """In whole seconds, so that it equals Last-Modified."""
+    """Formats a time in whole seconds, so that it equals Last-Modified."""
     return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(at_ms // 1000))
 
 
@@ -77,7 +77,7 @@ class Node:
         return [Node(child, known) for child in self._children.get(name, ())]
 
     def node(self, name: str, *known: str) -> Node:
-        """The only child of this name; an empty one if there is none."""
+        """The only child with this name; an empty node if there is none."""
         self._check_single(name)
         return Node(self._children[name][0] if name in self else Element(name), known)
 

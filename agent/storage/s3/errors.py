@@ -27,7 +27,7 @@ _CODES: Final = {
 }
 STATUS: Final = {code: status for status, codes in _CODES.items() for code in codes.split()}
 
-# For an error whose reason is not an S3 code. The first match counts.
+# Applies to errors whose reason is not an S3 code. The first match wins.
 _BY_CLASS: Final = (
     (errors.DiskFull, "StorageFull"),
     (errors.ResourceExhausted, "SlowDown"),

@@ -15,7 +15,7 @@ from aiohttp.http import HttpProcessingError, HttpVersion11
 from cloudless.agent.storage.s3 import connections, documents, metrics
 from cloudless.agent.storage.s3.errors import S3Error
 
-_PIECE_BYTES: Final = 1 << 20  # hashed in one hand-over to a thread
+_PIECE_BYTES: Final = 1 << 20  # the bytes hashed per handover to a thread
 _PROGRESS_BYTES: Final = 64 << 10
 XML: Final = {"Content-Type": "application/xml"}
 
@@ -30,10 +30,9 @@ class Exchange:
         self._http, self.scheme = http, http.scheme
         self.connection = cast(connections.Connection, http.protocol)
         self.request_id = os.urandom(8).hex().upper()
-        # Sent with every response. SDKs correct their clock by Date, so it is the time that signatures are checked
-        # against.
+        # Sent with every response. SDKs correct their clock by Date, so Date is the time used to check signatures.
         self.headers = {"Server": "Cloudless", "Date": http_date(now_ms // 1000), "x-amz-request-id": self.request_id}
-        self.response: web.StreamResponse | None = None  # once its head is sent
+        self.response: web.StreamResponse | None = None  # set once the response head is sent
         self.status = 0  # for the metrics; a failure after the head changes it
         self._padded = False
         self._must_continue = http.version >= HttpVersion11 and http.headers.get("Expect", "").lower() == "100-continue"
@@ -108,6 +107,6 @@ class Exchange:
 
     async def _prepare(self, response: web.StreamResponse) -> None:
         if not self._http.content.is_eof():
-            response.force_close()  # the client may or may not send the rest, so no request can follow
+            response.force_close()  # the client may still send the rest of its body, so no request can follow
         self.response, self.status = response, response.status
         await response.prepare(self._http)

@@ -25,7 +25,7 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-_CLIENT_CLOSED = 499  # as nginx counts it
+_CLIENT_CLOSED = 499  # nginx's status for this case
 
 
 class S3Gateway:
@@ -40,7 +40,7 @@ class S3Gateway:
         *,
         domains: Iterable[str] = (),
     ) -> None:
-        self.domains = tuple(domains)  # lower-case host names below which a label names a bucket; may be replaced
+        self.domains = tuple(domains)  # lower-case base domains of virtual-hosted buckets; may be replaced
         self._view = view
         self._clock = asyncio.get_running_loop().time
         self._backend = Backend(coordinators, writer, reader, AccessCache(coordinators, self._clock))
@@ -51,7 +51,7 @@ class S3Gateway:
         return Connection(self._server, self._connections)
 
     async def close(self, grace_s: float = 2.0) -> None:
-        """Ends all connections, after their running requests have had some time. Close the listeners first."""
+        """Ends all connections after a grace period for running requests. Close the listeners first."""
         self._server.pre_shutdown()
         await self._server.shutdown(grace_s)
 

@@ -23,14 +23,14 @@ class Request:
     method: str
     raw_path: str  # as sent: `a//../b` is a key, not a path
     query: dict[str, str]  # decoded
-    headers: dict[str, str]  # by lower-case name, repeated ones joined by commas; may contain surrogate escapes
+    headers: dict[str, str]  # by lower-case name, repeats joined by commas; may contain surrogate escapes
     bucket: str
     key: str
     virtual_hosted: bool
 
 
 def parse_request(method: str, target: str, fields: Iterable[tuple[str, str]], domains: Iterable[str]) -> Request:
-    """`domains` are the host names below which a label names a bucket. Raises S3Error."""
+    """`domains` are the base domains of virtual-hosted buckets. Raises S3Error."""
     headers: dict[str, str] = {}
     for name, value in fields:
         name, value = name.lower(), value.strip(" \t")
@@ -89,7 +89,7 @@ def number(text: str, name: str) -> int:
 
 
 def utf8(text: str, name: str) -> str:
-    """For the value of a header that goes to a coordinator."""
+    """Validates a header value that is sent to a coordinator."""
     try:
         text.encode()
     except UnicodeError:
@@ -98,7 +98,7 @@ def utf8(text: str, name: str) -> str:
 
 
 def http_date_s(text: str) -> int | None:
-    """Seconds since the epoch, or None if it is not an HTTP date."""
+    """Seconds since the epoch, or None if the text is not an HTTP date."""
     try:
         moment = parsedate_to_datetime(text)
         return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())

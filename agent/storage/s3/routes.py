@@ -36,7 +36,7 @@ class Route:
 
 _LISTING = "prefix delimiter encoding-type"
 _READ = "versionId partNumber " + " ".join(f"response-{name}" for name in attributes.STANDARD_HEADERS)
-# "METHOD TARGET [the parameter that selects it]", the operation, and its other parameters. COPY is a PUT with a source.
+# Rows of "METHOD TARGET [selecting parameter]", the operation, and its other parameters. COPY is a PUT with a source.
 _TABLE: Final = (
     ("GET service", "ListBuckets", buckets.list_all, "max-buckets continuation-token prefix"),
     ("PUT bucket", "CreateBucket", buckets.create, ""),
@@ -109,12 +109,12 @@ _HEADERS: Final = frozenset(checksums.BY_HEADER) | {
         "copy-source-if-match copy-source-if-none-match copy-source-if-modified-since copy-source-if-unmodified-since",
         "if-match-size if-match-last-modified-time expected-bucket-owner source-expected-bucket-owner",
         "object-attributes max-parts part-number-marker",
-        # These hold trivially: nothing is locked, billed, archived or annotated.
+        # These headers are safe to accept: nothing is locked, billed, archived or annotated.
         "bypass-governance-retention request-payer optional-object-attributes object-annotation-directive",
     )
     for name in names.split()
 }
-# Supported with the values that describe what happens anyway.
+# These headers are supported only with values that match the gateway's fixed behaviour.
 _VALUES: Final = {
     "x-amz-acl": ("private", "bucket-owner-full-control", "bucket-owner-read"),
     "x-amz-storage-class": ("STANDARD",),

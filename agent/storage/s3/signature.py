@@ -58,7 +58,7 @@ class Claim:
 
 
 class ChunkSignatures:
-    """The signatures of a streamed body. Each covers the one before it, so chunks cannot be dropped or reordered."""
+    """The signatures of a streamed body. Each covers its predecessor, so chunks cannot be dropped or reordered."""
 
     def __init__(self, key: bytes, claim: Claim) -> None:
         self._key, self._context, self._previous = key, f"{claim.timestamp}\n{claim.scope}", claim.signature
@@ -77,7 +77,7 @@ class ChunkSignatures:
 
 
 def read_claim(request: Request, now_ms: int) -> Claim:
-    """Checks all that needs no secret: the form of the signature, and its time. Raises S3Error."""
+    """Runs the checks that need no secret: the signature's form and time. Raises S3Error."""
     forms = ("authorization" in request.headers, "X-Amz-Algorithm" in request.query, "AWSAccessKeyId" in request.query)
     if not any(forms):
         raise S3Error("AccessDenied", "the request is not signed; get a key with `cloudlessctl bucket credentials`")
@@ -90,8 +90,8 @@ def read_claim(request: Request, now_ms: int) -> Claim:
 
 
 def verify(request: Request, claim: Claim, secret: str) -> ChunkSignatures | None:
-    """Raises S3Error unless the request was signed with `secret`. Then removes the signature from the query, and
-    moves the headers that a presigned URL carries there to the headers. Returns None for version 2."""
+    """Raises S3Error unless the request was signed with `secret`. Then removes the signature from the query, and moves
+    a presigned URL's header parameters into the headers. Returns None for version 2."""
     if not claim.scope:
         _verify_v2(request, claim, secret)
         return None

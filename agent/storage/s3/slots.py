@@ -21,7 +21,7 @@ class Slots:
     def __init__(self, work: str, count: int | None = None) -> None:
         self._work, self._count = work, count or SLOTS
         self._held: Counter[str] = Counter()
-        self._waiting: dict[str, deque[asyncio.Future[None]]] = {}  # the namespace that was served last comes last
+        self._waiting: dict[str, deque[asyncio.Future[None]]] = {}  # the most recently served namespace is last
 
     @contextlib.asynccontextmanager
     async def hold(self, namespace: str) -> AsyncIterator[None]:

@@ -10,8 +10,8 @@ from cloudless.core.quick import quick_frozen
 
 OK: Final = "ok"
 STARTED: Final = "started"  # a stream was authorized
-DENIED: Final = "denied"  # by authentication, authorization or a policy
-REFUSED: Final = "refused"  # for another reason
+DENIED: Final = "denied"  # denied by authentication, authorization or a policy
+REFUSED: Final = "refused"  # refused for any other reason
 FAILED: Final = "failed"  # no result: the call timed out, was cancelled, or found no leader
 OUTCOMES: Final = (OK, STARTED, DENIED, REFUSED, FAILED)
 
@@ -43,7 +43,7 @@ class AuditRecord:
 
 @quick_frozen
 class AuditCheckpoint:
-    """See audit.proto. The default is that of a log without checkpoints."""
+    """See audit.proto. The default value represents a log without checkpoints."""
 
     first_sequence: int = 1
     previous_hash: str = ""
@@ -59,5 +59,5 @@ class AuditCheckpoint:
 
 
 def chain_hash(previous_hash: str, fields: Sequence[Any]) -> str:
-    """The hash of the record with these fields, which are all but `hash`, in their order."""
+    """The hash of a record. The fields are all of the record's except `hash`, in their order."""
     return hashlib.sha256((_HASHED % (previous_hash, *fields)).encode(errors="replace")).hexdigest()

@@ -25,7 +25,7 @@ class AuthorityRoot:
     sha256: str = ""
     root_pem: str = ""
     issuing_pem: str = ""
-    # This root signed by its predecessor, the predecessor signed by its own, and the issuing key by the predecessor.
+    # Cross-certificates: this root and its issuing key signed by the previous root, and that root by its predecessor.
     cross_pem: str = ""
 
 
@@ -36,7 +36,7 @@ class Authority:
     roots: tuple[AuthorityRoot, ...] = ()  # oldest first, retired ones included
     phase: str = STABLE
     signing: str = ""
-    other: str = ""  # preparing: the next root; issuing and reverting: the one to be retired; stable: empty
+    other: str = ""  # the next root while preparing; the retiring root while issuing or reverting; empty if stable
     step: int = 0  # increases with each change of phase
     changed_at_ms: int = 0
     acknowledged: tuple[str, ...] = ()  # coordinators that have the keys and are in this phase

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.core.quick import quick_frozen
 
-NAMESPACE: Final = "cloudless-ingress"  # of the secrets with the keys; a tenant's role does not reach it
+NAMESPACE: Final = "cloudless-ingress"  # holds the secrets with the keys; tenants' roles cannot access it
 
 ACME: Final = "acme"
 FABRIC: Final = "fabric"

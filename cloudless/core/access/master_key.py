@@ -1,6 +1,6 @@
 """The replicated record of the fabric's master keys. It holds no key in the clear.
 
-Master keys are numbered, and each is derived from a root key: the join token key, or an external one. The classes
+Master keys are numbered, and each is derived from a root key: the join token key, or an external key. The classes
 mirror `proto/cloudless/api/v1/master_key.proto` field for field.
 """
 
@@ -19,8 +19,8 @@ class ExternalKey:
 
     source: str = ""  # the kind of source that it first came from
     salt: bytes = b""
-    check: bytes = b""  # derived from the root key, to recognise it
-    first_master_key: int = 0  # master keys from this number on derive from it
+    check: bytes = b""  # derived from the root key, to recognise that key
+    first_master_key: int = 0  # the first master key that derives from this root key
 
 
 @quick_frozen
@@ -31,16 +31,16 @@ class CoordinatorReport:
 
 @quick_frozen
 class MasterKeys:
-    """There is at most one record; a fabric without it has the default one."""
+    """There is at most one record. A fabric without a record uses the defaults."""
 
     metadata: Metadata = Metadata("master-keys", "")
     revision: int = 0
     external: tuple[ExternalKey, ...] = ()  # oldest first; two only during a migration
-    rotating: bool = False  # versions may still be under earlier master keys
+    rotating: bool = False  # secret versions may still be encrypted with earlier master keys
     migrating: bool = False  # the rotation also changes the root key
     rotated_at_ms: int = 0
     candidate: ExternalKey | None = None  # the key that a migration would adopt
-    answers: tuple[CoordinatorReport, ...] = ()  # on the candidate; an empty text confirms it
+    answers: tuple[CoordinatorReport, ...] = ()  # reports on the candidate; an empty text confirms it
     purge_index: int = 0  # entries up to here may hold data under a former root key; 0: none do
     purged: tuple[CoordinatorReport, ...] = ()  # the text names copies that the operator must remove
     delete_backups: Annotated[bool, Since(17)] = False  # the purge also deletes the scheduled backups
@@ -51,7 +51,7 @@ class SealedKey:
     """A key of another subsystem, encrypted with a master key."""
 
     name: str = ""  # unique in the fabric, such as bucket/photos
-    namespace: str = ""  # of what it belongs to
+    namespace: str = ""  # the namespace of the resource that owns the key
     ciphertext: bytes = b""
     master_key: int = 0
 

@@ -16,7 +16,7 @@ ENVELOPE_BYTES: Final = 70
 # Certificates are valid from five minutes before issue, and are renewed eight hours before they expire.
 _BEHIND_MS_MAX: Final = 5 * 60_000
 _AHEAD_MS_MAX: Final = 8 * 3_600_000
-_SKEW_MS_MAX: Final = 5_000  # as for the event node.clock_skewed
+_SKEW_MS_MAX: Final = 5_000  # the threshold of the event node.clock_skewed
 
 OPEN_PORT: Final = (
     "allow inbound UDP on a coordinator's API port (8443) for relaying, or on one of the two nodes (mesh.listen)"
@@ -47,7 +47,7 @@ class PathProbe:
 @dataclass(frozen=True, slots=True)
 class FirewallBlock:
     """The `rules` of another firewall that block `traffic` of replicas, and the shell `command` that allows it.
-    `certain`: no rule that could not be evaluated accepts that traffic first."""
+    `certain`: no unevaluated rule could accept that traffic first."""
 
     firewall: str
     traffic: tuple[str, ...]
@@ -61,7 +61,7 @@ class Facts:
     """The observations that `examine` judges.
 
     `why_not`: why the node is not in the overlay; the fields up to `ways` are then unknown. `port_wanted`: the
-    configured port; 0: none. `away`: nodes that the coordinators cannot reach either. `nftables`: why it is
+    configured port; 0: none. `away`: nodes that the coordinators cannot reach either. `nftables`: why nftables is
     unavailable. `foreign`: the node's routes that are not the agent's, as (network, link). `blocked`: traffic that
     other firewalls block. If their rules cannot be read, `closed` lists their forward chains with a drop policy, and
     `links` the agent's links, which a rule in those chains must allow.
@@ -239,5 +239,5 @@ def _routes(facts: Facts) -> Iterator[Finding]:
         yield Finding(OK, "routes", "no local network overlaps the replica network")
 
 
-Way = PathProbe  # its released name
-Blockage = FirewallBlock  # its released name
+Way = PathProbe  # alias for the released name
+Blockage = FirewallBlock  # alias for the released name

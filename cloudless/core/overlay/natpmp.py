@@ -46,4 +46,4 @@ def _read(message: bytes, asked: int, length: int) -> bytes:
     return message
 
 
-Opened = PortMapping  # its released name
+Opened = PortMapping  # alias for the released name

@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 from cloudless.core.overlay.embedded import IPV6_MTU_MIN, Embedding
 
-CONNECTION_ID_BYTES: Final = 8  # of the ids that nodes choose
-INITIAL_BYTES_MIN: Final = 1200  # a datagram that begins a connection is no smaller (RFC 9000, 14.1)
+CONNECTION_ID_BYTES: Final = 8  # the length of the connection ids that nodes choose
+INITIAL_BYTES_MIN: Final = 1200  # the minimum size of a connection's first datagram (RFC 9000, 14.1)
 
 # Control messages between nodes. No IP packet starts with these bytes.
 ECHO, ECHOED = b"\x00", b"\x01"
@@ -29,7 +29,7 @@ Addresses: TypeAlias = tuple[bytes, bytes]
 
 
 def is_quic(datagram: bytes) -> bool:
-    """Whether it may be a QUIC packet. The port's other protocols start with other bytes (RFC 9443)."""
+    """Whether the datagram may be a QUIC packet. The port's other protocols start with other bytes (RFC 9443)."""
     return bool(datagram) and bool(datagram[0] & _FIXED_BIT)
 
 
@@ -80,7 +80,7 @@ def unreachable(packet: bytes, ipv6: Embedding | None = None) -> bytes:
     header = (packet[0] & 0x0F) * 4
     if not _IPV4_HEADER_MIN <= header <= len(packet):
         return b""
-    is_error = packet[9] == _ICMP and packet[header : header + 1] not in (b"\x08", b"\x00")  # an echo is no error
+    is_error = packet[9] == _ICMP and packet[header : header + 1] not in (b"\x08", b"\x00")  # an echo is not an error
     if is_error or int.from_bytes(packet[6:8], "big") & 0x1FFF:
         return b""
     message = struct.pack("!BBHI", _ICMP_UNREACHABLE, _HOST_UNREACHABLE, 0, 0) + packet[: header + 8]
@@ -90,7 +90,7 @@ def unreachable(packet: bytes, ipv6: Embedding | None = None) -> bytes:
 
 
 def _unreachable_ipv6(packet: bytes) -> bytes:
-    if packet[6] == _ICMPV6 and packet[40:41] < bytes([_ICMPV6_ECHO]):  # all lower ones are errors
+    if packet[6] == _ICMPV6 and packet[40:41] < bytes([_ICMPV6_ECHO]):  # lower types are errors
         return b""
     message = struct.pack("!BBHI", _ICMPV6_UNREACHABLE, _ADDRESS_UNREACHABLE, 0, 0) + packet
     message = message[: IPV6_MTU_MIN - _IPV6_HEADER]

@@ -34,7 +34,7 @@ Endpoint = tuple[str, int]
 
 
 class Path(NamedTuple):
-    """Where datagrams for a peer go: to its own address and port, or to those of a relay."""
+    """The destination of a peer's datagrams: the peer's own address and port, or a relay's."""
 
     host: str
     port: int
@@ -67,7 +67,7 @@ class Nat(Enum):
     NONE = "none"
     CONE = "cone"  # one external port for all destinations
     SYMMETRIC = "symmetric"  # a different external port for each destination
-    UNCLEAR = "unclear"  # there is a NAT, but one server cannot tell its type
+    UNCLEAR = "unclear"  # behind a NAT whose type one server cannot determine
     UNSEEN = "unseen"  # no server answers
 
 
@@ -87,7 +87,7 @@ def nat(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> Nat:
 
 def outside(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> tuple[Endpoint, ...]:
     """The external endpoints of a node behind a NAT, from the addresses at which several servers saw its socket. A
-    symmetric NAT's are omitted, as it uses yet another port for each peer."""
+    symmetric NAT's endpoints are omitted, as it uses a new port for each peer."""
     ports: dict[str, set[int]] = {}
     for host, at in _changed(seen, own=own, port=port):
         ports.setdefault(host, set()).add(at)
@@ -100,9 +100,9 @@ def _changed(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> li
 
 
 def in_order(endpoints: Iterable[Endpoint], *, own: Collection[str], worked: Endpoint | None = None) -> list[Endpoint]:
-    """A peer's endpoints in dial order: the one that worked last, those on a network of this device, public ones, then
-    the rest (mostly networks inside the peer). Each group keeps the peer's order. Addresses that this device has itself
-    are omitted."""
+    """A peer's endpoints in dial order: the last working endpoint, endpoints on this device's networks, public
+    endpoints, then the rest (mostly networks inside the peer). Each group keeps the peer's order. Addresses that this
+    device has itself are omitted."""
     near = [ip_network((address, 64 if ":" in address else 24), strict=False) for address in own]
 
     def rank(endpoint: Endpoint) -> int:
@@ -131,7 +131,7 @@ class Condition:
 
     begun_by: str  # node id
     since: float
-    carried_at: float  # the last replica packet, in either direction
+    carried_at: float  # the time of the last replica packet, in either direction
     sent_at: float
     asked_at: float | None = None
     relayed: bool = False
@@ -146,7 +146,7 @@ class SessionAction(Enum):
 
 
 def care(session: Condition, *, now: float, here: str, spare: bool = False) -> SessionAction:
-    """What to do with a session now. `here`: this node's id; `spare`: traffic uses another session."""
+    """The next action for a session. `here`: this node's id; `spare`: traffic uses another session."""
     silent_s = 0.0 if session.asked_at is None else now - session.asked_at
     if silent_s >= LOST_S:
         return SessionAction.END_LOST
@@ -173,4 +173,4 @@ def preferred(sessions: Sequence[Condition], *, now: float) -> int:
     return min(range(len(sessions)), key=rank)
 
 
-Care = SessionAction  # its released name
+Care = SessionAction  # alias for the released name

@@ -25,7 +25,7 @@ RELAYED: Final = b"\x10"  # no STUN message or QUIC packet starts with this byte
 ALIAS_BYTES: Final = 8
 HEADER_BYTES: Final = len(RELAYED) + ALIAS_BYTES
 COOKIE_BYTES: Final = 16
-LIFETIME_S: Final = 120  # without a datagram from the node
+LIFETIME_S: Final = 120  # a registration expires after this long without a datagram
 
 _COOKIE_LIFE_S: Final = 60
 _MEMBERS_MAX: Final = 10_000
@@ -35,7 +35,7 @@ _BURST_BYTES_MIN: Final = 3000
 
 
 def alias(node_id: str) -> bytes:
-    """How a node is named in datagrams."""
+    """The short name that identifies a node in datagrams."""
     return hashlib.sha256(node_id.encode()).digest()[:ALIAS_BYTES]
 
 
@@ -44,7 +44,7 @@ def wrap(datagram: bytes, name: bytes) -> bytes:
 
 
 def unwrap(datagram: bytes) -> tuple[bytes, bytes] | None:
-    """The alias and the datagram within; None: it is not relayed."""
+    """The alias and the inner datagram; None if the datagram is not relayed."""
     if len(datagram) <= HEADER_BYTES or datagram[:1] != RELAYED:
         return None
     return datagram[1:HEADER_BYTES], datagram[HEADER_BYTES:]
@@ -99,7 +99,7 @@ class Relay:
         self._is_member = is_member
         self._bytes_per_s = bytes_per_s
         self._members: dict[bytes, _Member] = {}  # by alias
-        self._at: dict[Endpoint, bytes] = {}  # the aliases
+        self._at: dict[Endpoint, bytes] = {}  # aliases, by endpoint
         self._allowance = _Allowance(bytes_per_s, at_once=_BURST_BYTES_MIN)
         self._proofs = _Allowance(_PROOFS_PER_S, at_once=1)
         self._swept_at = 0.0

@@ -14,7 +14,7 @@ _BLOCK_BITS: Final = 8
 @dataclass(frozen=True, slots=True)
 class Peer:
     """An overlay node, as described by the coordinators. `key_sha256` (hex) is the hash of its certificate's key.
-    `endpoints` are UDP addresses and ports in the order to try; `nat_addresses` are those of the addresses that belong
+    `endpoints` are UDP addresses and ports in the order to try; `nat_addresses` are the addresses that belong
     to a NAT. `relays`: it relays datagrams between other nodes."""
 
     node_id: str

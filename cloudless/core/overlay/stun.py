@@ -29,7 +29,7 @@ _FAMILIES: Final = {4: 1, 16: 2}  # by the length of the address
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """`attributes` by type; of several of one type, the first (RFC 8489, 14)."""
+    """`attributes` are keyed by type. Of duplicates, only the first counts (RFC 8489, 14)."""
 
     kind: int
     transaction: bytes
@@ -44,7 +44,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode(datagram: bytes) -> Message | None:
-    """None if it is not a STUN message."""
+    """None if the datagram is not a STUN message."""
     if len(datagram) < _HEADER.size or datagram[0] > 3:
         return None
     kind, length, magic, transaction = _HEADER.unpack_from(datagram)
@@ -63,12 +63,12 @@ def decode(datagram: bytes) -> Message | None:
 
 
 def is_answerable(request: Message) -> bool:
-    """Whether it is a Binding request that asks for nothing unknown."""
+    """Whether the message is a Binding request without unknown required attributes."""
     return request.kind == REQUEST and all(kind > _REQUIRED_MAX or kind == USERNAME for kind in request.attributes)
 
 
 def mapped_address(endpoint: Endpoint, transaction: bytes) -> bytes:
-    """The value of XOR-MAPPED-ADDRESS (14.2) for where a request came from."""
+    """The value of XOR-MAPPED-ADDRESS (14.2) for a request's source address."""
     host = ip_address(endpoint[0]).packed
     return struct.pack("!xBH", _FAMILIES[len(host)], endpoint[1] ^ _MAGIC >> 16) + _xor(host, transaction)
 

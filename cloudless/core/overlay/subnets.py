@@ -13,7 +13,7 @@ from typing import Final
 
 BLOCK_PREFIX: Final = 24
 WIDEST_PREFIX: Final = 16  # the largest subnet of one node
-BLOCKS_MAX: Final = 1 << (BLOCK_PREFIX - WIDEST_PREFIX)  # of all subnets of one node
+BLOCKS_MAX: Final = 1 << (BLOCK_PREFIX - WIDEST_PREFIX)  # the limit for one node, over all its subnets
 _NARROWEST_PREFIX: Final = 29
 _BITS: Final = 32 - BLOCK_PREFIX
 
@@ -51,7 +51,7 @@ def _ends(subnet: str) -> tuple[int, int]:
 
 
 def first_free(replicas: str, taken: Container[int]) -> str:
-    """The lowest free subnet of the fabric's network `replicas`; empty when all are taken, or it is invalid."""
+    """The lowest free subnet of the fabric's network `replicas`; empty if it is full or invalid."""
     try:
         network = IPv4Network(replicas)
     except ValueError:

@@ -70,7 +70,7 @@ def containers_violations(
             what = "a workload cannot mix images, modules and processes"
             yield Violation(here, what, "split it into two workloads, or give all containers the same kind")
         for number, port in enumerate(container.ports):
-            if not keeps_running:  # it has exited before the others listen
+            if not keeps_running:  # the container exits before the others listen
                 if port.host_port:
                     what = "an init container that runs to completion cannot have a host port"
                     yield Violation(f"{here}.ports[{number}].hostPort", what, "remove it, or set sidecar: true")
@@ -210,7 +210,7 @@ def _probe(probe: Probe, ports: Sequence[ContainerPort], path: str) -> Iterator[
     yield from duration(probe.initial_delay_ms, f"{path}.initialDelay")
     yield from duration(probe.period_ms, f"{path}.period")
     yield from duration(probe.timeout_ms, f"{path}.timeout")
-    # Zero is "not stated" here; the manifest reader refuses one that was written.
+    # Zero means "unset" here; the manifest reader rejects an explicit zero.
     yield from bounded(probe.success_threshold, f"{path}.successThreshold", lowest=0, highest=1000)
     yield from bounded(probe.failure_threshold, f"{path}.failureThreshold", lowest=0, highest=1000)
 

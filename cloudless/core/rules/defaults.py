@@ -127,7 +127,7 @@ def _of_runs(spec: WorkloadSpec, filled: WorkloadSpec) -> WorkloadSpec:
 
 
 def _on_the_host(container: Container) -> Container:
-    """On the host's network a container's ports are the host's: reserved like any host port."""
+    """On the host's network, a container's ports are host ports and are reserved as such."""
     ports = tuple(replace(port, host_port=port.host_port or port.container_port) for port in container.ports)
     return container if ports == container.ports else replace(container, ports=ports)
 

@@ -23,7 +23,7 @@ from cloudless.core.violations import Violation, at_most, printable
 ENV_MAX: Final = 1000
 ENV_SOURCES_MAX: Final = 64
 NAME_LENGTH_MAX: Final = 1024
-TEXT_BYTES_MAX: Final = 128 * 2**10  # of one argument or variable, as Linux limits it
+TEXT_BYTES_MAX: Final = 128 * 2**10  # the Linux limit for one argument or variable
 ANNOTATIONS_LENGTH_MAX: Final = 64 * 2**10
 _NAME_REMEDY: Final = f"use at most {NAME_LENGTH_MAX} printable characters other than ="
 _SOURCES: Final = {
@@ -66,7 +66,7 @@ def env_violations(container: Container, path: str) -> Iterator[Violation]:
 
 
 def downward_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    """Rules of what the downward API reads from the rest of the workload."""
+    """Validates the workload's fields that the downward API reads."""
     here = "spec.replicaAnnotations"
     for key in spec.replica_annotations:
         if not is_label_key(key.lower()):

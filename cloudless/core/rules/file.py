@@ -13,8 +13,8 @@ from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 
 FILES_MAX: Final = 256
-FILES_BYTES_MAX: Final = 64 * 2**10  # they are in every revision of the workload
-ITEMS_MAX: Final = 4096  # of one source
+FILES_BYTES_MAX: Final = 64 * 2**10  # small, as every revision of the workload holds the files
+ITEMS_MAX: Final = 4096  # per source
 PROJECTED_SOURCES_MAX: Final = 64
 PATH_BYTES_MAX: Final = 1024
 _NAME_BYTES_MAX: Final = 255
@@ -149,7 +149,7 @@ def _file(file: str, mode: int, path: str) -> Iterator[Violation]:
 
 
 def _conflicts(paths: Sequence[str], path: str) -> Iterator[Violation]:
-    """A path that is listed twice is no conflict: the last one counts, as in Kubernetes."""
+    """A path that is listed twice is not a conflict: the last entry wins, as in Kubernetes."""
     files = sorted({path_parts(each) for each in paths} - {()})
     for first, second in pairwise(files):
         if second[: len(first)] == first:

@@ -11,7 +11,7 @@ from cloudless.core.spec import Container, Device, HostPathVolume, WorkloadSpec,
 from cloudless.core.violations import Violation, at_most
 
 DEVICES_MAX: Final = 64
-ENTRIES_MAX: Final = 256  # of each of an owner's lists
+ENTRIES_MAX: Final = 256  # per list of an owner
 PATH_LENGTH_MAX: Final = 1024
 HOST_PATH_TYPES: Final = (
     "Directory",
@@ -106,7 +106,7 @@ def _device(device: Device, path: str) -> Iterator[Violation]:
 
 
 def host_path_entries(entries: tuple[str, ...]) -> tuple[str, ...]:
-    """An owner's host paths, normalized and sorted. Raises ValueError for one that is invalid."""
+    """An owner's host paths, normalized and sorted. Raises ValueError for an invalid entry."""
     _check_count("host_paths", entries)
     found = set()
     for entry in entries:
@@ -118,7 +118,7 @@ def host_path_entries(entries: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def device_entries(entries: tuple[str, ...]) -> tuple[str, ...]:
-    """An owner's devices, normalized and sorted. Raises ValueError for one that is invalid."""
+    """An owner's devices, normalized and sorted. Raises ValueError for an invalid entry."""
     _check_count("devices", entries)
     for entry in entries:
         if path_problem(entry) and _CDI_PATTERN.fullmatch(entry) is None:

@@ -13,7 +13,7 @@ from cloudless.core.violations import Violation
 
 SELF: Final = "self"
 HOST_GATEWAY: Final = "host-gateway"
-DOCKER_RESOLVER: Final = "127.0.0.11"  # among the name servers: the node's resolver also answers there
+DOCKER_RESOLVER: Final = "127.0.0.11"  # as a name server: makes the node's resolver answer at this address too
 
 UTS_LENGTH_MAX: Final = 64  # the kernel's limit
 HOST_ALIASES_MAX: Final = 1024  # total names across all entries

@@ -12,11 +12,11 @@ from cloudless.core.violations import Violation, at_most, bounded
 
 WEIGHT_MAX: Final = 100
 NODE_TERMS_MAX: Final = 64
-LABELS_MAX: Final = 16  # of one term
+LABELS_MAX: Final = 16  # per term
 
 
 def neighbour_violations(placement: Placement, path: str) -> Iterator[Violation]:
-    """Violations within and between the terms, other than of their names and topology keys."""
+    """Violations within and between the terms. Their names and topology keys are not checked here."""
     for index, wish in enumerate(placement.affinity):
         yield from _term(wish, f"{path}.affinity[{index}]")
     for index, term in enumerate(placement.anti_affinity):

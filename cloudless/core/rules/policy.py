@@ -35,12 +35,12 @@ from cloudless.core.spec import Metadata, Protocol, WorkloadType
 from cloudless.core.syntax.labels import is_dns_label, is_label_key
 from cloudless.core.violations import Violation, at_most, bounded
 
-RULES_MAX: Final = 32  # of a policy
-WORDS_MAX: Final = 256  # of a list
+RULES_MAX: Final = 32  # per policy
+WORDS_MAX: Final = 256  # per list
 WORD_LENGTH_MAX: Final = 512
 PRIORITY_MAX: Final = 1000
 TEXT_MAX: Final = 1024
-KEY_LENGTH_MAX: Final = 4096  # of a signature's key
+KEY_LENGTH_MAX: Final = 4096  # the length limit of a signer's key
 RESOURCES: Final = ("cpu", "memory", "storage", "egress", "pids")
 VOLUME_KINDS: Final = ("ephemeral", "secret", "config", "configMap", "projected", "persistent", "hostPath")
 RUNTIME_CLASSES: Final = ("runc", "crun", "gvisor", "kata", "firecracker", "wasm", "process")

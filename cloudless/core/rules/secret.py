@@ -13,7 +13,7 @@ from cloudless.core.syntax import registry_credentials as registries
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 
-DATA_BYTES_MAX: Final = 2**20  # of all values, as in Kubernetes
+DATA_BYTES_MAX: Final = 2**20  # the total of all values, as in Kubernetes
 AUDIENCES_MAX: Final = 32
 EXPIRY_MS_MAX: Final = 253_402_300_799_999  # the end of the year 9999
 ENTRIES_MAX: Final = 256

@@ -23,10 +23,10 @@ SECCOMP_TYPES: Final = ("RuntimeDefault", "Strict", "Localhost", "Unconfined")
 APP_ARMOR_TYPES: Final = ("RuntimeDefault", "Localhost", "Unconfined")
 SYSCTLS_MAX: Final = 64
 
-# Runtime classes that need a program or shim next to containerd. Nodes report each (`runtime_class_feature`).
+# Runtime classes that need a program or shim next to containerd. See `runtime_class_feature`.
 CONTAINER_CLASSES: Final = ("runc", "crun", "gvisor", "kata", "firecracker")
 
-# Each of these breaks the isolation from the host, or has effects outside the container; see capabilities(7).
+# Each capability breaks the isolation from the host, or has effects outside the container; see capabilities(7).
 DANGEROUS_CAPABILITIES: Final = {
     "SYS_ADMIN": "allows mounts, namespaces and most other root operations",
     "SYS_MODULE": "loads code into the kernel",
@@ -52,7 +52,7 @@ DANGEROUS_CAPABILITIES: Final = {
 PRIVILEGED_FEATURE: Final = "privileged"
 # The feature of a device that can give a replica its own user namespace (`hostUsers: false`).
 USER_NAMESPACES_FEATURE: Final = "containerd.user-namespaces"
-USERS_OF_A_NAMESPACE: Final = 65_536  # ids from 0, as Kubernetes gives them
+USERS_OF_A_NAMESPACE: Final = 65_536  # the number of ids, starting at 0, as in Kubernetes
 
 _PROFILE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _SELINUX_PART: Final = re.compile(r"[A-Za-z0-9_.]{1,128}")
@@ -98,12 +98,12 @@ def is_profile_name(name: str) -> bool:
 
 
 def sysctl_namespace(name: str) -> str | None:
-    """ipc or network; None: not a setting that a workload may change."""
+    """The sysctl's namespace, ipc or network; None if a workload may not change the sysctl."""
     return SYSCTLS.get(name)
 
 
 def merged(workload: SecurityContext | None, container: SecurityContext | None) -> SecurityContext:
-    """The container's context over the workload's, field by field."""
+    """Merges the container's context over the workload's context, field by field."""
     base, over = workload or SecurityContext(), container or SecurityContext()
     fields: dict[str, Any] = {}
     for field in dataclasses.fields(SecurityContext):
@@ -113,8 +113,8 @@ def merged(workload: SecurityContext | None, container: SecurityContext | None) 
 
 
 def displaced_by(context: SecurityContext) -> dict[str, Any]:
-    """The workload's fields that a container's context unsets: a user or group by name displaces one by number, and
-    the other way round."""
+    """The workload's fields that a container's context unsets: a user or group name displaces the numeric id, and vice
+    versa."""
     found: dict[str, Any] = {}
     for name, number in (("user", "run_as_user"), ("group", "run_as_group")):
         if getattr(context, name):
@@ -226,7 +226,7 @@ def confinement_violations(context: SecurityContext, path: str) -> Iterator[Viol
 
 def outside_violations(container: Container, context: SecurityContext, path: str) -> Iterator[Violation]:
     """The settings of the context at `path` that are unsupported for a container that may run as a process or module.
-    Those have their own confinement, and use the device's kernel settings."""
+    Processes and modules have their own confinement, and use the device's kernel settings."""
     if not (container.process or container.module):
         return
     have = "a process" if container.process else "a module"

@@ -11,7 +11,7 @@ from cloudless.core.syntax.labels import NAME_LENGTH_MAX
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.core.violations import Violation, bounded
 
-VOLUME_BYTES_MIN: Final = 16 * 2**20  # a file system with a journal needs some of it
+VOLUME_BYTES_MIN: Final = 16 * 2**20  # a journalled file system needs part of this space
 VOLUME_BYTES_MAX: Final = 64 * 2**40
 START_MAX: Final = 1_000_000
 ORDINALS_MAX: Final = 1_000  # each placement is checked against all replicas of its workload
@@ -56,7 +56,7 @@ def stateful_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def ordinal_name_violations(name: str, spec: WorkloadSpec) -> Iterator[Violation]:
-    """WORKLOAD-ORDINAL is a host name, however far the workload is scaled later."""
+    """WORKLOAD-ORDINAL must stay a valid host name at any number of replicas."""
     if spec.ordinals is not None:
         longest = NAME_LENGTH_MAX - len(f"-{spec.ordinals.start + REPLICAS_MAX - 1}")
         if len(name) > longest:

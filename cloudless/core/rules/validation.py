@@ -52,7 +52,7 @@ from cloudless.core.violations import Violation, at_most, bounded, duration
 REPLICAS_MAX: Final = 10_000
 PRIORITY_MAX: Final = 100
 LABELS_MAX: Final = 64
-TERMS_MAX: Final = 64  # of each list under placement
+TERMS_MAX: Final = 64  # per list under placement
 ANNOTATIONS_LENGTH_MAX: Final = 64 * 2**10
 TOPOLOGY_WORDS: Final = ("node", "zone", "region")
 
@@ -164,7 +164,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
         yield from security_violations(spec.security_context, path)
         yield from runtime_class_violations(all_containers(spec), spec.security_context.runtime_class_name, path)
         for container in all_containers(spec):
-            if container.process or container.module:  # checking the first one is enough
+            if container.process or container.module:  # checking the first such container is enough
                 yield from outside_violations(container, spec.security_context, path)
                 break
 

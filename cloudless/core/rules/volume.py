@@ -28,7 +28,7 @@ from cloudless.core.violations import Violation, at_most, printable
 
 VOLUMES_MAX: Final = 256
 MOUNT_PATH_LENGTH_MAX: Final = 1024
-SIZE_LIMIT_BYTES_MIN: Final = 2**20  # an empty file system needs some of it
+SIZE_LIMIT_BYTES_MIN: Final = 2**20  # even an empty file system needs some space
 SIZE_LIMIT_BYTES_MAX: Final = 2**50
 
 # The kernel's file systems, which every container has mounted.
@@ -46,7 +46,7 @@ _KINDS: Final = {
 
 
 def is_file_name(name: str) -> bool:
-    """Whether a file of a volume may have this name, or a secret this key."""
+    """Whether this is a valid name for a volume's file or a secret's key."""
     return is_key(name)
 
 
@@ -56,8 +56,8 @@ def mount_target(path: str) -> str:
 
 
 def volume_mount_problem(path: str, *, is_host_path: bool = True) -> str:
-    """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, it may mount within /dev, and a
-    host path also at /dev and in /sys."""
+    """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, a manifest may mount within /dev.
+    It may also mount a host path at /dev and in /sys."""
     if not path.startswith("/"):
         return "is not absolute"
     target = mount_target(path)
@@ -83,7 +83,7 @@ def mount_path_problem(path: str) -> str:
 
 
 def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
-    """Rules of the volumes, at `path`.volumes, and of what the containers mount."""
+    """Validates the volumes at `path`.volumes, and the containers' mounts."""
     here = f"{path}.volumes"
     yield from at_most(VOLUMES_MAX, "volumes", spec.volumes, here)
     names: dict[str, int] = {}

@@ -10,9 +10,9 @@ from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.core.violations import Violation
 
 GATEWAY_LABEL: Final = "storage.cloudless.io/gateway"
-REGION: Final = "us-east-1"  # gateways accept any; every client knows this one
+REGION: Final = "us-east-1"  # gateways accept any region; every client knows this one
 REPLICA_KEY_PREFIX: Final = "CLR-"  # followed by the replica's id
-STEP_KEY_PREFIX: Final = "CLS-"  # the same; with it a node stores the logs and files of a workflow's step
+STEP_KEY_PREFIX: Final = "CLS-"  # followed by the replica's id; for storing a workflow step's logs and files
 
 _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*")
 _ADDRESS: Final = re.compile(r"[0-9]+(\.[0-9]+){3}")

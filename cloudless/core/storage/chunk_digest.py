@@ -8,8 +8,8 @@ from typing import Final
 
 NAME_BYTES: Final = 32
 PREFIXES: Final = 256  # a prefix is the first byte of a name
-DIGESTS_MAX: Final = 16  # in one request
-COMPARED_MAX: Final = 2000  # names in one request
+DIGESTS_MAX: Final = 16  # per request
+COMPARED_MAX: Final = 2000  # names per request
 
 
 def digest(sorted_names: Iterable[bytes]) -> bytes:

@@ -51,10 +51,10 @@ def write_quorum(replication_factor: int, holders: Iterable[Holder]) -> int:
 
 
 def ranked(chunk: bytes, candidates: Iterable[Holder], beside: Sequence[Holder] = ()) -> Iterator[Holder]:
-    """The candidates in the order in which to give them a copy, when `beside` have one already.
+    """The candidates for a copy, best first. The holders in `beside` already have a copy.
 
-    Each next one is on the least used machine, then in the least used zone, and unmetered if possible. Among those,
-    weighted rendezvous hashing decides, so equal chunks go to the same nodes and are stored once.
+    Each next candidate is on the least used machine, then in the least used zone, and unmetered if possible. Weighted
+    rendezvous hashing breaks ties, so equal chunks go to the same nodes and are stored once.
     """
     taken = {holder.node_id for holder in beside}
     rest = sorted((each for each in candidates if each.node_id not in taken), key=lambda each: _rank(chunk, each))

@@ -8,7 +8,7 @@ from cloudless.core.quick import quick_frozen
 
 # Features in a node's `DeviceInfo`.
 STORAGE_FEATURE: Final = "object-storage"  # the agent can run a storage process
-HOLDER_FEATURE: Final = "object-holder"  # and its owner lends disk space for chunks
+HOLDER_FEATURE: Final = "object-holder"  # the device's owner also lends disk space for chunks
 
 
 @quick_frozen

@@ -30,11 +30,11 @@ class SnapshotHook:
 class CaptureTask:
     snapshot_id: int = 0
     parent: SnapshotRef | None = None
-    epoch: int = 0  # the volume's present one
+    epoch: int = 0  # the volume's current epoch
     max_pause_ms: int = 0  # 0: the node's default
     hook: SnapshotHook | None = None
     stopped: bool = False  # the last step of a move: wait until nothing uses the volume; no pause limit applies
-    ahead: bool = False  # only the parent of that last step: it need not be consistent, so nothing is frozen
+    ahead: bool = False  # the advance copy of a move: it need not be consistent, so nothing is frozen
 
 
 @quick_frozen
@@ -44,7 +44,7 @@ class RestoreTask:
 
 @quick_frozen
 class PruneTask:
-    """Deletes what snapshots with an id below `horizon` wrote and no kept snapshot uses."""
+    """Deletes the objects that snapshots with an id below `horizon` wrote, unless a kept snapshot uses them."""
 
     horizon: int = 0
     keep: tuple[SnapshotRef, ...] = ()
@@ -76,10 +76,10 @@ class VolumeTaskStatus:
     done_bytes: int = 0
     total_bytes: int = 0
     transferred_bytes: int = 0  # sent to or read from the repository
-    size_bytes: int = 0  # of the snapshot's files
+    size_bytes: int = 0  # the size of the snapshot's files
     files: int = 0
-    pause_ms: int = 0  # for which the replicas were frozen
-    root: str = ""  # of a capture that is done
-    reason: str = ""  # of a failure: a CamelCase word
-    message: str = ""  # of a failure, or of trouble that the node retries
-    epoch: int = 0  # `capture.epoch` as the node has it now
+    pause_ms: int = 0  # how long the replicas were frozen
+    root: str = ""  # the digest of a finished capture
+    reason: str = ""  # the CamelCase reason of a failure
+    message: str = ""  # describes a failure, or an error that the node retries
+    epoch: int = 0  # the node's current value of `capture.epoch`

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from cloudless.core import allowance
 
-VALUES_MAX: Final = 500_000  # each takes up to 100 bytes of memory, for as little as 3 of text
+VALUES_MAX: Final = 500_000  # each value takes up to 100 bytes of memory, for as little as 3 bytes of text
 # The C scanner cannot be interrupted, and reads this much in a few milliseconds.
 _AT_ONCE_VALUES_MAX: Final = 30_000
 _AT_ONCE_CHARS_MAX: Final = 256 * 2**10

@@ -35,7 +35,7 @@ from cloudless.core.spec import Schedule
 EXPRESSION_LENGTH_MAX: Final = 256
 FIELDS_REMEDY: Final = "give minute, hour, day of month, month and day of week, as in */5 * * * *"
 
-_EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001 (what a clock on the wall shows has no zone)
+_EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001 (local time has no zone)
 _YEAR_9000_S: Final = 221_845_392_000  # well before `datetime` overflows
 _DAY_S: Final = 86_400
 _FIRST_WINDOW_S: Final = 3_600
@@ -99,7 +99,7 @@ def _offset_s(zone: ZoneInfo, at_s: int) -> int:
 
 
 def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
-    """The first instant in (from, to] with another offset than at `from`; None when there is none."""
+    """The first instant in (from, to] whose offset differs from the offset at `from`; None if there is none."""
     offset = _offset_s(zone, from_s)
     before = from_s
     while before < to_s:
@@ -117,7 +117,7 @@ def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
 
 
 def problem(expression: str) -> Problem | None:
-    """What is wrong with a cron expression and where; None if it is valid and recurs."""
+    """The error in a cron expression, and its location; None if the expression is valid and recurs."""
     text = _MACROS.get(expression.strip().upper(), expression)
     if len(text) > EXPRESSION_LENGTH_MAX:
         return Problem(f"the expression has {len(text)} characters", f"use at most {EXPRESSION_LENGTH_MAX}")

@@ -31,8 +31,8 @@ class Window:
 
 
 def parse(text: str) -> Window:
-    """The window of `[DAY[-DAY] ]HH:MM-HH:MM`. An end before the start is that of the next day; the days are those on
-    which it begins. Raises ValueError."""
+    """The window of `[DAY[-DAY] ]HH:MM-HH:MM`. An end before the start falls on the next day. The days name the
+    window's start. Raises ValueError."""
     found = _TEXT.fullmatch(text.strip()) if len(text) <= 40 else None
     if found is None:
         raise ValueError(f"{text[:40]!r} is not {_EXPECTED}")

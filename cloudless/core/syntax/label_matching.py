@@ -10,8 +10,8 @@ from cloudless.core.spec import LabelRequirement, LabelSelector, Metadata, Workl
 from cloudless.core.syntax.labels import is_label_key, is_label_value
 from cloudless.core.violations import Violation
 
-REQUIREMENTS_MAX: Final = 64  # of one selector
-VALUES_MAX: Final = 256  # of one requirement
+REQUIREMENTS_MAX: Final = 64  # per selector
+VALUES_MAX: Final = 256  # per requirement
 _OPERATORS: Final = ("In", "NotIn", "Exists", "DoesNotExist")
 _COMPARISONS: Final = ("Gt", "Lt")
 _INTEGER: Final = re.compile(r"-?[0-9]{1,18}")

@@ -14,7 +14,7 @@ _NUMBER: Final = r"(\d+(?:\.\d+)?)"
 _MAX: Final = 2**63 - 1
 _LENGTH_MAX: Final = 32
 _DAY_MS: Final = 86_400_000
-_CONTEXT: Final = Context(prec=80)  # 32 digits times the largest unit, exactly
+_CONTEXT: Final = Context(prec=80)  # represents 32 digits times the largest unit exactly
 
 _BYTE_UNITS: Final = {
     "": 1, "k": 10**3, "K": 10**3, "M": 10**6, "G": 10**9, "T": 10**12, "P": 10**15,

@@ -24,7 +24,7 @@ SERVER, USERNAME, PASSWORD = "server", "username", "password"
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """Either a name with a password, or an identity token (OAuth2 refresh token) that stands for both."""
+    """Either a name with a password, or an identity token (OAuth2 refresh token) in place of both."""
 
     username: str = ""
     password: str = field(default="", repr=False)
@@ -72,8 +72,8 @@ def of_secret(data: Mapping[str, bytes]) -> Mapping[str, Credential] | None:
 
 
 def canonical(key: str) -> str:
-    """The registry, or part of one, that a key names. `https://index.docker.io/v1/`, as Docker writes it, is docker.io;
-    the API's prefix in a URL (`https://quay.io/v2/`) is no part of a repository's name."""
+    """The registry or registry path that a key names. `https://index.docker.io/v1/`, as Docker writes it, is docker.io;
+    the API's prefix in a URL (`https://quay.io/v2/`) is not part of a repository's name."""
     host, _, path = key.removeprefix("https://").removeprefix("http://").rstrip("/").partition("/")
     first, _, rest = path.partition("/")
     # Elsewhere, `v2` may be the name of a namespace.
@@ -86,7 +86,7 @@ def canonical(key: str) -> str:
 
 def _by_scope(by_key: Mapping[str, Credential]) -> dict[str, Credential]:
     """A key that is spelled canonically wins over other spellings. As in Docker and Podman, a URL with any path also
-    stands for its whole host, unless another key does."""
+    stands for its whole host, unless another key names that host."""
     hosts = {canonical(key).partition("/")[0]: found for key, found in by_key.items() if key.startswith(_SCHEMES)}
     scopes = {canonical(key): found for key, found in by_key.items()}
     exact = {key: found for key, found in by_key.items() if key == canonical(key)}

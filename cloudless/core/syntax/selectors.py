@@ -17,8 +17,8 @@ from cloudless.errors import InvalidArgument
 Operator = Literal["in", "notin", "exists", "absent"]
 
 _LENGTH_MAX: Final = 4096
-_TERMS_MAX: Final = 64  # every object of a list is compared with each
-_VALUES_MAX: Final = 256  # of one term
+_TERMS_MAX: Final = 64  # every listed object is compared with each term
+_VALUES_MAX: Final = 256  # per term
 _TERM: Final = re.compile(
     r"\s*(?:"
     r"(?P<set>[^\s,=!()]+)\s+(?P<op>in|notin)\s*\((?P<values>[^()]*)\)"

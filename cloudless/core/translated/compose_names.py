@@ -1,4 +1,4 @@
-"""The names of the resources that a Compose project becomes. Volumes are found again by them, so they never change."""
+"""The names of the resources that a Compose project becomes. They identify existing volumes, so they never change."""
 
 from __future__ import annotations
 
@@ -26,6 +26,6 @@ def dns_label(text: str, *, unique_by: str = "", length_max: int = NAME_LENGTH_M
 
 
 def anonymous_volume_name(*, project: str, service: str, workload: str, path: str) -> str:
-    """The same whether the file or the image declares the path, so that the data survives a change between them."""
+    """The name does not depend on whether the file or the image declares the path, so the data survives a switch."""
     length_max = NAME_LENGTH_MAX - _ORDINAL_LENGTH - len(workload)
     return dns_label(posixpath.basename(path), unique_by=f"{project} {service} {path}", length_max=length_max)

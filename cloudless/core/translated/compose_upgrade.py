@@ -1,4 +1,4 @@
-"""Recognises a workload that the first translation of Compose files made from a service that has not changed since.
+"""Recognises a workload from the first Compose translation whose service has not changed since.
 
 That translation gave the same file another spec: default limits, probes, restart Always, and anonymous volumes that are
 deleted with their replica. Replacing the replicas only because the translation changed would erase those volumes.
@@ -27,8 +27,8 @@ from cloudless.core.spec import (
     WorkloadSpec,
 )
 
-# What a Compose service reserves unless it says otherwise. Docker reserves nothing; these only keep the scheduler
-# from putting any number of replicas on one node.
+# The default requests of a Compose service. Docker reserves nothing; these requests only keep the scheduler from
+# putting unlimited replicas on one node.
 CPU_REQUEST_MILLIS: Final = 10
 MEMORY_REQUEST_BYTES: Final = 32 * 2**20
 DOCKER_RESOLVER: Final = "127.0.0.11"
@@ -41,7 +41,7 @@ _UNSTATED_ROLLOUTS: Final = tuple(
 
 
 def is_first_translation(spec: WorkloadSpec) -> bool:
-    """For the spec of a Compose service."""
+    """Applies only to the spec of a Compose service."""
     return len(spec.containers) == 1 and spec.containers[0].substitution is None
 
 

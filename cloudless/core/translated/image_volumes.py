@@ -25,12 +25,12 @@ from cloudless.core.spec import (
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import anonymous_volume_name
 
-SCHEMA: Final = 17  # of the coordinators and agents that do this
+SCHEMA: Final = 17  # the schema that coordinators and agents need for this feature
 # Annotations of replicas. `ADDED` lists the names of the volumes that the coordinator added.
 KEEP: Final = "compose.cloudless.dev/keep-image-volumes"
 ADDED: Final = "compose.cloudless.dev/image-volumes"
-REQUESTED: Final = "CreatingImageVolumes"  # the reason of a container that waits for them
-_GUEST: Final = "with-"  # the name prefix of the container of a service that shares another's network
+REQUESTED: Final = "CreatingImageVolumes"  # the reason of a container that waits for its image volumes
+_GUEST: Final = "with-"  # prefixes the container name of a service that shares another service's network
 
 
 def keeps(spec: WorkloadSpec) -> bool:
@@ -47,7 +47,7 @@ def added(spec: WorkloadSpec) -> list[str]:
 
 
 def with_volumes(metadata: Metadata, spec: WorkloadSpec, paths: Mapping[str, Collection[str]]) -> WorkloadSpec:
-    """`spec` with a volume at each of `paths`, which are by container."""
+    """`spec` with a volume at each of `paths`, which is keyed by container."""
     project, service = metadata.labels.get(COMPOSE_PROJECT, ""), metadata.labels.get(COMPOSE_SERVICE, "")
 
     def mount(container: str, path: str) -> VolumeMount:
@@ -60,7 +60,7 @@ def with_volumes(metadata: Metadata, spec: WorkloadSpec, paths: Mapping[str, Col
 
 
 def inherited(spec: WorkloadSpec, earlier: WorkloadSpec) -> WorkloadSpec:
-    """`spec` with what the coordinator added to `earlier`, except where `spec` has mounts of its own."""
+    """`spec` with the volumes that the coordinator added to `earlier`, except where `spec` has its own mounts."""
     if keeps(earlier):
         spec = with_keeping(spec, keep=True)
     names = added(earlier)

@@ -1,4 +1,4 @@
-"""Recognises a workload that the first translation of Kubernetes manifests made from an object that is unchanged.
+"""Recognises a workload from the first Kubernetes translation whose object has not changed since.
 
 That translation gave the same object another spec: ConfigMaps inlined, $(NAME) substituted, and default limits and file
 modes. Replacing the replicas only for that would erase their emptyDir volumes, and run a finished Job again.
@@ -52,8 +52,8 @@ def as_first_translated(
 ) -> WorkloadSpec | None:
     """`stored`, with the settings of `filled` that change in place, if both describe the same object; else None.
 
-    An object that the first translation misread is not the same: one with `$$`, with a file mode, or with labels that
-    its Pods lack."""
+    The first translation misread objects with `$$`, a file mode, or labels that their Pods lack. Those objects never
+    match."""
     if stored.replica_annotations or any(each.substitution for each in stored.containers):
         return None
     annotations = {
@@ -102,7 +102,7 @@ def _rollout(filled: WorkloadSpec, stored: Rollout) -> Rollout:
 
 
 def _completion(filled: Completion | None, stored: Completion | None) -> Completion | None:
-    """A Job without completions used to need one, instead of one for each parallel Pod."""
+    """The first translation gave a Job without completions one completion, instead of one per parallel Pod."""
     is_work_queue = filled is not None and filled.completions == filled.parallelism
     return stored if filled and is_work_queue and replace(filled, completions=1) == stored else filled
 
@@ -124,7 +124,7 @@ def _volume(volume: Volume, stored: Volume, consumed: Consumed) -> Volume:
 
 
 def _container(container: Container, stored: Container, consumed: Consumed) -> Container:
-    """The container as it was translated. It is returned unchanged, and so differs from `stored`, if that is wrong."""
+    """The container as first translated. If that translation was wrong, returns it unchanged, unlike `stored`."""
     before = {each.name: each for each in stored.env}
     own = {each.name: each for each in container.env if not (each.value_from and each.value_from.config_map_key_ref)}
     known = {name: each.value for name, each in before.items() if name not in own and each.value_from is None}

@@ -1,5 +1,5 @@
 """The S3 operations. Each takes a `Call`, and sends its response or raises S3Error or CloudlessError.
 
-An operation may be run a second time if its bucket was replaced before it answered. `attributes` and `conditions` are
-what several of them share.
+An operation may be run a second time if its bucket was replaced before it answered. `attributes` and `conditions` hold
+shared code.
 """

@@ -1,4 +1,4 @@
-"""The private ACL, which every bucket and object has: its namespace has full control, and nobody else has any."""
+"""The private ACL, which every bucket and object has: its namespace has full control, and nobody else has access."""
 
 from __future__ import annotations
 

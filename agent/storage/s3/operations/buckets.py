@@ -39,8 +39,8 @@ async def list_all(call: Call) -> None:
 
 
 async def create(call: Call) -> None:
-    """As in us-east-1, creating a bucket that the key may use already succeeds and changes nothing."""
-    if data := await call.body.read(INLINE_XML_BYTES):  # there is no bucket yet that could authorize more
+    """As in us-east-1, creating an existing bucket that the key may use succeeds and changes nothing."""
+    if data := await call.body.read(INLINE_XML_BYTES):  # no bucket exists yet to authorize a larger body
         # Clients name the region that they are configured with, and every name stands for the fabric.
         documents.parse(data, "CreateBucketConfiguration", "LocationConstraint")
     await _change(call, "CreateS3Bucket", pb.CreateS3BucketRequest())
@@ -59,7 +59,7 @@ async def head(call: Call) -> None:
 
 async def get_location(call: Call) -> None:
     await call.bucket(fresh=True)
-    await call.reply("LocationConstraint", "")  # which means us-east-1
+    await call.reply("LocationConstraint", "")  # empty means us-east-1
 
 
 async def get_versioning(call: Call) -> None:

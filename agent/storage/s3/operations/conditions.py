@@ -32,7 +32,7 @@ def failed(header: str) -> S3Error:
 
 
 def of_write(headers: Mapping[str, str]) -> WriteCondition | None:
-    """The coordinator evaluates it when the write commits."""
+    """The condition of a write, which the coordinator evaluates at commit."""
     if "if-unmodified-since" in headers:
         raise not_implemented("If-Unmodified-Since on a write")
     if "if-match" not in headers and "if-none-match" not in headers:
@@ -52,7 +52,7 @@ def one_etag(headers: Mapping[str, str], name: str) -> str:
 
 def parse_range(text: str) -> tuple[int, int] | None:
     """(start, stop) as GetObjectRequest has them: a negative start counts from the end, and a stop of 0 is the end.
-    None unless it is one valid range; S3 then sends the whole object."""
+    None unless the header has one valid range; S3 then sends the whole object."""
     match = _RANGE.fullmatch(text)
     if not match or not (match[1] or match[2]):
         return None

@@ -140,7 +140,7 @@ async def _copy_range(source: read.Found, bucket: OpenBucket, start: int, stop: 
 
 
 async def _whole_chunks(source: read.Found, start: int, stop: int) -> list[pb.Extent] | None:
-    """The extents of the range, unless it cuts through one or one is inline."""
+    """The extents of the range, unless the range cuts through an extent or includes an inline extent."""
     extents: list[pb.Extent] = []
     while start < stop:
         for extent in (start == 0 and source.first_extents) or await source.extents(start, stop):

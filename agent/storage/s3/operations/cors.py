@@ -77,7 +77,7 @@ def parse_rules(data: bytes) -> list[CorsRule]:
 
 
 async def preflight(access: AccessCache, exchange: Exchange, request: Request) -> None:
-    """Browsers send it without credentials. A missing bucket is answered like one without rules."""
+    """Browsers send preflights without credentials. A missing bucket is treated as a bucket without rules."""
     origin, method = request.headers.get("origin"), request.headers.get("access-control-request-method")
     names = request.headers.get("access-control-request-headers", "").lower().replace(",", " ").split()
     if not origin or not method or not request.bucket or len(names) > _REQUESTED_HEADERS_MAX:
@@ -89,7 +89,7 @@ async def preflight(access: AccessCache, exchange: Exchange, request: Request) -
 
 
 async def add_headers(access: AccessCache, exchange: Exchange, request: Request) -> None:
-    """Also for an error, so that the page can read it."""
+    """Also applies to error responses, so that the page can read them."""
     exchange.headers |= _VARY
     if request.bucket:
         with contextlib.suppress(S3Error, CloudlessError):  # the request itself may still succeed

@@ -16,7 +16,7 @@ from cloudless.api.v1.object_pb2 import ObjectRecord
 _DAY_MS: Final = 86_400_000
 _DAYS_MAX: Final = 36_500
 _RULES_MAX: Final = 1000
-# The field of ExpiryRule, its element, and the element of its days.
+# Each row has an ExpiryRule field, its XML element, and the element that holds its days.
 _ACTIONS: Final = (
     ("after_ms", "Expiration", "Days"),
     ("noncurrent_after_ms", "NoncurrentVersionExpiration", "NoncurrentDays"),
@@ -78,7 +78,7 @@ def _rule(node: documents.Node) -> ExpiryRule:
 
 
 def _fields(rule: ExpiryRule) -> dict[str, Any]:
-    """A manifest may give less than whole days; rounding up never makes a rule that is written back delete earlier."""
+    """A manifest may give fractions of days. They are rounded up, so a rule written back never deletes earlier."""
     matching = {
         "Prefix": rule.prefix if rule.prefix or not rule.tags else None,
         "Tag": attributes.tag_fields(rule.tags),

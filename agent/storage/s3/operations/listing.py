@@ -16,7 +16,7 @@ from cloudless.api.v1 import object_pb2 as pb
 
 
 class _Listing:
-    """What the four listings have in common."""
+    """The logic that the four listings share."""
 
     def __init__(self, call: Call, limit_parameter: str) -> None:
         self.call, self.query = call, call.request.query
@@ -69,7 +69,7 @@ async def objects_v1(call: Call) -> None:
     fields = {
         "Name": call.request.bucket,
         **listing.fields(page),
-        # Here botocore does not decode the prefix, and other SDKs do. So only what needs it is encoded.
+        # Here botocore does not decode the prefix, but other SDKs do. So only unsafe characters are encoded.
         "Prefix": re.sub(r"[%+\x00-\x08\x0b-\x1f\ufffe\uffff]", lambda m: listing.encode(m[0]), listing.prefix),
         "Marker": listing.encode(marker),
         "NextMarker": listing.encode(page.next_key) if page.truncated else None,
@@ -121,7 +121,7 @@ async def versions(call: Call) -> None:
         "NextVersionIdMarker": page.next_version_id if page.truncated else None,
         "MaxKeys": listing.limit,
     }
-    # Versions and delete markers alternate in one order.
+    # Versions and delete markers are interleaved in one sequence.
     entries = [
         {
             "DeleteMarker" if record.delete_marker else "Version": listing.entry(record)

@@ -92,7 +92,7 @@ async def complete(call: Call) -> None:
     except CloudlessError as error:
         if error.reason != "NoSuchUpload":
             raise
-        checksum = None  # it may be complete already, and then the coordinator returns its object again
+        checksum = None  # the upload may be complete already; the coordinator then returns its object again
     completion = pb.CompleteUploadRequest(
         access=bucket.access,
         key=request.key,
@@ -136,7 +136,7 @@ def parse_parts(data: bytes) -> list[pb.PartRecord]:
 def _object_checksum(
     headers: dict[str, str], named: list[pb.PartRecord], listing: pb.ListPartsResponse
 ) -> pb.Checksum | None:
-    """Also checks what the client says about the parts and the whole. The coordinator compares the ETags again when it
+    """Also checks the client's checksums of the parts and the object. The coordinator compares the ETags again when it
     commits, so a part that is replaced meanwhile cannot falsify the result."""
     stored = {part.number: part for part in listing.parts}
     for part in named:

@@ -88,7 +88,7 @@ async def get(call: Call) -> None:
             checksum.composite = record.attributes.checksum.composite
     elif wanted and conditions.range_applies(request.headers, record):
         (start, stop), partial = conditions.resolve_range(wanted, record.size), True
-        checksum = None  # a client would compare it with the range
+        checksum = None  # a client would check the range against the whole object's checksum
     if partial:
         headers["Content-Range"] = f"bytes {start}-{stop - 1}/{record.size}"
     if request.headers.get("x-amz-checksum-mode") == "ENABLED":
@@ -107,7 +107,7 @@ async def _send_range(found: Found, status: int, headers: dict[str, str], start:
     if found.record.size > SMALL_BYTES:
         await call.hold(call.backend.transfers)
     async with aclosing(found.read(start, stop)) as pieces:
-        first = await anext(pieces)  # before the head, so that this failure still gets a status
+        first = await anext(pieces)  # read before the head is sent, so that a failure still gets a status
         if len(first) == stop - start:
             await call.exchange.send(status, headers, first)
             return

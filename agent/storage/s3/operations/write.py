@@ -74,7 +74,7 @@ async def commit_object(
         return await call.objects("PutObject", request)
 
     response: pb.PutObjectResponse = await call.backend.writer.commit(bucket.target, stored.blob, send)
-    response.object.attributes.CopyFrom(described)  # the response omits what the gateway already knows
+    response.object.attributes.CopyFrom(described)  # the response omits attributes that the gateway knows
     return response.object
 
 
