@@ -201,7 +201,7 @@ class Agent:
         await owner.start()
         await device.detect(runtimes, owner)
         conditions.metered = device.known.metered
-        await owner.start()  # once more, now that the link is known
+        await owner.start()  # again, now that the link is known
         device.take_owner(owner)
         runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0
         runtimes.host_access.terms = lambda: owner.reported
@@ -247,7 +247,7 @@ class Agent:
         )
 
         def addresses() -> tuple[str, ...]:
-            """The configured coordinator addresses, then those last received from a coordinator or else at
+            """The configured coordinator addresses, then the last addresses received from a coordinator or at
             enrollment."""
             return tuple(dict.fromkeys([*config.coordinators, *(journal.coordinators or enrolled_with)]))
 
@@ -374,7 +374,7 @@ class Agent:
             neighbours.dial = lambda: calls.connection().fetch_blob()
         try:
             write_private(config.data_dir / LISTEN_FILE, json.dumps({"metrics": metrics}).encode())
-        except OSError as error:  # the agent must run on a full disk, because it frees the space
+        except OSError as error:  # the agent must start on a full disk in order to free space
             log.warning("agent.address_not_noted", file=str(config.data_dir / LISTEN_FILE), cause=str(error))
         malloc_tuning.trim_later()
         log.info(

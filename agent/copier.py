@@ -1,8 +1,8 @@
 """The process that reads or writes the files of one container: `python -I -m cloudless.agent.copier PLAN`.
 
 It opens the container's root, then drops every privilege that the container lacks: it joins the container's cgroups and
-user namespace (if any), switches to its user, and keeps only those of its capabilities that concern files. Only then
-does it resolve a path, which symbolic links cannot lead out of that root (openat2). PLAN is a JSON object (`Plan`).
+user namespace (if any), switches to its user, and keeps only its file-related capabilities. Only then does it resolve a
+path. Symbolic links cannot escape that root (openat2). PLAN is a JSON object (`Plan`).
 
 It writes the line `opened` to standard error, and at the end one line of JSON: files, bytes, left_out, left_out_count,
 and on failure error (a code of cloudless.errors), message, reason and remedy. It starts after reading one byte from
@@ -31,7 +31,7 @@ from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.host.linux import checked, libc
 
-_OPENAT2: Final = 437  # on every architecture
+_OPENAT2: Final = 437  # the same number on every architecture
 _RESOLVE_NO_MAGICLINKS, _RESOLVE_IN_ROOT = 0x02, 0x10
 _CLONE_NEWUSER: Final = 0x1000_0000
 _PR_SET_PDEATHSIG, _PR_SET_KEEPCAPS, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 8, 24, 38
@@ -56,7 +56,7 @@ class Plan:
     gid: int = 0
     groups: tuple[int, ...] = ()
     capabilities: tuple[int, ...] = ()
-    owners: str = Owners.PROCESS.value  # for uploads; with any other value, a download keeps numeric owners
+    owners: str = Owners.PROCESS.value  # applies to uploads; a non-default value makes a download keep numeric owners
     durable: bool = False  # an upload ends by syncing its file system
     exact: bool = False  # the archive includes all metadata that a snapshot preserves
 
@@ -104,7 +104,7 @@ def _stop(_number: int, _frame: object) -> None:
 def upload(plan: Plan, root: int) -> Report:
     base, rename = _destination(plan, root)
     unpacker = Unpacker(base, rename=rename, owners=Owners(plan.owners), exact=plan.exact)
-    # The caller also closes standard input to stop it, and EOF is handled at a point where cleanup is safe.
+    # The caller also stops the copier by closing standard input. EOF is handled where cleanup is safe.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
         while data := os.read(0, _READ_BYTES):
@@ -121,7 +121,7 @@ def download(plan: Plan, root: int) -> Report:
     descriptor = resolve(
         root, inside(plan), os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | (os.O_NOATIME if plan.exact else 0)
     )
-    name = last_name(plan.path)  # the name as requested, which the receiver requires
+    name = last_name(plan.path)  # the receiver requires the name as it was requested
     packer = Packer(owners=Owners(plan.owners) is not Owners.PROCESS, exact=plan.exact)
     folder = stat.S_ISDIR(os.fstat(descriptor).st_mode)
     for piece in packer.stream(descriptor, name or "root", contents=folder and (plan.contents or not name)):
@@ -199,7 +199,7 @@ def confine(plan: Plan) -> None:
         return
     for capability in range(64):
         if capability not in plan.capabilities:
-            libc.prctl(_PR_CAPBSET_DROP, capability)  # EINVAL past the last one that the kernel has
+            libc.prctl(_PR_CAPBSET_DROP, capability)  # fails with EINVAL past the kernel's last capability
     checked(libc.prctl(_PR_SET_KEEPCAPS, 1), "keeping capabilities")
     os.setgroups(plan.groups)
     os.setresgid(plan.gid, plan.gid, plan.gid)
@@ -209,7 +209,7 @@ def confine(plan: Plan) -> None:
     header = struct.pack("=Ii", _CAPABILITY_VERSION_3, 0)
     checked(libc.capset(header, struct.pack("=6I", low, low, 0, high, high, 0)), "capset")
     checked(libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), "no_new_privs")
-    checked(libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM), "prctl")  # changing the user clears it
+    checked(libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM), "prctl")  # changing the user clears this signal
 
 
 def _join_cgroups(pid: int) -> None:

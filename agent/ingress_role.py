@@ -1,4 +1,4 @@
-"""Starts the `ingress` package when a coordinator makes this an ingress node, or it was one before a restart."""
+"""Starts the `ingress` package when a coordinator makes this an ingress node, or did so before a restart."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class IngressRole:
         self._table: IngressTable | None = None
         self._wanted = asyncio.Event()
         self._report: IngressReport | None = None
-        self._reported = asyncio.Event()  # replaced when set
+        self._reported = asyncio.Event()  # replaced with a new event each time it is set
 
     @property
     def running(self) -> bool:

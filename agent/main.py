@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 
-import cloudless.aio.interrupts  # noqa: F401 (for what it does)
+import cloudless.aio.interrupts  # noqa: F401 (imported for its side effect)
 
 # gRPC reads this once, on import. Its own log lines would be mixed into the JSON log.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
@@ -32,7 +32,7 @@ from cloudless.host.deferred_imports import deferred
 # Imported for protobuf without its C extension, for error pages of metrics, and for hints on misspelt names.
 _RARELY_USED: Final = ("google.protobuf.internal.python_message", "html", "difflib")
 
-# structlog imports rich if it can, for tracebacks that we render ourselves. That takes 4 MiB.
+# structlog imports rich for tracebacks if it can, which takes 4 MiB. The agent renders tracebacks itself.
 with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
     from cloudless.agent import malloc_tuning
     from cloudless.agent.assembly import Agent
@@ -108,7 +108,7 @@ async def _run(config: AgentConfig) -> None:
     except OSError as error:
         if (said := explained(error)) is None:
             raise
-        # The error's own class would give the exit code for bad settings or refused admission, but a restart may help.
+        # A restart may help, but the error's own class would give the exit code for bad settings or refused admission.
         raise FailedPrecondition(said.message, reason=said.reason, remedy=said.remedy) from error
 
 

@@ -42,8 +42,8 @@ _SWITCHES = ("--yes", "--delete-volumes", "--keep-chunks")
 
 
 async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_chunks: bool = False) -> list[str]:
-    """Idempotent. Returns messages on what was kept: the containers of a containerd that does not respond, and
-    persistent volumes. Raises CloudlessError if a removal fails."""
+    """Idempotent. Returns messages about the resources that were kept: persistent volumes, and the containers of an
+    unresponsive containerd. Raises CloudlessError if a removal fails."""
     skipped: list[str] = []
     runtime = config.runtime
     folders = Directories(config.data_dir)

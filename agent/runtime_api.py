@@ -4,9 +4,9 @@ A *sandbox* holds one replica's resources on the node: its network, containers a
 implementation (containerd, process, fake) passes `test/conformance/test_runtime.py`.
 
 All calls are idempotent: `ensure_*` changes nothing if the object exists, and removing an absent object succeeds. State
-that must survive the agent (what runs, with which spec) is stored in the runtime itself, so a restarted agent calls
-`list` and adopts the running replicas. Events may be missed and are not replayed: after `events` (re)connects, list and
-compare.
+that must survive the agent (the running replicas and their specs) is stored in the runtime itself, so a restarted agent
+calls `list` and adopts the running replicas. Events may be missed and are not replayed: after `events` (re)connects,
+list and compare.
 
 Errors: `FailedPrecondition(reason="ImageMissing" | "RuntimeUnavailable" | "FeatureMissing")` when waiting or another
 node would help; `InvalidArgument` when the spec can never start here; `NotFound` for an unknown replica or container;
@@ -42,8 +42,8 @@ class Sandbox:
     workload: str
     generation: int
     spec: WorkloadSpec
-    signatures: tuple[SignatureDemand, ...] = ()  # of its images and modules
-    name: str = ""  # these are as in Assignment
+    signatures: tuple[SignatureDemand, ...] = ()  # the signatures required of its images and modules
+    name: str = ""  # this field and the following fields are as in Assignment
     labels: Mapping[str, str] = field(default_factory=dict)
     volumes: tuple[VolumeAttachment, ...] = ()
     config_maps: tuple[ConfigMapData, ...] = ()
@@ -53,10 +53,10 @@ class Sandbox:
 class ReplicaVolume:
     """A mounted directory that is deleted with its replica. `marker` exists once the image's files are copied to it."""
 
-    path: str  # in the container
+    path: str  # the path in the container
     directory: Path
     marker: Path
-    of_image: bool  # else it is an ephemeral volume
+    of_image: bool  # True: a VOLUME of the image; False: an ephemeral volume
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class ContainerView:
     started_at_ms: int = 0
     finished_at_ms: int = 0
     image_digest: str = ""
-    image_health_check: HealthCheck | None = None  # of a running container that has a `health_check`
+    image_health_check: HealthCheck | None = None  # set for a running container that has a `health_check`
     volumes: tuple[ReplicaVolume, ...] = field(default=(), compare=False)  # from `list` only
 
 
@@ -85,7 +85,7 @@ class SandboxView:
     namespace: str
     workload: str
     generation: int
-    address: str  # its own IPv4 address, or 127.0.0.1 where it has no network of its own
+    address: str  # the replica's IPv4 address, or 127.0.0.1 if it has no network of its own
     ports: tuple[PortBinding, ...] = ()
     containers: tuple[ContainerView, ...] = ()
 
@@ -144,7 +144,7 @@ class FileAccess:
 
     `root` is the directory that the container sees at `mounted_at`; relative paths start at `working_dir`. `pid` is a
     process in the container's cgroups and user namespace that lives as long as the container. `uid`, `gid`, `groups`
-    and `capabilities` (the numbers of the file-related ones) apply in that user namespace. `uid` None: the agent's own
+    and `capabilities` (file-related capabilities, by number) apply in that user namespace. `uid` None: the agent's own
     user, the only one available.
     """
 
@@ -160,8 +160,8 @@ class FileAccess:
 
 @dataclass(frozen=True, slots=True)
 class StepDirectory:
-    """Where a replica that runs a workflow's step finds its input and leaves its output. Its programs can change
-    everything in `path`, but not `path` itself, which they see at `seen_at`."""
+    """The directory for the input and output of a workflow step's replica. Its programs see `path` at `seen_at`. They
+    can change its contents, but not `path` itself."""
 
     path: Path
     seen_at: str
@@ -170,9 +170,9 @@ class StepDirectory:
 class ExecSession(Protocol):
     """A process inside a container. Runs under the same limits and restrictions as the container.
 
-    `output` yields (is_stderr, bytes) until both ends closed; with a TTY all is stdout. `close` kills the process if it
-    still runs and frees everything; safe to call twice. It raises Unavailable if the runtime lost track of the running
-    process. The elapsed time is then meaningless, and the process is killed as soon as possible.
+    `output` yields (is_stderr, bytes) until both ends closed; with a TTY all is stdout. `close` is idempotent, kills a
+    running process and frees everything. It raises Unavailable if the runtime lost track of the running process. The
+    elapsed time is then meaningless, and the process is killed as soon as possible.
     """
 
     def output(self) -> AsyncIterator[tuple[bool, bytes]]: ...
@@ -206,8 +206,8 @@ class VolumesRequested(FailedPrecondition):
 
 class PartialListing(Unavailable):
     """Some of several runtimes did not answer `list`. `views`: the sandboxes of the others. `answered`: the replicas
-    whose runtime answered, including those that it no longer has. `hidden`: the replicas that the unresponsive runtimes
-    may have; None if unknown."""
+    whose runtime answered, including replicas that are gone. `hidden`: the replicas that the unresponsive runtimes may
+    have; None if unknown."""
 
     views: Sequence[SandboxView] = ()
     answered: frozenset[str] = frozenset()
@@ -262,13 +262,13 @@ class Runtime(Protocol):
         ...
 
     async def remove_sandbox(self, replica_id: str) -> None:
-        """Kills what still runs and deletes everything: containers, snapshots, cgroups, network, logs."""
+        """Kills the remaining processes and deletes everything: containers, snapshots, cgroups, network, logs."""
         ...
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
-        """Forwards new connections on host ports only to these replicas; the others keep their existing connections.
-        Before the first call, all replicas get connections. No effect in a runtime whose processes bind the port
-        themselves. Idempotent; unknown ids are ignored."""
+        """Forwards new connections on host ports only to these replicas; other replicas keep their existing
+        connections. Before the first call, all replicas get connections. No effect in a runtime whose processes bind
+        the port themselves. Idempotent; unknown ids are ignored."""
         ...
 
     def log_path(self, replica_id: str, container: str) -> Path:
@@ -300,12 +300,12 @@ class Runtime(Protocol):
         ...
 
     def events(self) -> AsyncIterator[RuntimeEvent]:
-        """Ends or raises Unavailable when the connection is lost; call again."""
+        """Yields events. Ends or raises Unavailable when the connection is lost; the caller then calls again."""
         ...
 
     async def import_image(self, archive: Path, *, reference: str = "") -> Sequence[Image]:
-        """Imports an OCI archive (tar of an OCI layout, or `docker save`). `reference` names an image whose archive
-        does not. Raises FailedPrecondition where the runtime has no images, InvalidArgument for a corrupt archive
+        """Imports an OCI archive (tar of an OCI layout, or `docker save`). `reference` names an image that its archive
+        leaves unnamed. Raises FailedPrecondition if the runtime has no images, InvalidArgument for a corrupt archive
         (nothing of it is kept)."""
         ...
 
@@ -317,9 +317,9 @@ class Runtime(Protocol):
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
-        """Removes images, least recently used first, and returns them. Keeps those that a container uses, that are in
-        `keep` (named as in specs), that are pinned or being pulled, or that were used within `unused_for_ms`. Stops
-        when `enough`, called after each removal, returns True."""
+        """Removes images, least recently used first, and returns them. Keeps an image that is in use, in `keep` (named
+        as in specs), pinned, being pulled, or was used within `unused_for_ms`. Stops when `enough`, called after each
+        removal, returns True."""
         ...
 
     async def images(self) -> Sequence[Image]: ...

@@ -76,8 +76,7 @@ class Runtimes:
         self._missing: dict[str, str] = {}  # the cause, by runtime name
 
     async def open(self) -> None:
-        """Starts the available runtimes, and waits for those used before. Raises InvalidArgument for an unknown
-        name."""
+        """Starts the available runtimes, and waits for any used before. Raises InvalidArgument for an unknown name."""
         known = {"containerd", "process", "wasm"}
         for name in self.config.runtime.names:
             if name not in known:
@@ -103,7 +102,7 @@ class Runtimes:
         return any([await self._try(name) for name in list(self._missing)])
 
     async def describe(self) -> Sequence[tuple[RuntimeInfo, tuple[Feature, ...]]]:
-        """The input of `device.detect`: every configured runtime, the missing ones with the reason."""
+        """The input of `device.detect`: every configured runtime, with the reason if it is missing."""
         infos, features = await self.router.describe_all()
         missing = [(RuntimeInfo(name, "", False, cause), ()) for name, cause in self._missing.items()]
         return [*((info, features if at == 0 else ()) for at, info in enumerate(infos)), *missing]
@@ -186,9 +185,9 @@ class Runtimes:
     def _note_used(self, name: str) -> None:
         used = self._read_used()
         if name not in used:
-            # Atomic and durable: a runtime missing from a truncated list would count as never used, and its replicas as
-            # gone.
+            # Write atomically and durably. A runtime missing from a truncated list would count as never used, and its
+            # replicas as gone.
             try:
                 write_private(self._used, ("\n".join(sorted({*used, name})) + "\n").encode())
-            except OSError as error:  # the disk is full; the next start records it
+            except OSError as error:  # the disk is full; the next start records the runtime
                 log.warning("runtime.not_noted", runtime=name, file=str(self._used), cause=str(error))

@@ -1,6 +1,6 @@
 """Copies files into and out of a container or a persistent volume over a channel.
 
-A separate process (`copier`) does the copying with only the container's privileges; this module connects its streams to
+A separate process (`copier`) does the copying with only the container's privileges. This module connects its streams to
 the channel. Each side waits until the other has consumed the previous data, so memory use does not depend on the size
 of the copy.
 """
@@ -62,7 +62,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
         process = await _start(_plan(access, asked))
         stack.push_async_callback(_end, process)
         await _until_opened(process)
-        if ended.is_set():  # if it exited, its pid may have been reused
+        if ended.is_set():  # an exited container's pid may have been reused
             raise _gone(asked.replica_id, container)
         log.info("copy.started", replica=asked.replica_id, container=container, upload=asked.upload)
         work = _upload(process, stream) if asked.upload else _download(process, stream)
@@ -76,7 +76,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
             except FailedPrecondition as error:
                 if error.reason != KILLED:
                     raise
-                await asyncio.wait((over,), timeout=_WITH_CONTAINER_S)  # both are killed together, in either order
+                await asyncio.wait((over,), timeout=_WITH_CONTAINER_S)  # the container's exit also kills the copier
                 if ended.is_set():
                     raise _gone(asked.replica_id, container) from None
                 raise
@@ -86,8 +86,8 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
 
 
 async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Stream) -> None:
-    """As `copy`, whether or not a replica uses the volume. The copier is root with the capabilities that concern files,
-    and resolves every path within the volume. An upload is on the disk when its report is sent."""
+    """As `copy`, whether or not a replica uses the volume. The copier is root with the file-related capabilities, and
+    resolves every path within the volume. An upload is on the disk when its report is sent."""
     _check_path(asked.path)
     async with open_volume(asked) as root:
         await (
@@ -177,7 +177,7 @@ async def _start(plan: Plan) -> asyncio.subprocess.Process:
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:
-    """Stops the copier, after a moment to remove partial files."""
+    """Stops the copier, allowing it a moment to remove partial files."""
     assert process.stdin
     process.stdin.close()
     if process.returncode is None:
@@ -196,7 +196,7 @@ async def _until_opened(process: asyncio.subprocess.Process) -> None:
     assert process.stdin
     first = await process.stderr.readline()
     if first != b"opened\n":
-        _parse_report(first)  # raises the error that it reports
+        _parse_report(first)  # raises the copier's error
         raise _failure(first)
     process.stdin.write(b"g")
     await process.stdin.drain()
@@ -225,7 +225,7 @@ async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:
         match message.WhichOneof("frame"):
             case "data":
                 stdin.write(message.data)
-                with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # its report says why
+                with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # the copier's report gives the cause
                     await stdin.drain()
                 if total := receipts.add(len(message.data)):
                     await send(stream, pb.ChannelRequest(received_bytes=total))
@@ -247,13 +247,13 @@ async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, wind
     while data := await process.stdout.read(_FRAME_BYTES):
         await window.take(len(data))
         await send(stream, pb.ChannelRequest(data=data))
-    report = await _report(process)  # before `data_end`, which an incomplete archive must not get
+    report = await _report(process)  # raises first, so that an incomplete archive gets no `data_end`
     await send(stream, pb.ChannelRequest(data_end=True))
     await _send_report(stream, report)
 
 
 async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
-    """The copier's final report. Raises the error that it reports, or Internal if it reports nothing."""
+    """The copier's final report. Raises the reported error, or Internal if there is no report."""
     assert process.stderr
     stderr = b""
     while data := await process.stderr.read(_REPORT_BYTES_MAX):

@@ -28,8 +28,8 @@ _FRAME_BYTES: Final = 256 * 1024
 
 
 def why_not_serving(*, neighbours: bool, metered: bool, power_source: str, verdict: Verdict) -> str:
-    """Why a device serves no images to other nodes now; empty if it does. `neighbours`: the setting. `power_source`:
-    mains, battery or unknown. `verdict`: from its owner's terms."""
+    """Why a device serves no images to other nodes now; empty if it does. `neighbours`: the setting of that name.
+    `power_source`: mains, battery or unknown. `verdict`: the result of the owner's terms."""
     if not neighbours:
         return "registries.neighbours is off"
     if metered:
@@ -49,8 +49,8 @@ class BlobServer:
         self._serving = 0
 
     async def serve(self, asked: pb.ServeBlobOpen, stream: Stream) -> None:
-        """Sends `ready` and sends the blob. Raises FailedPrecondition (`NotServing`), ResourceExhausted
-        (`NeighbourBusy`), NotFound (`BlobNotFound`), and the channel's errors."""
+        """Sends `ready`, then the blob. Raises FailedPrecondition (`NotServing`), ResourceExhausted (`NeighbourBusy`),
+        NotFound (`BlobNotFound`), and the channel's errors."""
         if asked.offset < 0:
             raise InvalidArgument("the offset must not be negative", reason="BadOffset")
         if why := self._why_not_serving():

@@ -56,7 +56,7 @@ async def join(
     frame: Callable[..., Any] = pb.ChannelRequest,
 ) -> None:
     """Relays both directions between a stream and a connection until both have ended. `frame` builds the stream's
-    messages. Raises ConnectionError for the connection, PeerDisconnected and Broken for the stream."""
+    messages. Raises ConnectionError for the connection, PeerDisconnected or StreamBroken for the stream."""
     relay = _Relay(stream, reader, writer, frame)
     upward, downward, receipts = (
         asyncio.ensure_future(work()) for work in (relay.to_channel, relay.to_connection, relay.acknowledge)
@@ -104,8 +104,8 @@ async def _connect(replica_id: str, address: str, port: int) -> tuple[asyncio.St
 
 @dataclass(eq=False)
 class _Relay:
-    """Both directions of one connection, independent of each other. The client's data is accepted immediately, as it is
-    at most one window ahead of the replica, so the client's acknowledgements are never blocked behind it."""
+    """Relays the two directions of one connection independently. The client's data is accepted immediately, so it never
+    blocks the client's acknowledgements. The client is at most one window ahead of the replica."""
 
     stream: MessageStream[Any, Any]
     reader: asyncio.StreamReader
@@ -150,7 +150,7 @@ class _Relay:
                 raise InvalidArgument("unexpected frame: expected connection data", reason="UnexpectedFrame")
 
     async def acknowledge(self) -> None:
-        """Acknowledges to the client what the replica has consumed. Ends only by raising."""
+        """Acknowledges to the client the bytes that the replica has consumed. Ends only by raising."""
         while True:
             await self._came.wait()
             self._came.clear()

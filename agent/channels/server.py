@@ -193,7 +193,7 @@ class ChannelServer:
         )
 
     def _container(self, replica_id: str, container: str) -> str:
-        """The container's name, by default that of the replica's first container. Raises NotFound."""
+        """The container's name; the default is the replica's first container. Raises NotFound."""
         assignment = self.replicas.assignment(replica_id)
         if assignment is None:
             raise self._absent(replica_id)
@@ -239,7 +239,7 @@ class ChannelServer:
         if self.log_recorder is None:
             return present()
         if self.replicas.assignment(asked.replica_id) is not None:
-            with contextlib.suppress(NotFound):  # its sandbox and files are removed shortly before its assignment
+            with contextlib.suppress(NotFound):  # a sandbox and its files are removed just before the assignment
                 if (path := present()).exists():
                     return path
         kept = await self.log_recorder.find(asked.replica_id)
@@ -346,7 +346,7 @@ class _Exec:
             while not code.done():
                 await asyncio.wait([t for t in tasks if not t.done()], return_when=asyncio.FIRST_COMPLETED)
                 if incoming.done():
-                    incoming.result()  # raises when the other side is gone
+                    incoming.result()  # raises if the peer has disconnected
                 if output.done():
                     output.result()
             await asyncio.wait([output], timeout=_OUTPUT_GRACE_S)

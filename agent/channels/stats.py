@@ -20,7 +20,7 @@ _AT_ONCE: Final = 8
 async def measured(
     runtime: Runtime, containers: Sequence[tuple[str, str]], *, interval_ms: int
 ) -> list[pb.ContainerUsage]:
-    """The usage of each (replica id, container), in order; an unreadable one carries an error. CPU usage is the
+    """The usage of each (replica id, container), in order; an unreadable container carries an error. CPU usage is the
     difference between two readings about `interval_ms` apart."""
     interval_ms = max(INTERVAL_MS_MIN, min(interval_ms, INTERVAL_MS_MAX))
     turns = asyncio.Semaphore(_AT_ONCE)
@@ -60,8 +60,8 @@ async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[
 
 
 def is_unwritten(volume: ReplicaVolume) -> bool:
-    """Whether it has no file but the image's own, unchanged. False if in doubt. It relies on ctime, which a container
-    cannot set. Blocks."""
+    """Whether the volume holds only unchanged files of the image; False if in doubt. The check relies on ctime, which a
+    container cannot set. Blocks."""
     try:
         seeded_ns = volume.marker.stat().st_ctime_ns if volume.marker.exists() else 0
         directories, seen = [str(volume.directory)], 0

@@ -69,7 +69,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 def examine(config: AgentConfig) -> Iterator[Finding]:
-    """Every check, in a fixed order. Blocks for up to some seconds."""
+    """Runs every check, in a fixed order. May block for a few seconds."""
     agent = _agent(config)
     yield agent
     if agent.level != OK:
@@ -82,7 +82,7 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
 
 
 def _agent(config: AgentConfig) -> Finding:
-    """Whether an agent is running, which is shown by the lock of its data directory."""
+    """Whether an agent is running, judged by the lock of its data directory."""
     remedy = "run `systemctl start cloudless-agent`; to see why it stopped, run `journalctl -u cloudless-agent`"
     try:
         with open(config.data_dir / "lock") as lock:
@@ -232,7 +232,7 @@ def _containerd_features(config: AgentConfig) -> Sequence[Feature]:
             resolves=False,
             ipv6=not why_no_ipv6(),
         )
-    return [each for each in found if each.name != "containerd.egress-names"]  # only a running agent knows this
+    return [each for each in found if each.name != "containerd.egress-names"]  # only a running agent can tell
 
 
 def _disk(config: AgentConfig) -> Finding:

@@ -79,7 +79,7 @@ def _with_running_settings(config: AgentConfig) -> AgentConfig:
 
 
 def _parser() -> argparse.ArgumentParser:
-    # Also accepted after each command, without a default, which would overwrite a value given before the command.
+    # Also accepted after each command. A default here would overwrite a value given before the command.
     places = (("--config", "FILE"), ("--data-dir", "DIR"), ("--owner-file", "FILE"))
     common = argparse.ArgumentParser(add_help=False)
     for name, metavar in places:

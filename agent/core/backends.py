@@ -15,11 +15,11 @@ from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePor
 from cloudless.core.spec import Protocol
 
 Key: TypeAlias = tuple[str, str, int]  # virtual IP, tcp or udp, port; see also ANY and NODE
-# A node port: protocol (tcp or udp), number, and its address if it is bound to only one.
+# A node port: protocol (tcp or udp), number, and its address if it is bound to a single address.
 Entrance: TypeAlias = tuple[str, int] | tuple[str, int, str]
 
-ANY: Final = "any"  # a key's protocol, with port 0: matches all traffic that no other key of the virtual IP does
-NODE: Final = "node:"  # key prefix of a node port with its own backends; its address follows, if it has one
+ANY: Final = "any"  # a key's protocol, with port 0: matches the virtual IP's traffic that no other key matches
+NODE: Final = "node:"  # key prefix of a node port with its own backends; any bound address follows the prefix
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ def targets_of(service: CatalogueService, at: int | None, distance: Distance) ->
     port 0."""
     serving = [each for each in service.endpoints if at is None or each.ports[at]]
     if service.publish_not_ready:
-        # So that a rolling update sends nothing to a replica that is still starting.
+        # Prefer ready replicas, so that a rolling update sends nothing to a replica that is still starting.
         ready = {each.backend for each in serving if not each.not_ready}
         serving = [each for each in serving if not each.not_ready or each.backend not in ready]
     if service.prefer_close:

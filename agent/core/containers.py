@@ -27,12 +27,12 @@ OOM_KILLED: Final = "OOMKilled"
 COMPLETED: Final = "Completed"
 ERROR: Final = "Error"
 LOST: Final = "ContainerLost"
-DEVICE_REBOOTED: Final = "DeviceRebooted"  # found exited at the first observation after a reboot
+DEVICE_REBOOTED: Final = "DeviceRebooted"  # the container was found exited at the first observation after a reboot
 RESTARTING: Final = "Restarting"
 CRASH_LOOP: Final = "CrashLoopBackOff"
 # Consecutive exits that make a crash loop: the first run and two restarts.
 _CRASH_LOOP_ENDS: Final = 3
-# A crash loop is over once a run has lasted twice as long as the one before, within these bounds.
+# A crash loop is over once a run has lasted twice as long as the previous run, within these bounds.
 _STABLE_MS_MIN: Final = 10_000
 _STABLE_MS_MAX: Final = backoff.DEFAULT.reset_ms
 RETRIES_EXHAUSTED: Final = "RetriesExhausted"
@@ -210,7 +210,7 @@ def _seen(
         case ContainerState.EXITED if view.attempt > track.ended_attempt:
             return ended(track, spec, view, now=now)
         case ContainerState.CREATED if view.attempt > track.ended_attempt and track.stage is not Stage.WAITING:
-            # Created but never started, which only happens after a crash between the two: the run does not count.
+            # Created but never started. Only a crash between those two steps causes this, so the run does not count.
             return replace(track, stage=Stage.WAITING, attempt=view.attempt - 1)
         case _:
             return track
@@ -318,7 +318,7 @@ def _out_of_memory(resources: Resources) -> str:
     if not limit:
         return "it ran out of memory"
     exceeded = f"it exceeded its memory limit of {format_bytes(limit)}"
-    # A stored spec has its defaults filled in, so a default is known only by its value.
+    # A stored spec has its defaults filled in, so a default can be recognized only by its value.
     if not resources.unlimited and limit == resources.requests.memory_bytes * MEMORY_LIMIT_FACTOR:
         return f"{exceeded}, the default of twice its request; set resources.limits.memory or resources.unlimited"
     return exceeded

@@ -17,7 +17,7 @@ IN: Final = 1
 NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NO_SUCH_NAME, NOT_IMPLEMENTED, REFUSED = range(6)
 
 MESSAGE_MAX: Final = 65_535
-QUERY_MAX: Final = 4096  # bytes of a query, including its options
+QUERY_MAX: Final = 4096  # the size limit of a query in bytes, including its options
 _PLAIN_UDP_MAX: Final = 512
 _UDP_MAX: Final = 1400  # fits into one packet of the replicas' network
 _NAME_MAX, _LABEL_MAX = 255, 63

@@ -1,9 +1,9 @@
 """Orders the init containers and sidecars of a replica, by the rules of Kubernetes.
 
-A container starts only when every init container before it has *passed*: an ordinary one has exited with 0, a sidecar
-has started and passed its hooks and startup probe. Having passed is journaled, so a restarted agent runs nothing again,
-and a sidecar that restarts later delays no other container. Initialization is repeated after a reboot and when the
-sandbox was lost, because its results may be gone. Sidecars stop last, in reverse order.
+A container starts only when every init container before it has *passed*: an ordinary one has exited with 0; a sidecar
+has started and passed its hooks and startup probe. Passes are journaled, so a restarted agent runs nothing again. A
+sidecar that restarts later delays no other container. Initialization is repeated after a reboot and when the sandbox
+was lost, because its results may be gone. Sidecars stop last, in reverse order.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def awaited(state: ReplicaState) -> ContainerTrack | None:
 
 
 def is_blocked(state: ReplicaState, track: ContainerTrack) -> bool:
-    """Whether an init container before this one has not passed."""
+    """Whether an earlier init container has not passed."""
     for earlier in state.containers:
         if earlier.name == track.name or earlier.role is Role.MAIN:
             break
@@ -47,7 +47,7 @@ def is_finished(state: ReplicaState) -> bool:
 
 
 def stops_later(state: ReplicaState, track: ContainerTrack, *, failed_stops_max: int) -> bool:
-    """Whether this is a sidecar that waits for a later container to exit. One that cannot be stopped is not awaited."""
+    """Whether this sidecar waits for a later container to exit. Containers that cannot be stopped are ignored."""
     if track.role is not Role.SIDECAR:
         return False
     position = [each.name for each in state.containers].index(track.name)
@@ -76,7 +76,7 @@ def advanced(state: ReplicaState) -> ReplicaState:
 
 
 def _advanced(track: ContainerTrack, *, later_runs: bool, finished: bool, held: bool) -> ContainerTrack:
-    """`later_runs` proves that this one passed, even if the agent was killed before it had journaled that."""
+    """`later_runs` proves that this container passed, even if the agent was killed before journaling that."""
     if track.role is Role.MAIN:
         return track
     if finished and track.stage is Stage.WAITING:

@@ -81,6 +81,6 @@ def next_end_ms(lease: Lease, assignments: Iterable[Assignment], *, now_ms: int)
 
 
 def worth_saving(saved: Lease, lease: Lease, assignments: Iterable[Assignment]) -> bool:
-    """Whether a lease is newer than the saved one by at least half the renewal interval."""
+    """Whether a lease is newer than the saved lease by at least half the renewal interval."""
     interval_ms = renewal_ms(assignments)
     return interval_ms is not None and lease.issued_at_ms - saved.issued_at_ms >= interval_ms // 2

@@ -30,12 +30,12 @@ class Stage(StrEnum):
     STARTING = "starting"  # a start is in flight
     RUNNING = "running"
     STOPPING = "stopping"  # a stop is in flight, or its outcome is not yet observed
-    EXITED = "exited"  # permanently, by policy or by failure
+    EXITED = "exited"  # exited permanently, by policy or by failure
 
 
 class Role(StrEnum):
     MAIN = "main"
-    INIT = "init"  # runs to completion before the later ones start
+    INIT = "init"  # runs to completion before later containers start
     SIDECAR = "sidecar"  # an init container that keeps running
 
 
@@ -57,7 +57,7 @@ class ContainerTrack:
     attempt: int = -1  # the latest run
     ended_attempt: int = -1  # the latest run whose exit was counted; at most `attempt`
     failures: int = 0  # exits since the last run that lasted long enough to reset the backoff
-    unstable_until_ms: int = 0  # with RUNNING after a crash loop: when it counts as stable; 0: it is stable
+    unstable_until_ms: int = 0  # with RUNNING after a crash loop: when the run counts as stable; 0: it is stable
     start_failures: int = 0  # consecutive starts (or stops) that had no effect
     retry_at_ms: int = 0  # the earliest time of the next start or stop
     retry_at_wall_ms: int = 0  # with WAITING: the next start by the wall clock; 0: as soon as possible
@@ -71,8 +71,8 @@ class ContainerTrack:
     image_digest: str = ""
     last_reason: str = ""
     last_exit_code: int = 0
-    stop_cause: str = ""  # with STOPPING: why
-    stop_since_wall_ms: int = 0  # with STOPPING: when it began
+    stop_cause: str = ""  # with STOPPING: the cause of the stop
+    stop_since_wall_ms: int = 0  # with STOPPING: when the stop began
     stop_until_ms: int = 0  # with STOPPING: when the grace period ends
     pre_stop_done: bool = False  # with STOPPING: the last hook has ended, successfully or not
     pre_stops_done: int = 0  # with STOPPING: how many of the container's own hooks have ended
@@ -81,12 +81,12 @@ class ContainerTrack:
     evicted_reason: str = ""  # set on all containers of an evicted replica
     evicted_message: str = ""
     requested_volumes: tuple[str, ...] = ()  # volume paths that the latest failed start requested
-    rebooted: bool = False  # until the first observation: the device has rebooted since the last one
-    image_reason: str = ""  # with STARTING: what the start waits for; with RUNNING: IMAGE_NOTED or empty
+    rebooted: bool = False  # the device has rebooted since the last observation; the next one clears this
+    image_reason: str = ""  # with STARTING: the reason for the wait; with RUNNING: IMAGE_NOTED or empty
     image_message: str = ""
     probes: ContainerProbes = ContainerProbes()
     role: Role = Role.MAIN
-    passed: bool = False  # of an init container: later containers may start
+    passed: bool = False  # this init container has passed, so later containers may start
 
 
 @quick_frozen
@@ -103,11 +103,11 @@ class ContainerFacts:
     exit_code: int = 0
     last_reason: str = ""
     last_exit_code: int = 0
-    started: bool = False  # of run `attempt`: the startup probe had passed
-    ready: bool = False  # of run `attempt`: it was ready
+    started: bool = False  # run `attempt` had passed its startup probe
+    ready: bool = False  # run `attempt` was ready
     evicted_reason: str = ""
     evicted_message: str = ""
-    retry_at_wall_ms: int = 0  # the next start; 0 with facts of older agents
+    retry_at_wall_ms: int = 0  # the time of the next start; 0 in facts written by older agents
     message: str = ""  # details of `reason`, once the latest run has ended
     # The progress of stopping run `attempt`, while its exit has not been observed.
     stop_since_wall_ms: int = 0
@@ -116,7 +116,7 @@ class ContainerFacts:
     pre_stop_done: bool = False
     pre_stops_done: int = 0
     passed: bool = False
-    hooks_done: int = 0  # of run `attempt`: its postStart hooks that have succeeded
+    hooks_done: int = 0  # the number of postStart hooks that succeeded in run `attempt`
 
 
 @quick_frozen
@@ -130,13 +130,13 @@ class ReplicaState:
     sandbox: SandboxStage = SandboxStage.UNKNOWN
     sandbox_failures: int = 0
     retry_at_ms: int = 0  # the earliest time of the next sandbox operation
-    reason: str = ""  # of the last sandbox failure, or of the replica's final failure
+    reason: str = ""  # the reason of the last sandbox failure, or of the replica's final failure
     message: str = ""
-    failed: bool = False  # permanently
+    failed: bool = False  # the replica has failed permanently
     clearing: bool = False  # with `failed`: remove the sandbox once no container runs
     held: str = ""  # the CamelCase reason why the replica may not run for now; empty: it may
     held_message: str = ""
-    dirty: bool = True  # dirty: something changed that an observation already requested may miss
+    dirty: bool = True  # something changed, and a pending observation may miss the change
     observing: bool = False  # an observation was requested and is pending
     containers: tuple[ContainerTrack, ...] = ()
     address: str = ""
@@ -165,7 +165,7 @@ class Evicted:
 
 @dataclass(frozen=True, slots=True)
 class SpaceNeeded:
-    """The node is low on disk: an evicted replica's sandbox is removed and its status kept. Others are unaffected."""
+    """The node is low on disk: an evicted replica's sandbox is removed and its status kept. Others ignore this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,7 +188,7 @@ class MarkedDirty:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """The runtime's present view of the sandbox; None: it has none."""
+    """The runtime's current view of the sandbox; None: the sandbox does not exist."""
 
     view: SandboxView | None
 
@@ -212,7 +212,7 @@ class ContainerStopped:
 class PreStopFinished:
     container: str
     attempt: int
-    ok: bool | None  # None: it could not be run
+    ok: bool | None  # None: the hook could not run
     detail: str = ""
 
 
@@ -243,8 +243,8 @@ class OperationFailed:
     message: str
     permanent: bool = False
     ambiguous: bool = True
-    for_image: bool = False  # the image is missing: retry soon, however many attempts have failed
-    requested_volumes: tuple[str, ...] = ()  # paths of its image that need a volume first
+    for_image: bool = False  # the image is missing: retry soon, regardless of earlier failures
+    requested_volumes: tuple[str, ...] = ()  # paths of the container's image that need a volume first
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,7 +309,7 @@ class RunPreStop:
 
     container: str
     attempt: int
-    probe: Probe  # of kind exec or http
+    probe: Probe  # an exec or http probe
     address: str
 
 

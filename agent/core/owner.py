@@ -49,8 +49,8 @@ class Terms:
         return self.share < 1 or bool(self.cpu_millis or self.memory_bytes)
 
     def volume_bytes(self, *, offered_bytes: int) -> int:
-        """The disk space lent for volumes. `offered_bytes`: the owner's share of the disk, half of which is left for
-        images and replicas unless the owner states an amount."""
+        """The disk space lent for volumes. `offered_bytes` is the owner's share of the disk. Unless the owner states an
+        amount, half of that share is left for images and replicas."""
         return (self.disk_bytes or offered_bytes // 2 // 2**20 * 2**20) if self.allow_volumes else 0
 
     def object_bytes(self, *, offered_bytes: int, phone: bool) -> int:

@@ -43,7 +43,7 @@ class Limits:
     disk_bytes: int = 0
     inodes_percent: int = 0
     battery_floor_percent: int = 0  # from the owner's terms; 0 disables battery pressure
-    battery_percent: int = 0  # above that floor
+    battery_percent: int = 0  # the margin above `battery_floor_percent`
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class Measure:
 
 @dataclass(frozen=True, slots=True)
 class ConditionState:
-    """One pressure condition. `active`: it is set. Each time is when that state last began; None: not in that state."""
+    """One pressure condition. `active`: it is set. Each time is when its state last began; None: not in that state."""
 
     active: bool = False
     low_since_ms: int | None = None
@@ -148,8 +148,8 @@ def evicted(state: State, *, now_ms: int) -> State:
 
 
 def victim(candidates: Iterable[Candidate]) -> Candidate | None:
-    """The replica to evict first: one without a memory limit, then the lowest priority, then the one that is furthest
-    above its request, then the youngest. Among equally limited ones, system replicas go last."""
+    """The replica to evict first. The order is: no memory limit, lowest priority, furthest above its request, youngest.
+    Among replicas with a limit, and among replicas without, system replicas go last."""
     return min(
         candidates,
         key=lambda c: (
@@ -165,7 +165,7 @@ def victim(candidates: Iterable[Candidate]) -> Candidate | None:
 
 
 def automatic(stated: int, *, of: int, at_most: int) -> int:
-    """A threshold: `stated`, or by default 5 % of the total `of`, capped at `at_most`."""
+    """A threshold: `stated`, or by default 5 % of the total (`of`), capped at `at_most`."""
     return stated or min(of // 20, at_most)
 
 

@@ -36,10 +36,10 @@ class ProbeTrack:
 
     due_at_ms: int
     in_flight: bool = False
-    successes: int = 0  # consecutive
-    failures: int = 0  # consecutive
+    successes: int = 0  # consecutive successes
+    failures: int = 0  # consecutive failures
     passing: bool | None = None
-    detail: str = ""  # of the last failure, for messages
+    detail: str = ""  # describes the last failure, for messages
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,9 +50,9 @@ class ContainerProbes:
     liveness: ProbeTrack | None = None
     readiness: ProbeTrack | None = None
     started: bool = False
-    hook: ProbeTrack | None = None  # of the postStart hook number `hooks_done`
+    hook: ProbeTrack | None = None  # tracks the postStart hook with index `hooks_done`
     hooks_done: int = 0
-    health_check: HealthCheck | None = None  # with all fields set; `readiness` then tracks its results
+    health_check: HealthCheck | None = None  # has all fields set; `readiness` tracks its results
 
     def track(self, kind: ProbeKind) -> ProbeTrack | None:
         return {
@@ -113,7 +113,7 @@ def begin(
     readiness = gate.readiness
     if ready and check is not None:
         readiness = ProbeTrack(due_at_ms=now_ms + -age_ms % check.interval_ms, passing=True)
-    elif ready and readiness is not None:  # one that is not ready is checked at once
+    elif ready and readiness is not None:  # an unready container is checked immediately
         readiness = _on_schedule(readiness, container.readiness_probe, now_ms=now_ms, age_ms=age_ms)
         readiness = replace(readiness, passing=True)
     liveness = gate.liveness and _on_schedule(gate.liveness, container.liveness_probe, now_ms=now_ms, age_ms=age_ms)
@@ -127,7 +127,7 @@ def _track(probe: Probe | None, *, now_ms: int, age_ms: int) -> ProbeTrack | Non
 
 
 def _on_schedule(track: ProbeTrack, probe: Probe | None, *, now_ms: int, age_ms: int) -> ProbeTrack:
-    """Due when it would have been, had the agent not been restarted."""
+    """Makes the probe due at the time that it would have had without the agent restart."""
     if probe is None or age_ms <= probe.initial_delay_ms:
         return track
     return replace(track, due_at_ms=now_ms + (probe.initial_delay_ms - age_ms) % period_ms(probe))
@@ -217,7 +217,7 @@ def record(
 def _health(
     track: ProbeTrack, check: HealthCheck, *, ok: bool | None, detail: str, now_ms: int, age_ms: int
 ) -> ProbeTrack:
-    """A failure counts unless its check began in the start period."""
+    """Records a health check's result. A failure counts unless its check began in the start period."""
     healthy, failures = track.passing, track.failures
     began_at_age_ms = max(0, age_ms - (now_ms - track.due_at_ms))
     if ok:

@@ -39,7 +39,7 @@ class Targets:
     sticky: bool = False
 
     def beginning_with(self, turn: int) -> tuple[Target, ...]:
-        """Every endpoint once: the one for this turn, then the fallbacks."""
+        """Every endpoint once: this turn's endpoint, then the fallbacks."""
         start = turn % len(self.turns)
         return tuple(dict.fromkeys(self.turns[start:] + self.turns[:start]))
 
@@ -49,7 +49,7 @@ class Targets:
 
 @dataclass(eq=False)
 class ServiceRouter:
-    """Resolves against `services`, keyed by namespace and name, which is read at each lookup. `admits` returns
+    """Resolves names against `services`, which is keyed by namespace and name and read at each lookup. `admits` returns
     whether network policies leave a TCP port of an endpoint open to processes."""
 
     services: Mapping[tuple[str, str], CatalogueService]
@@ -74,7 +74,7 @@ class ServiceRouter:
         if service.virtual_ip and not found.replicas:
             targets = self._balanced(service, port, own=own)
         else:
-            # Direct to replicas: any port in the client's namespace, else only the ports that the service lists.
+            # Direct access to replicas: any port within the client's namespace, else only the service's ports.
             targets = tuple(
                 (each.address, port) for each in found.replicas or service.endpoints if own or service.shows(each, port)
             )

@@ -32,7 +32,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
         case m.MarkedDirty():
             return replace(state, dirty=True)
         case m.Observed(view):
-            # A requested observation may predate a hint that arrived meanwhile. An unrequested one is current.
+            # A requested observation may predate a hint that arrived meanwhile. An unrequested observation is current.
             state = replace(state, dirty=state.dirty and state.observing, observing=False)
             return _observe(state, view, now=now)
         case m.SandboxReady(view):
@@ -42,7 +42,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
             removed = replace(state, address="", ports=())
             if state.stopping:
                 return replace(removed, sandbox=SandboxStage.GONE)
-            # Evicted, and not yet stopped by its coordinator: until then it is reported as failed.
+            # An evicted replica is reported as failed until its coordinator stops it.
             return replace(removed, sandbox=SandboxStage.ABSENT, dirty=True)
         case m.ImageAwaited(name, reason, message):
             track = track_of(state, name)
@@ -60,7 +60,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
             track = track_of(state, name)
             if track is None:
                 return state
-            # The next observation shows whether it exited and with which code. If it did not, the stop is retried.
+            # The next observation shows any exit and its code. If the container still runs, the stop is retried.
             return replace(with_track(state, _stop_again_later(track, now=now)), dirty=True)
         case m.PreStopFinished(name, attempt, _, _):
             track = track_of(state, name)
@@ -84,7 +84,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
 
 def follow(state: ReplicaState, assignment: Assignment) -> ReplicaState:
     if state.assignment is not None and state.assignment.config_maps != assignment.config_maps:
-        # A container that could not start may have waited for this.
+        # A container that could not start may have been waiting for these config maps.
         refused = (track for track in state.containers if track.stage is Stage.WAITING and track.start_failures)
         for track in refused:
             state = with_track(state, replace(track, retry_at_ms=0, retry_at_wall_ms=0))

@@ -63,8 +63,8 @@ def step(
     """
     now = Moment(now_ms, wall_ms, jitter)
     folded = initialization.advanced(note_failure(fold(state, event, now=now)))
-    # Act on an observation that may predate a hint, then request another. If it were discarded instead, a replica that
-    # produces hints continuously could never be stopped.
+    # Act on an observation that may predate a hint, then request another. Discarding it would make a replica that
+    # produces hints continuously impossible to stop.
     again = folded.dirty and isinstance(event, m.Observed) and folded.sandbox is not SandboxStage.GONE
     decided, operations = _decide(replace(folded, dirty=False) if again else folded, now=now)
     if again:
@@ -97,7 +97,7 @@ def wake_at_ms(state: ReplicaState) -> int | None:
         if (track.stage is Stage.WAITING and initialization.is_blocked(state, track)) or (
             over and _stops_later(state, track)
         ):
-            continue  # another container's change ends its wait
+            continue  # this container waits for a change of another container
         if (track.stage is Stage.WAITING and not over) or (running and (over or track.stage is Stage.STOPPING)):
             times.append(track.retry_at_ms)
         elif track.stage is Stage.RUNNING:
@@ -110,7 +110,7 @@ def wake_at_ms(state: ReplicaState) -> int | None:
 
 
 def _leaves(state: ReplicaState) -> bool:
-    """Whether its sandbox is to be removed."""
+    """Whether the replica's sandbox is to be removed."""
     return state.stopping or state.clearing
 
 
@@ -221,7 +221,7 @@ def _stop_running(state: ReplicaState, cause: str, *, now: Moment) -> tuple[Repl
             continue
         if track.start_failures >= _STOPS_BEFORE_REMOVAL and _leaves(state):
             continue
-        if _stops_later(state, track):  # its wait counts against the replica's grace period
+        if _stops_later(state, track):  # a sidecar's wait counts against the replica's grace period
             waiting = termination.begun(state, track, cause, held=_is_held(state), now=now)
             state = with_track(state, waiting)
             continue

@@ -61,7 +61,7 @@ class Referral:
 
 
 class ServiceResolver:
-    """Answers queries from `services`, keyed by namespace and name, which is read at each query."""
+    """Answers queries from `services`, which is keyed by namespace and name and read at each query."""
 
     def __init__(self, services: Mapping[tuple[str, str], CatalogueService], ipv6: Embedding | None = None) -> None:
         """`ipv6` is None if this node has no IPv6. Until the first `renew`, queries in the fabric's zones get SERVFAIL,
@@ -145,7 +145,7 @@ class ServiceResolver:
     def _ports(
         self, query: dns.Query, service: CatalogueService, port: tuple[str, Protocol] | None, bytes_max: int
     ) -> bytes:
-        """SRV records of one port. Without `port` they cover all, as in CoreDNS: peers use that to find each other."""
+        """SRV records of one port, or of all without `port`. As in CoreDNS, peers use the latter to find each other."""
         listed = [at for at, each in enumerate(service.ports) if not each.node_only]
         places = [at for at in listed if port in (None, (service.ports[at].name, service.ports[at].protocol))]
         if port is not None and not places:

@@ -27,8 +27,8 @@ _CHAIN_MAX: Final = 8  # the longest chain of external names
 
 @dataclass(frozen=True, slots=True)
 class NameMatch:
-    """`services` has several entries only for a shared alias. `replicas`: those that the name selects; empty for the
-    whole service. `port`: the name and protocol in an SRV name."""
+    """`services` has several entries only for a shared alias. `replicas`: the replicas that the name selects; empty for
+    the whole service. `port`: the name and protocol in an SRV name."""
 
     services: tuple[CatalogueService, ...]
     replicas: tuple[ServiceEndpoint, ...] = ()
@@ -82,7 +82,7 @@ class Directory:
                 raise ValueError("the external names form a loop")
             chain.append(target)
             following = self.find(target, last.services[0].namespace)
-            # `db` with the external name `db` means the machine of that name.
+            # A service `db` with the external name `db` refers to the machine of that name, not to itself.
             last = None if following == last and not zone_of(target) else following
         return chain, last
 

@@ -111,7 +111,7 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         waits_because, message = track.image_reason, track.image_message
     elif running and track.image_reason == IMAGE_NOTED:
         message = track.image_message
-    completed = exited and track.role is not Role.MAIN and not track.terminal_failure  # not a cause of restarts
+    completed = exited and track.role is not Role.MAIN and not track.terminal_failure  # causes no restart
     unhealthy = UNHEALTHY if probes.is_unhealthy(track.probes) else ""
     if unstable := instability(track):
         unhealthy, message = CRASH_LOOP, unstable
@@ -128,7 +128,7 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         last_reason="" if completed else track.last_reason,
         last_exit_code=track.last_exit_code,
         message=message,
-        # Only for a crash loop. Retries of a failed start do not each cause a status report.
+        # Set only in a crash loop, so that retries of a failed start do not each cause a status report.
         retry_at_ms=0 if running or exited or held or track.start_failures else track.retry_at_wall_ms,
         requested_volumes=track.requested_volumes if track.reason == REQUESTED else (),
     )

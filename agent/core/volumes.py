@@ -35,8 +35,8 @@ class StoredVolume:
     name: str = ""
     size_bytes: int = 0
     used_bytes: int = 0
-    epoch: int = 0  # the newest that was recorded with it
-    error: str = ""  # why it cannot be used; empty: it can
+    epoch: int = 0  # the newest epoch recorded with the volume
+    error: str = ""  # why the volume cannot be used; empty if it is usable
 
 
 class Action(StrEnum):
@@ -49,7 +49,7 @@ class Action(StrEnum):
 def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use: bool) -> Action | None:
     """The next step towards `assigned`. A volume that has held data is never created again."""
     if assigned.restoring and stored is not None and stored.epoch > assigned.epoch:
-        return None  # in use, though coordinators restored from a backup do not know it yet
+        return None  # the volume is in use, but coordinators restored from a backup do not know it yet
     if assigned.deleted:
         return Action.DELETE if stored is not None and not in_use else None
     if stored is None:
@@ -64,8 +64,8 @@ def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use
 def observation(
     assigned: AssignedVolume | None, stored: StoredVolume | None, *, error: str
 ) -> VolumeObservation | None:
-    """The report on a volume that is assigned, stored or both; None while it is being created. `error`: of the last
-    action on it."""
+    """The report on a volume that is assigned, stored or both; None while it is being created. `error`: the error of
+    the last action on the volume."""
     known = assigned or stored
     assert known is not None
     deleted = assigned is not None and assigned.deleted
@@ -88,14 +88,14 @@ def observation(
 
 
 def stale(assignment: Assignment, epochs: Mapping[str, int]) -> VolumeAttachment | None:
-    """An attachment that a newer one has superseded. `epochs`: the newest that the node has seen, by uid."""
+    """An attachment that has been superseded. `epochs`: the newest epoch that the node has seen, by uid."""
     return next((each for each in assignment.volumes if each.epoch < epochs.get(each.uid, 0)), None)
 
 
 def older_writer(attachment: VolumeAttachment, replicas: Iterable[ReplicaState]) -> str:
     """The id of a replica that may still write the volume under an older epoch; empty: there is none."""
     for state in replicas:
-        if state.assignment is None:  # found on the node after a restart, so its volumes are unknown
+        if state.assignment is None:  # the replica was found after a restart, so its volumes are unknown
             if state.sandbox is not SandboxStage.GONE:
                 return state.replica_id
         elif _may_run(state) and any(
@@ -128,7 +128,7 @@ def unusable(name: str, assigned: AssignedVolume | None, stored: StoredVolume | 
 def task_obstacle(
     task: VolumeTask, assigned: AssignedVolume | None, stored: StoredVolume | None, *, written: bool, error: str
 ) -> str:
-    """What a capture or restore must wait for; empty: nothing. `written`: a replica or `cp` may be writing the volume.
+    """Why a capture or restore must wait; empty if it need not. `written`: a replica or `cp` may be writing the volume.
     Raises FailedPrecondition if the task must not run."""
     reason, message = unusable(assigned.name if assigned else task.volume_uid, assigned, stored, error=error)
     if reason == VOLUME_CREATING and not error:

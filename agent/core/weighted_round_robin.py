@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-TURNS_MAX: Final = 500  # approximate; above it, shares are rounded by at most one turn, and never to zero
+TURNS_MAX: Final = 500  # an approximate limit; above it, shares are rounded by at most one turn, and never to zero
 
 
 def turns(shares: Mapping[T, int]) -> tuple[T, ...]:

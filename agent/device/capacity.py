@@ -1,4 +1,4 @@
-"""Computes the CPU, memory, storage and processes available to the fabric, minus what the owner reserves."""
+"""Computes the CPU, memory, storage and processes available to the fabric, minus the owner's reservation."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def storage_used(stat: os.statvfs_result) -> int:
 
 def offered(system: System, owner: OwnerConfig, data_dir: Path) -> ResourceAmounts:
     """Capacity after the owner's limits. An owner can offer less than the device has, never more. `storage_bytes` is
-    what was free at first; `egress_bps` the speed of the link to the default route, 0 if unknown."""
+    the initial free space. `egress_bps` is the speed of the default route's link, or 0 if unknown."""
     share = min(1.0, max(0.0, owner.share))
     cpu, memory = cpu_millis(system), memory_limit(system)[0]
     return ResourceAmounts(

@@ -10,12 +10,12 @@ from cloudless.aio.clock import Clock
 
 _INTERVAL_MS = 5_000  # embedded controllers take milliseconds to report the battery's state
 _PROGRAMS_INTERVAL_S = 30.0
-_UNANSWERED_MAX = 4  # consecutive failures after which the last reading is too old to use
+_UNANSWERED_MAX = 4  # after this many consecutive failures, the last reading is too old to use
 
 
 class Conditions:
-    """Event loop only. `power` and `metered` are as of the last `refresh`. `metered` is set to the result of `detect`,
-    and holds until the default route changes or the system reports otherwise."""
+    """Event loop only. `power` and `metered` are as of the last `refresh`. The caller sets `metered` from `detect`; it
+    holds until the default route changes or the system reports otherwise."""
 
     def __init__(self, system: System, clock: Clock) -> None:
         self._system = system

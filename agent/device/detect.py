@@ -50,9 +50,9 @@ def detect(
     system: System | None = None,
     clock: Clock | None = None,
 ) -> DeviceInfo:
-    """The device's current description. `runtimes`: what each runtime's `describe` returned. Blocks for up to 0.4 s
-    (the first time; 0.15 s less later; up to 5 s where Android is asked for its battery): call it in a thread. Raises
-    InvalidArgument for an unknown device class."""
+    """The device's current description. `runtimes`: the result of each runtime's `describe`. Blocks, so call it in a
+    thread. The first call takes up to 0.4 s, later calls 0.15 s less; querying Android's battery takes up to 5 s.
+    Raises InvalidArgument for an unknown device class."""
     system = system or System.here(config.power_supply_dir)
     clock = clock or SystemClock()
     interface = network.default_interface(system)

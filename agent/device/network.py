@@ -38,15 +38,15 @@ def default_interface(system: System) -> str:
 
 
 def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
-    """The device's addresses that others may reach. Excludes loopback, link-local addresses, and those of `bridge`,
-    which only replicas use. IPv4 comes first, starting with the addresses on the default router's network."""
+    """The device's addresses that others may reach. Excludes loopback, link-local addresses, and the addresses of
+    `bridge`, which only replicas use. IPv4 comes first, starting with the addresses on the default router's network."""
     inside = _networks(system, bridge)
     found: list[ipaddress.IPv4Address | ipaddress.IPv6Address] = []
     leaf = ""
     for line in system.read("/proc/net/fib_trie").splitlines():
         if "|--" in line:
             leaf = line.split()[-1]
-        elif "/32 host LOCAL" in line:  # more than once where two interfaces have the address
+        elif "/32 host LOCAL" in line:  # an address is listed twice if two interfaces have it
             found.append(ipaddress.IPv4Address(leaf))
     for line in system.read("/proc/net/if_inet6").splitlines():
         number, _, _, _, _, link = line.split()

@@ -32,7 +32,7 @@ def _supplies(system: System, *kinds: str) -> list[str]:
         f"{system.supplies}/{name}"
         for name in system.names(system.supplies)
         if system.read(f"{system.supplies}/{name}/type") in kinds
-        and system.read(f"{system.supplies}/{name}/scope") != "Device"  # a mouse's or a headset's
+        and system.read(f"{system.supplies}/{name}/scope") != "Device"  # skips the battery of a mouse or a headset
     ]
 
 
@@ -72,13 +72,13 @@ def read(system: System) -> Power:
 
 
 def is_android(system: System) -> bool:
-    """Under proot-distro the kernel's release is replaced, so Termux's own directory counts too."""
+    """Whether this is Android. proot-distro replaces the kernel's release, so Termux's directory counts too."""
     return system.exists("/system/build.prop") or system.exists(_TERMUX_BIN) or "android" in system.kernel.lower()
 
 
 def termux_program(system: System) -> str:
-    """Termux:API's command for the battery, where sysfs shows no level; else empty. Inside of proot, Termux's directory
-    is there but not always in PATH."""
+    """The Termux:API battery command if sysfs shows no level; else empty. Inside proot, Termux's directory exists but
+    is not always in PATH."""
     if not is_android(system) or read(system).battery_percent != NO_BATTERY:
         return ""
     return shutil.which(_TERMUX_COMMAND) or shutil.which(_TERMUX_COMMAND, path=system.path(_TERMUX_BIN)) or ""

@@ -21,7 +21,7 @@ class UsageSampler:
         self._last_cpu = self._cpu()
 
     def _cpu(self) -> tuple[int, int, int]:
-        """(busy ticks, all ticks, CPUs) since boot, of /proc/stat. A guest's time is in user time already."""
+        """(busy ticks, all ticks, CPUs) since boot, from /proc/stat. User time already includes guest time."""
         busy = total = cpus = 0
         for line in self._system.read("/proc/stat").splitlines():
             if line.startswith("cpu "):

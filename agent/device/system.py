@@ -61,7 +61,7 @@ class System:
         return self.root / path.lstrip("/")
 
     def exists(self, path: str) -> bool:
-        """False also where the path may not be examined, as much of /dev and /sys on Android."""
+        """Also False if the path may not be examined, like much of /dev and /sys on Android."""
         return os.path.exists(self.path(path))
 
     def read(self, path: str) -> str:
@@ -72,7 +72,7 @@ class System:
             return ""
 
     def number(self, path: str) -> int | None:
-        """None where there is no number, as in `max`."""
+        """None if the file holds no number, such as `max`."""
         try:
             return int(self.read(path))
         except ValueError:

@@ -56,9 +56,9 @@ def node_name(config: AgentConfig) -> str:
 async def obtain(
     config: AgentConfig, clock: Clock, *, jitter: Callable[[], float]
 ) -> tuple[Credentials, tuple[str, ...]]:
-    """The stored credentials, or new ones from enrolling with the join token, and the addresses that came with them.
+    """The node's credentials and the addresses that came with them. Enrolls with the join token if none are stored.
 
-    A node with credentials but no known address enrolls again if it has a token: for the same key, the coordinator
+    A node with credentials but no known address enrolls again if it has a token. For the same key, the coordinator
     repeats its answer without using up the token. Retries while no coordinator answers. Raises TokenRefused and
     Unauthenticated with the coordinator's reason, FailedPrecondition (`NotEnrolled`) if there is no token either,
     InvalidArgument and Corrupt.
@@ -101,7 +101,7 @@ async def obtain(
 
 
 def load_addresses(directory: Path, name: str = ADDRESSES_FILE) -> tuple[str, ...]:
-    """The addresses that came with the credentials; none where the file is gone or damaged."""
+    """The addresses that came with the credentials; none if the file is gone or damaged."""
     path = directory / name
     try:
         addresses = json.loads(path.read_bytes())
@@ -126,7 +126,7 @@ def log_not_renewed(error: CloudlessError) -> None:
 
 
 def read_token(config: AgentConfig) -> str:
-    """The join token. Raises InvalidArgument (BadSetting) where the file cannot be read."""
+    """The join token. Raises InvalidArgument (BadSetting) if the file cannot be read."""
     try:
         return config.join_token_file.read_text().strip()
     except OSError as error:

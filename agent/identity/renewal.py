@@ -40,9 +40,9 @@ async def renew_early(
 ) -> None:
     """Renews the certificate early, until cancelled.
 
-    A device or coordinator that is switched off each night may be off when two thirds of the certificate's lifetime
-    have passed, and find it expired in the morning. So until both have been up for a whole lifetime without a break,
-    the certificate is renewed after each eighth of its lifetime. `jitter` returns a random number from 0 to 1, so that
+    A device or coordinator that is switched off each night may miss the renewal at two thirds of the certificate's
+    lifetime. The certificate could then expire overnight. It is therefore renewed after each eighth of its lifetime,
+    until both have been up for a whole lifetime without a break. `jitter` returns a random number from 0 to 1, so that
     devices that started together do not renew together.
     """
     steady_since_ms = heard_at_ms = clock.monotonic_ms()
@@ -68,8 +68,8 @@ def _life_ms(renewer: Renewer) -> int:
 
 
 class Readmission:
-    """Readmits a device whose certificate has expired: with the join token, if it has one that was not refused yet, and
-    otherwise by an administrator's approval."""
+    """Readmits a device whose certificate has expired. It uses the join token unless that is missing or was refused,
+    and otherwise needs an administrator's approval."""
 
     def __init__(self, config: AgentConfig) -> None:
         self._config = config
@@ -113,6 +113,6 @@ async def renewed(
         return await readmission.ask(credentials, csr_der)
     directory = identity_directory(config)
     if entrances and entrances != load_addresses(directory, ENTRANCES_FILE):
-        with contextlib.suppress(OSError):  # a full disk must not lose the certificate; the next renewal repeats these
+        with contextlib.suppress(OSError):  # a full disk must not lose the certificate; renewal resends these
             await asyncio.to_thread(write_private, directory / ENTRANCES_FILE, json.dumps(entrances).encode())
     return chain_pem, expires_at_ms

@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 
 class TrustFollower:
     def __init__(self) -> None:
-        self._step = 0  # the highest that a coordinator announced
+        self._step = 0  # the highest rotation step that a coordinator announced
         self._followed = 0
         self._announced = asyncio.Event()
 
@@ -65,7 +65,7 @@ async def _follow(renewer: Renewer, addresses: Sequence[str]) -> bool:
     from cloudless.identity.trust import follow
 
     try:
-        for address in addresses:  # one at a time, so that a stopping agent waits for at most one
+        for address in addresses:  # sequentially, so that a stopping agent waits for at most one call
             try:
                 fresh = await asyncio.to_thread(follow, renewer.credentials, [address], timeout_s=_CALL_TIMEOUT_S)
             except (Unavailable, DeadlineExceeded):

@@ -13,7 +13,7 @@ from typing import Final
 from cloudless.agent.core import pressure
 from cloudless.errors import ResourceExhausted
 
-# An import must leave the largest of these two and the default disk pressure threshold free.
+# An import must leave free the largest of: these two amounts, and the default disk pressure threshold.
 _FREE_BYTES_MIN: Final = 256 * 2**20
 _FREE_SHARE_MIN: Final = 0.03
 _CHECK_EVERY_BYTES: Final = 16 * 2**20
@@ -32,7 +32,7 @@ async def receive_archive(data: AsyncIterator[bytes], spool: Path) -> AsyncItera
                 unchecked += len(piece)
                 if unchecked >= _CHECK_EVERY_BYTES:
                     unchecked = 0
-                    # The runtime will unpack it to at least the same size again.
+                    # Unpacking the archive takes at least the same space again.
                     check_space(spool, needed=_CHECK_EVERY_BYTES + size)
                 try:
                     await asyncio.to_thread(file.write, piece)

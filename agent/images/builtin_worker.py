@@ -93,8 +93,8 @@ class WorkerImage:
         self._digest = ""
 
     async def ensure(self) -> None:
-        """Assembles it once after each start of the agent, which may be an upgrade, and again if it was pruned or
-        replaced. Raises FailedPrecondition, ResourceExhausted."""
+        """Assembles the image once per agent start, because the agent may have been upgraded. Assembles it again if it
+        was pruned or replaced. Raises FailedPrecondition, ResourceExhausted."""
         async with self._lock:
             if self._digest and await self.target(IMAGE) == self._digest:
                 return
@@ -181,7 +181,7 @@ def _with_requirements(names: Sequence[str]) -> Iterator[metadata.Distribution]:
 
 
 def _shared_libraries(objects: Sequence[Path]) -> dict[str, Path]:
-    """The loader keeps its path, which programs name. A static object has no libraries, and ldd fails for it."""
+    """The loader keeps its path, because programs refer to it. ldd fails for a static object: it has no libraries."""
     found: dict[str, Path] = {}
     for each in objects:
         listing = subprocess.run(["ldd", each], capture_output=True, text=True, check=False, timeout=120).stdout

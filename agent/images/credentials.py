@@ -1,8 +1,8 @@
 """Looks up this node's credentials for a registry.
 
-`Credentials` is the interface. It tries the workload's pull secrets, which are fetched from a coordinator when a
-registry requires them, and then the node's credentials file. Secrets are held only in memory and never appear in a
-repr, log line or error.
+`Credentials` is the interface. It tries the workload's pull secrets, then the node's credentials file. Pull secrets are
+fetched from a coordinator when a registry requires them. Secrets are held only in memory and never appear in a repr,
+log line or error.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from cloudless.core.syntax import registry_credentials as registries
 from cloudless.core.syntax.registry_credentials import CONFIG_BYTES_MAX, Credential
 from cloudless.errors import FailedPrecondition
 
-SECRET_MISSING: Final = "SecretMissing"  # noqa: S105 (a reason: a workload names one that does not exist)
-SECRETS_UNAVAILABLE: Final = "CredentialsUnavailable"  # they are on a coordinator, and none is reachable
+SECRET_MISSING: Final = "SecretMissing"  # noqa: S105 (a reason: the workload names a missing secret)
+SECRETS_UNAVAILABLE: Final = "CredentialsUnavailable"  # the secrets are on a coordinator, and none is reachable
 
 AskSecrets: TypeAlias = Callable[[PullSecrets], Awaitable[Mapping[str, Credential]]]
 """Fetches the credentials in these secrets from a coordinator, by registry. Raises CloudlessError (SecretMissing,
@@ -40,7 +40,7 @@ class Anonymous:
 
 
 class FileCredentials:
-    """A file as `docker login` writes it: `{"auths": {"ghcr.io": {"auth": "<base64 of name:password>"}}}`; a key may
+    """A file as `docker login` writes it: `{"auths": {"ghcr.io": {"auth": "<base64 of name:password>"}}}`. A key may
     include a path (`ghcr.io/team`), and the longest match is used. Reloaded when it changes."""
 
     def __init__(self, path: Path) -> None:

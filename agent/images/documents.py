@@ -47,7 +47,7 @@ class ImageManifest:
     """An image's parsed config and layer digests, independent of how they are stored."""
 
     config: Mapping[str, Any]
-    diff_ids: tuple[str, ...]  # of the unpacked layers, the lowest first
+    diff_ids: tuple[str, ...]  # digests of the unpacked layers, lowest first
 
 
 def parse_document(data: bytes) -> Mapping[str, Any]:
@@ -120,8 +120,8 @@ _ANOTHER_VARIANT = 90
 
 
 def _variant_rank(variant: str, platform: Platform) -> int | None:
-    """Ranks a variant of the device's architecture, 0 being the best; None: it cannot run. A 32-bit ARM device runs
-    every older variant, the newest best, and no newer one."""
+    """Ranks a variant of the device's architecture, 0 being the best; None: it cannot run. A 32-bit ARM device runs its
+    own and older variants, and prefers the newest."""
     if variant == platform.variant:
         return 0
     if platform.architecture == "arm":

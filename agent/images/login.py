@@ -32,7 +32,7 @@ _ANSWER_BYTES_MAX: Final = 2**20
 _LIFE_S: Final = 60.0  # the specification's default
 _LIFE_S_MAX: Final = 24 * 3600.0
 _USED_SHARE: Final = 0.8
-_PASSWORD_LIFE_S: Final = 300.0  # then the credentials file is read again
+_PASSWORD_LIFE_S: Final = 300.0  # after this time, the credentials file is read again
 _KEPT_MAX: Final = 512
 _CLIENT: Final = "cloudless-agent"
 _Key: TypeAlias = tuple[str, str, PullSecrets | None]  # host, repository, the caller's secrets
@@ -42,7 +42,7 @@ _Key: TypeAlias = tuple[str, str, PullSecrets | None]  # host, repository, the c
 class _Authorization:
     header: str = field(repr=False)
     until_s: float  # monotonic
-    secrets: tuple[str, ...] = field(repr=False)  # the header's, and those that it was obtained with
+    secrets: tuple[str, ...] = field(repr=False)  # the header's credential, and the credentials used to obtain it
 
 
 class RegistryAuth:
@@ -79,7 +79,7 @@ class RegistryAuth:
 
     async def answer(self, host: Host, reference: Reference, challenges: Sequence[Challenge], *, refused: str) -> None:
         """Answers the registry's challenge; `refused` is the header that it rejected. Afterwards `header` returns a new
-        one. Raises FailedPrecondition(RegistryUnauthorized), Unavailable, and the errors of `Credentials.find`."""
+        value. Raises FailedPrecondition(RegistryUnauthorized), Unavailable, and the errors of `Credentials.find`."""
         repository = reference.repository
         key = (host.url, repository, reference.secrets)
         async with self._locks.setdefault(key, asyncio.Lock()):

@@ -37,13 +37,13 @@ Stream: TypeAlias = MessageStream[pb.FetchBlobRequest, pb.FetchBlobResponse]
 NO_NEIGHBOUR: Final = "NoNeighbour"
 BUSY: Final = "NeighboursBusy"
 _BROKEN: Final = "NeighbourBroken"
-ANSWER_TIMEOUT_S: Final = 30.0  # the coordinator asks several nodes meanwhile
+ANSWER_TIMEOUT_S: Final = 30.0  # covers the time in which the coordinator asks several nodes
 SILENCE_TIMEOUT_S: Final = 30.0
 # The total wait for nodes that have the blob but are busy serving others.
 BUSY_S: Final = 60.0
 _AVOIDED_S: Final = 600.0
 _AVOIDED_MAX: Final = 256
-_FAILED_MAX: Final = 32  # nodes that may fail one transfer
+_FAILED_MAX: Final = 32  # a transfer gives up when more nodes than this have failed
 UNKNOWN: Final = ""  # the sender of data left by an earlier attempt
 
 
@@ -111,7 +111,7 @@ class Transfer:
 
     async def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
         """The bytes from `offset`, in chunks of at most 1 MiB. Raises FailedPrecondition: `NoNeighbour`, or
-        `DigestMismatch` for an oversized document. Call `refuse` after the latter, and if the digest turns out
+        `DigestMismatch` for an oversized document. Call `refuse` after `DigestMismatch`, and if the digest turns out
         wrong."""
         if offset == 0:
             self._senders.clear()

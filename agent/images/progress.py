@@ -15,7 +15,7 @@ _SENDERS_SHOWN: Final = 3
 
 @dataclass(slots=True)
 class Progress:
-    """The progress of one pull. `layers` counts those that are complete or were already present."""
+    """The progress of one pull. `layers` counts the layers that are complete or were already present."""
 
     step: str = "Contacting the registry"
     layers_total: int = 0

@@ -1,7 +1,7 @@
 """Ensures that a container's image is present, according to its pull policy.
 
-`Always` resolves the reference again and pulls what changed; if the registry is unreachable, the cached image is
-started and the status says so. `IfNotPresent` pulls only a missing image. `Never` does not pull.
+`Always` resolves the reference again and pulls any changes. If the registry is unreachable, the cached image is started
+and the status says so. `IfNotPresent` pulls only a missing image. `Never` does not pull.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Store(Protocol):
         ...
 
     async def target(self, reference: str) -> str:
-        """The digest that the name points to locally: the index's, if there is one."""
+        """The digest that the name points to locally: the index's digest, if the image has an index."""
         ...
 
     async def manifest_digest(self, reference: str) -> str:
@@ -89,8 +89,8 @@ class ImageManager:
         """Ensures that the image (or module) is on the node and signed as required. Returns a note for users, or an
         empty string. Raises CloudlessError; a retry may succeed.
 
-        `secrets` are the workload's pull secrets. `ran` is the digest that this container last ran, which is exempt
-        from later signature requirements.
+        `secrets` are the workload's pull secrets. `ran` is the digest that this container last ran. That digest is
+        exempt from later signature requirements.
         """
         policy, name = pull_policy(container), container.image or container.module
         demands = [demand for demand in demands if demand.reference == name]

@@ -65,7 +65,7 @@ class _RunningPull:
     task: asyncio.Task[Image]
     progress: Progress
     waiting: int = 0
-    refusal: CloudlessError | None = None  # why it was aborted while others waited
+    refusal: CloudlessError | None = None  # why the pull was aborted while callers waited
 
     def error(self) -> BaseException | None:
         """The error of a finished pull; None if it succeeded."""
@@ -83,8 +83,8 @@ class _Failed:
 
 @dataclass(slots=True)
 class _ReportSchedule:
-    """The schedule of progress reports: one soon, the next after `every_s`, then at growing intervals up to
-    `most_s`."""
+    """The schedule of progress reports: an early first report, the next after `every_s`, then at growing intervals up
+    to `most_s`."""
 
     every_s: float
     most_s: float
@@ -111,7 +111,7 @@ class Pulls:
         return frozenset(self._running)
 
     async def close(self) -> None:
-        """Cancels every pull. Fetched data is kept for the next one."""
+        """Cancels every pull. Fetched data is kept for the next pull."""
         await self.refuse(None)
 
     async def refuse(self, why: CloudlessError | None) -> bool:

@@ -23,7 +23,7 @@ _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
 @dataclass(frozen=True, slots=True)
 class PullSecrets:
-    """The secrets that a workload names for its images. Workloads that name the same ones have the same rights."""
+    """The secrets that a workload names for its images. Workloads that name the same secrets have the same rights."""
 
     namespace: str
     names: tuple[str, ...]

@@ -77,8 +77,8 @@ class Document:
 
 
 class Registry:
-    """Event loop only. `credentials`: the node's, by default those of the configured file; `ask_secrets`: where those
-    of workloads come from. `jitter` gives numbers in [0, 1), `now_s` is monotonic."""
+    """Event loop only. `credentials`: the node's credentials, by default from the configured file. `ask_secrets`
+    fetches workloads' credentials. `jitter` gives numbers in [0, 1), `now_s` is monotonic."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class Registry:
         self._config = config
         self._now_s = now_s
         self._avoided: dict[str, tuple[float, CloudlessError]] = {}  # by host URL: avoided until when, and why
-        # The same for a long Retry-After. Rate limits are per account, so other secrets are not affected.
+        # Hosts paused by a long Retry-After. Rate limits are per account, so other secrets are not affected.
         self._paused: dict[tuple[str, PullSecrets | None], tuple[float, CloudlessError]] = {}
         has_file, has_authority = config.credentials_file.name != "", config.ca_file.name != ""
         if credentials is None:
@@ -113,7 +113,7 @@ class Registry:
         return (*(host for host in mirrors if self.unreachable_error(host) is None), own)
 
     def unreachable_error(self, host: Host) -> CloudlessError | None:
-        """The error of a recently unreachable host; None for any other."""
+        """The error of a recently unreachable host; None for any other host."""
         until_s, why = self._avoided.get(host.url, (0.0, None))
         return why if self._now_s() < until_s else None
 
@@ -145,8 +145,8 @@ class Registry:
         return await self.first(reference, ask, attempts=1)
 
     async def manifest(self, reference: Reference, wanted: str = "", *, fail_fast: bool = False) -> Document:
-        """The manifest or index that `wanted` (a digest; empty: the reference's own tag or digest) names. `fail_fast`:
-        each host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition
+        """The manifest or index with the digest `wanted`; if that is empty, with the reference's own tag or digest.
+        `fail_fast`: each host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition
         (ImageNotFound, RegistryUnauthorized, DigestMismatch, BadManifest), Unavailable."""
         wanted = wanted or reference.wanted
 
@@ -183,8 +183,8 @@ class Registry:
         self, reference: Reference, host: Host, *, digest: str, size: int, offset: int = 0, fail_fast: bool = False
     ) -> AsyncGenerator[bytes, None]:
         """The bytes from `offset`, in frames of at most 1 MiB, not verified against the digest. A broken connection
-        resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. `fail_fast`: give up after fewer,
-        and on a very slow host. Raises as `manifest` does."""
+        resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. `fail_fast`: give up after fewer
+        attempts, or if the host is very slow. Raises as `manifest` does."""
         position, failures, slow = offset, 0, False
         attempts = _MIRROR_ATTEMPTS if fail_fast or host.mirrors else _ATTEMPTS
         pace = ThroughputMonitor(self._now_s()) if fail_fast else None
@@ -279,7 +279,7 @@ class Registry:
 
     @contextlib.contextmanager
     def _observing_pauses(self, host: Host, reference: Reference) -> Iterator[None]:
-        """Around a request: raises the host's last error during a pause, and records a new pause."""
+        """Wraps a request. Raises the host's last error during a pause, and records a new pause."""
         if (why := self._pause(host, reference)) is not None:
             raise why.copy()
         try:

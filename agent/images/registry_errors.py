@@ -15,13 +15,13 @@ from cloudless.agent.images.settings import Host
 from cloudless.agent.images.transport import UNAVAILABLE, read_all
 from cloudless.errors import CloudlessError, Unavailable
 
-WAIT_S_MAX: Final = 10.0  # a pull waits this long for its next attempt; a longer pause fails it
+WAIT_S_MAX: Final = 10.0  # the longest wait for a pull's next attempt; a longer pause fails the pull
 PAUSE_S_MAX: Final = 3600.0
 _BODY_BYTES_MAX: Final = 8192
 _BODY_TIMEOUT_S: Final = 2.0
 _TEXT_CHARS_MAX: Final = 300
 _PIECE_CHARS: Final = 12  # the shortest part of a credential that counts as repeated
-_URL_SECRETS: Final = re.compile(r"(https?://)(?:[^\s/]*@)?([^\s?#]*)\S*")  # a user, and a query that may be signed
+_URL_SECRETS: Final = re.compile(r"(https?://)(?:[^\s/]*@)?([^\s?#]*)\S*")  # user info, and a query that may be signed
 
 
 class Busy(Unavailable):
@@ -44,7 +44,7 @@ def busy(message: str, response: Any) -> Busy:
 
 
 def _retry_after_s(headers: Any) -> float:
-    """Seconds or a date (RFC 9110, 10.2.3). A date counts from the response's own, as the node's clock may be wrong."""
+    """Seconds or a date (RFC 9110, 10.2.3). A date is relative to the Date header, as the local clock may be wrong."""
     text = headers.get("retry-after", "")
     if text.isascii() and text.isdigit():
         return min(float(text), PAUSE_S_MAX)
@@ -63,7 +63,7 @@ def _date(text: str) -> datetime | None:
 
 
 async def explanation(host: Host, response: Any, secrets: Collection[str]) -> str:
-    """The response's text, to append to a message; empty where it has none, or its body is too long or too slow.
+    """The response's text, to append to a message; empty if it has none, or if its body is too long or too slow.
     `secrets`: the credentials behind the request."""
     try:
         async with asyncio.timeout(_BODY_TIMEOUT_S):
@@ -72,7 +72,7 @@ async def explanation(host: Host, response: Any, secrets: Collection[str]) -> st
         return ""
     raw = _text(body, plain=response.headers.get("content-type", "").startswith("text/plain"))
     text = " ".join("".join(char if char.isprintable() else " " for char in raw).split())
-    # Before it is shortened, which could cut a credential in two.
+    # Check before shortening the text, which could cut a credential in two.
     if _repeats(secrets, "\n".join((raw, text, unquote(raw), unquote_plus(raw)))):
         return " (its text is withheld: it contains credentials)"
     text = _URL_SECRETS.sub(r"\1\2", text)

@@ -10,11 +10,11 @@ from cloudless.errors import FailedPrecondition
 
 PLATFORM_MISSING: Final = "PlatformMissing"
 _SHOWN_MAX: Final = 12
-TRIED_MAX: Final = 8  # entries of an index, which may hold other indexes
+TRIED_MAX: Final = 8  # the most entries tried in an index, which may hold other indexes
 
 
 def candidates(manifests: object, platform: Platform, *, name: str) -> Sequence[Mapping[str, Any]]:
-    """The descriptors that may match, best first. One without a platform can be checked only by its content. Never
+    """The descriptors that may match, best first. An entry without a platform can be checked only by its content. Never
     empty. Raises BadDocument, or FailedPrecondition(PlatformMissing) with the available platforms."""
     found = choose_platform(manifests, platform)
     if found:

@@ -17,7 +17,7 @@ class Host:
     account: str
     scheme: str = "https"
     verify: bool = True
-    mirrors: str = ""  # the registry that it stands in for; empty: the registry itself
+    mirrors: str = ""  # the registry that this host mirrors; empty: it is the registry itself
 
     @property
     def url(self) -> str:

@@ -28,7 +28,7 @@ ANNOTATION: Final = "dev.cosignproject.cosign/signature"
 TYPES: Final = ("cosign container image signature", "atomic container signature")
 SIGNATURES_MAX: Final = 32  # per image; later ones are ignored
 PAYLOAD_BYTES_MAX: Final = 32 * 2**10
-SIGNATURE_BYTES_MAX: Final = 2**10  # 8,192 bits of RSA
+SIGNATURE_BYTES_MAX: Final = 2**10  # enough for an 8,192-bit RSA key
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ def _other(payload: bytes, reference: Reference, digest: str) -> str:
         return "its signature names no image"
     if claim.digest != digest:
         return f"its signature is for another image, {claim.digest}"
-    # A name without a tag covers the whole repository, as cosign writes it. One with a tag covers only that tag.
+    # A name without a tag covers the whole repository, as cosign writes it. A tagged name covers only that tag.
     tagged = ":" in claim.reference.rpartition("/")[2]
     if (named.registry, named.repository) != (reference.registry, reference.repository) or (
         tagged and reference.tag and named.tag != reference.tag

@@ -33,7 +33,7 @@ class Sources:
         self._neighbours = neighbours
 
     async def manifest(self, reference: Reference, digest: str, progress: Progress) -> Document:
-        """The manifest or index with this digest; if `digest` is empty, the one for the reference's tag. Raises as
+        """The manifest or index with this digest; if `digest` is empty, for the reference's tag. Raises as
         `Registry.manifest` does."""
         return await self._either(
             reference,
@@ -138,10 +138,10 @@ class LayerSources:
 
     def advance(self, error: CloudlessError, *, continued: bool) -> bool:
         """Whether there is a source to try after this failure. `continued`: the attempt resumed earlier data, which may
-        have been the corrupt part and is now discarded."""
+        have been corrupt and is now discarded."""
         host = self._steps[0]
         if error.reason not in (*ELSEWHERE, NO_NEIGHBOUR):
-            self._refused = None  # the failure is not the source's
+            self._refused = None  # the source did not cause this failure
             return False
         if host is _OTHER_NODES:
             self._asked_nodes = True

@@ -46,7 +46,7 @@ class Transport:
 
     def __init__(self, ca_file: Path | None = None) -> None:
         self._ca_file = ca_file
-        self._clients: dict[tuple[bool, str], httpx.AsyncClient] = {}  # by whether certificates are checked, and proxy
+        self._clients: dict[tuple[bool, str], httpx.AsyncClient] = {}  # by (verifies certificates, proxy)
 
     async def close(self) -> None:
         clients, self._clients = list(self._clients.values()), {}
@@ -63,8 +63,8 @@ class Transport:
         headers: Mapping[str, str],
         data: Mapping[str, str] | None = None,
     ) -> AsyncIterator[httpx.Response]:
-        """The answer, whatever its status, its body unread. Redirects are followed: never from TLS to plain HTTP, and
-        the Authorization header stays with the host that it was for. Raises Unavailable(RegistryUnavailable)."""
+        """The response, with any status and an unread body. Follows redirects, but never from TLS to plain HTTP. The
+        Authorization header is sent only to its original host. Raises Unavailable(RegistryUnavailable)."""
         import httpx
 
         sent = {"User-Agent": f"cloudless-agent/{__version__}", "Accept-Encoding": "identity", **headers}
@@ -113,10 +113,10 @@ class Transport:
                     trust_env=False,  # httpx does not support networks in NO_PROXY
                     timeout=httpx.Timeout(SILENCE_TIMEOUT_S, connect=CONNECT_TIMEOUT_S),
                     limits=httpx.Limits(max_connections=_CONNECTIONS_MAX, keepalive_expiry=30),
-                    # A session would give every workload the rights of the one that logged in.
+                    # A session cookie would give every workload the rights of the workload that logged in.
                     cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
                 )
-            # their messages name a package, or the URL with its password
+            # The messages of these errors name a package, or the URL with its password.
             except (ImportError, ValueError, httpx.InvalidURL):
                 raise FailedPrecondition(
                     "the agent's environment names a proxy that cannot be used",
@@ -127,10 +127,10 @@ class Transport:
 
     def _context(self, verify: bool) -> ssl.SSLContext:
         context = ssl.create_default_context()
-        # On by default since Python 3.13. It refuses a CA without keyUsage, which is what `openssl req -x509` makes,
-        # and which Docker and containerd accept.
+        # On by default since Python 3.13. It refuses a CA without keyUsage. `openssl req -x509` makes such CAs, and
+        # Docker and containerd accept them.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        if not context.get_ca_certs():  # a device without a store of its own
+        if not context.get_ca_certs():  # the device has no CA store
             import certifi
 
             context.load_verify_locations(cafile=certifi.where())

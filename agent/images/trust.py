@@ -30,7 +30,7 @@ VERIFIED = Counter(
 
 _FETCHED_MAX: Final = 64
 _BUNDLE: Final = "application/vnd.dev.sigstore.bundle"
-_PAYLOAD_BYTES_MAX: Final = 2**20  # of a response; the limit for its descriptor's size is lower
+_PAYLOAD_BYTES_MAX: Final = 2**20  # limits a response; the limit on a descriptor's declared size is lower
 
 
 class SignatureStore(Protocol):
@@ -47,7 +47,7 @@ class SignatureVerifier:
     def __init__(self, kept: SignatureStore, registry: Registry) -> None:
         self._kept = kept
         self._registry = registry
-        self._fetched: dict[str, Sequence[Signed]] = {}  # by digest, until the image is here; bounded
+        self._fetched: dict[str, Sequence[Signed]] = {}  # by digest, until the image is pulled; bounded
 
     async def verify(
         self,
@@ -75,7 +75,7 @@ class SignatureVerifier:
                 refusal = None
             if refusal is None:
                 good = [each for each in known if _counts(each, demands)]
-                # keep those that another workload's policy needed meanwhile
+                # keep the signatures that another workload's policy needed meanwhile
                 others = await self._kept.signatures(digest)
                 await self._kept.keep(digest, list(dict.fromkeys((*good, *others))))
         if refusal is not None:
@@ -86,7 +86,7 @@ class SignatureVerifier:
     async def _fetch(
         self, reference: Reference, digest: str, demands: Sequence[SignatureDemand], kept: tuple[Signed, ...]
     ) -> tuple[Signed, ...]:
-        """Fetches signatures that, with the cached ones, meet all demands. A mirror with too few is skipped."""
+        """Fetches signatures until, with the cached ones, all demands are met. Skips a mirror that has too few."""
 
         async def ask(host: Host) -> tuple[Signed, ...]:
             try:
@@ -130,7 +130,7 @@ class SignatureVerifier:
         return found
 
     async def _has_bundle(self, host: Host, reference: Reference, digest: str) -> bool:
-        """Whether it is signed in cosign 3's default format, which does not cover the image's name. Used only to
+        """Whether the image is signed in cosign 3's default format, which does not cover the image's name. Used only to
         improve the error message."""
         for what in (f"referrers/{digest}", f"manifests/{digest.replace(':', '-')}"):
             try:
@@ -144,7 +144,7 @@ class SignatureVerifier:
 
 
 def _counts(signed: Signed, demands: Sequence[SignatureDemand]) -> bool:
-    """Whether it is by a demanded key. Other signatures are not cached."""
+    """Whether the signature is by a demanded key. Other signatures are not cached."""
     return any(is_by(key, signed.payload, signed.signature) for demand in demands for key in demand.keys)
 
 

@@ -2,7 +2,7 @@
 
 A log is a plain file that the runtime appends to. When it exceeds its limit, `watcher` copies it to `<log>.1` and
 truncates it in place, because containerd's `file://` logger keeps writing to the file that it opened. The log has no
-timestamps. A sidecar `<log>.idx` of (size, time) pairs, written when the log grows, gives the latest time at which each
+timestamps. A sidecar `<log>.idx` gets a (size, time) pair when the log grows. It gives the latest time at which each
 line can have been written. `since` and `timestamps` are therefore accurate to about 0.1 s while the agent runs. Lines
 written while it is down get the log's last modification time.
 
@@ -111,7 +111,7 @@ def tail_offset(file: int, *, end: int, lines: int) -> int:
 
 
 def count_lines(file: int, *, end: int) -> int:
-    """How many lines the first `end` bytes hold, a last one without newline included."""
+    """The number of lines in the first `end` bytes, including a last line without a newline."""
     count, position, last = 0, 0, b"\n"
     while position < end and (block := os.pread(file, min(READ_BYTES, end - position), position)):
         count += block.count(b"\n")
@@ -121,7 +121,7 @@ def count_lines(file: int, *, end: int) -> int:
 
 
 def line_start(file: int, offset: int, *, end: int) -> int:
-    """The first beginning of a line at or after `offset`."""
+    """The offset of the first line that starts at or after `offset`."""
     if offset <= 0 or os.pread(file, 1, offset - 1) == b"\n":
         return max(0, min(offset, end))
     while offset < end and (block := os.pread(file, min(READ_BYTES, end - offset), offset)):

@@ -28,7 +28,7 @@ class _Segment:
     position: int
     end: int
     index: files.LogIndex
-    base: int = 0  # bytes of the log before this file's first
+    base: int = 0  # the offset of this file's first byte in the whole log
 
     def close(self) -> None:
         os.close(self.file)
@@ -53,7 +53,7 @@ class LogReader:
     from_position: int = 0
 
     def __post_init__(self) -> None:
-        self.position = 0  # after the last byte returned, counted from 1; 0: there is no log yet
+        self.position = 0  # the position after the last byte returned, counted from 1; 0: there is no log yet
         self.missed_bytes = 0  # bytes after `from_position` that are no longer retained
         self._segments: list[_Segment] = []  # rotated files first, the current log last
         self._log: WatchedLog | None = None

@@ -29,7 +29,7 @@ class LogRecorder:
         containers = (*assignment.spec.containers, *assignment.spec.init_containers)  # the first is the default
         try:
             paths = {c.name: self._runtime.log_path(replica_id, c.name) for c in containers}
-        except CloudlessError:  # it is gone already
+        except CloudlessError:  # the sandbox is already gone
             return
         await asyncio.to_thread(
             self.kept.keep,

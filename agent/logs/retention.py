@@ -85,7 +85,7 @@ class RetainedLogs:
         return self._folder / replica_id / f"{container}.log"
 
     def prune(self, *, now_ms: int) -> None:
-        """Scans all logs, and deletes the expired ones and the oldest of those beyond the size limit."""
+        """Scans all logs. Deletes expired logs, then the oldest logs until the rest fit the size limit."""
         try:
             names = os.listdir(self._folder)
         except OSError:
@@ -128,7 +128,7 @@ def _files(path: Path) -> Sequence[Path]:
 
 
 def _size(folder: Path) -> int:
-    """Its approximate disk usage."""
+    """The approximate disk usage."""
     try:
         with os.scandir(folder) as found:
             sizes = [entry.stat(follow_symlinks=False).st_size for entry in found]

@@ -16,13 +16,13 @@ from typing import Final
 from cloudless.errors import FailedPrecondition
 
 _ENTRY: Final = struct.Struct("<qq")
-_ENTRIES_MAX: Final = 10_000  # read from one file; a container with more restarts has long since rotated its log
+_ENTRIES_MAX: Final = 10_000  # the most entries read from one file; more restarts would have rotated the log
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
     attempt: int
-    offset: int  # in the file that it began in
+    offset: int  # within the file in which the run began
 
 
 def runs_of(log: Path) -> Path:

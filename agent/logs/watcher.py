@@ -39,12 +39,12 @@ class WatchedLog:
     """The state of one log. Readers may keep it after the log is no longer watched."""
 
     path: Path
-    size: int = 0  # of the last index entry
+    size: int = 0  # the log's size at the last index entry
     index_bytes: int = 0  # the index's size, which can outgrow a log that is written a few bytes at a time
-    inode: int = 0  # of the file that inotify watches
+    inode: int = 0  # the inode of the file that inotify watches
     watch: int = -1
     rotations: int = 0  # since watching began
-    changed: asyncio.Event = field(default_factory=asyncio.Event)  # of the next change; replaced when set
+    changed: asyncio.Event = field(default_factory=asyncio.Event)  # set at the next change, then replaced
 
     def notify(self) -> None:
         changed, self.changed = self.changed, asyncio.Event()
@@ -63,7 +63,7 @@ class LogWatcher:
         self.rotating = asyncio.Lock()  # held during a rotation, and by readers while they compare offsets
 
     def watch(self, paths: Iterable[Path]) -> None:
-        """Watches exactly these from now on; a file need not exist yet."""
+        """Watches exactly these logs from now on; a file need not exist yet."""
         wanted = set(paths)
         for path in [p for p in self._watched if p not in wanted]:
             gone = self._watched.pop(path)
@@ -120,7 +120,7 @@ class LogWatcher:
         if self._inotify is None:
             return list(self._watched.values())
         overflow, watches, ended = self._inotify.drain()
-        for watch in ended:  # the file was removed; another may take its place
+        for watch in ended:  # the file was removed; a new file may replace it
             if (held := self._by_watch.pop(watch, None)) is not None:
                 held.watch = -1
         due = {id(h): h for h in (self._by_watch.get(w) for w in watches) if h is not None}
@@ -176,8 +176,8 @@ def _last_size(index: Path) -> int:
 
 
 def _rotate(held: WatchedLog) -> None:
-    """In a thread: copies the log aside and truncates it. On a full disk the log is still truncated, and that is
-    reported: its writer must not stop the node."""
+    """In a thread: copies the log aside and truncates it. On a full disk the log is still truncated, so that its writer
+    cannot stop the node. The loss is reported."""
     path, target = held.path, rotated(held.path)
     temporary = path.with_name(path.name + ".rotating")
     try:
@@ -213,7 +213,7 @@ def _rotate(held: WatchedLog) -> None:
 
 
 class _Inotify:
-    """The three system calls, by ctypes: the standard library has no binding."""
+    """Wraps the three inotify system calls with ctypes, because the standard library has no binding."""
 
     def __init__(self, libc: ctypes.CDLL, file: int) -> None:
         self._libc = libc

@@ -1,9 +1,9 @@
 """Enforces the owner's terms on the node, with or without a coordinator.
 
 While the terms allow nothing to run, the supervisor stops replicas gracefully and starts none. They resume afterwards,
-unless a coordinator has moved them. A replica is rejected permanently if the owner does not allow its namespace, or
-the privileged access, host paths or devices that it needs, or if it no longer fits in the owner's share. The
-coordinator then places a replacement elsewhere.
+unless a coordinator has moved them. A replica is rejected permanently if the owner does not allow its namespace,
+privileged access, host paths or devices. It is also rejected if it no longer fits in the owner's share. The coordinator
+then places a replacement elsewhere.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ _HEADER: Final = "# What the owner of this device allows; written by `cloudless-
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Pause:
-    until_ms: int | None  # wall clock; None: until it is resumed
+    until_ms: int | None  # wall clock; None: until the owner resumes the device
 
     def holds(self, now_ms: int) -> bool:
         return self.until_ms is None or now_ms < self.until_ms
@@ -135,7 +135,7 @@ def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, Any]) ->
 
 
 def _plain(value: Any) -> Any:
-    """Unquotes a number or boolean for readability, if it is then written with the same text."""
+    """Unquotes a number or boolean for readability, if its text stays the same."""
     with contextlib.suppress(ValueError, TypeError, RecursionError):
         parsed = json.loads(value)
         if isinstance(parsed, bool | int | float) and _to_yaml([parsed]) == f"- {value}\n":

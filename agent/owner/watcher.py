@@ -69,7 +69,7 @@ class OwnerWatch:
 
     @property
     def limits(self) -> OwnerConfig:
-        """The current terms that affect the device description: its capacity, and what it may be used for."""
+        """The current terms that affect the device description: its capacity, and its allowed uses."""
         if self.terms is None:
             return self._config.owner
         terms = self.terms

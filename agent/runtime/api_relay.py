@@ -1,7 +1,7 @@
 """Relays a replica's connections from its loopback interface to a coordinator's API.
 
-The agent can reach a coordinator even where the replica cannot: one that listens on the node's loopback interface, or
-one outside the replica's egress rules. TLS is end to end, so the relay adds no identity of its own.
+The agent can reach a coordinator even where the replica cannot: on the node's loopback interface, or outside the
+replica's egress rules. TLS is end to end, so the relay adds no identity of its own.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class ApiRelay:
         self._connections = TaskSet()
 
     async def listen(self, network_namespace: Path | None, port: int) -> int:
-        """Returns the port, which is a free one if `port` is 0. Raises OSError."""
+        """Returns the port; `port` 0 selects a free port. Raises OSError."""
         if network_namespace is None:
             listener = _bound(port)
         else:

@@ -1,7 +1,7 @@
 """Gives the containers of a replica that names a bucket its endpoint and access key.
 
-They become the first two sources of the container's `envFrom`, so explicit variables win, and the runtime keeps the key
-as it keeps any secret. This happens after the assignment was journaled.
+Both become the first sources of the container's `envFrom`, so explicit variables win. The runtime stores the key like
+any secret. The sources are added after the assignment was journaled.
 """
 
 from __future__ import annotations
@@ -45,5 +45,5 @@ async def with_endpoint(sandbox: Sandbox, endpoint: Endpoint, *, own_network: bo
 
 
 def key_variables(access_key_id: str, secret: str) -> Mapping[str, bytes]:
-    """What `ReadSecret` returns for `SOURCE`."""
+    """The result of `ReadSecret` for `SOURCE`."""
     return {"AWS_ACCESS_KEY_ID": access_key_id.encode(), "AWS_SECRET_ACCESS_KEY": secret.encode()}

@@ -37,9 +37,9 @@ class _Definition:
 
 
 def secret_values(namespace: str, container: Container, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:
-    """The values that the container takes from secrets, by a relative path under which to store them for `resolve`.
-    `data` has each secret of its environment; a missing optional one is empty. Raises FailedPrecondition
-    (SecretKeyMissing), and as `variables.check_secrets` does."""
+    """The values that the container takes from secrets, keyed by a relative storage path for `resolve`. `data` has each
+    secret of its environment; a missing optional secret is empty. Raises FailedPrecondition (SecretKeyMissing), and the
+    errors of `variables.check_secrets`."""
     stored, final = {}, {}
     for index, source in enumerate(container.env_from):
         for key, value in data[source.secret_ref.name].items() if source.secret_ref is not None else ():
@@ -55,7 +55,7 @@ def secret_values(namespace: str, container: Container, data: Mapping[str, Mappi
         )
         for value in found.values():
             stored[_slot(container, index)] = final[variable.name] = value
-    variables.check_secrets(final)  # before the replica keeps them, so that it starts once the secret is corrected
+    variables.check_secrets(final)  # before they are stored, so that correcting the secret lets the replica start
     return stored
 
 
@@ -107,8 +107,8 @@ def resolve(
 
 
 def _slot(container: Container, index: int) -> str:
-    """The storage key of a variable: its name if that is a unique file name, as replicas started by an earlier agent
-    use those."""
+    """The storage key of a variable. A name that is a unique file name is its own key, for compatibility with replicas
+    that an earlier agent started."""
     name = container.env[index].name
     return name if is_key(name) and container.substitution is not Substitution.KUBERNETES else f"=env/{index}"
 
@@ -116,7 +116,7 @@ def _slot(container: Container, index: int) -> str:
 def _definitions(
     sandbox: Sandbox, container: Container, facts: ReplicaFacts, secrets: Mapping[str, bytes]
 ) -> Iterator[_Definition]:
-    """In the order in which they override each other."""
+    """The variable definitions, in order; later definitions override earlier ones."""
     texts = {slot: value.decode(errors="surrogateescape") for slot, value in sorted(secrets.items())}
     verbatim = frozenset(sandbox.spec.step.verbatim if sandbox.spec.step else ())  # values of a workflow's run
     for index, source in enumerate(container.env_from):

@@ -15,7 +15,7 @@ NOT_ALLOWED: Final = "HostAccessDenied"
 
 
 class HostAccess:
-    """Blocks: call it in a thread. `terms` gives the owner's terms now; until it is set, nothing is allowed.
+    """Blocks: call it in a thread. `terms` returns the owner's current terms; until it is set, nothing is allowed.
     `protected` are the agent's own files and directories, which no entry can allow."""
 
     def __init__(self, protected: Iterable[Path] = ()) -> None:
@@ -54,7 +54,7 @@ class HostAccess:
 
 
 def _resolved(entries: tuple[str, ...]) -> list[str]:
-    """The entries with the owner's own links resolved, as that of /etc/localtime."""
+    """The entries with the owner's own links resolved, such as /etc/localtime."""
     found = []
     for entry in entries:
         path, _ = split_entry(entry)

@@ -1,6 +1,6 @@
-"""Allocates user ids for replicas that nothing else on the device uses.
+"""Allocates user ids to replicas. Nothing else on the device uses these ids.
 
-All are in the range that systemd reserves for containers, above those that useradd(8) writes to /etc/subuid. Each
+All are in the range that systemd reserves for containers, above the ids that useradd(8) writes to /etc/subuid. Each
 runtime has its own range, so the runtimes need no coordination.
 """
 
@@ -18,7 +18,7 @@ _SINGLE: Final = 2**23  # the range size for a runtime with one id per replica
 CONTAINERS: Final = range(_FIRST, _FIRST + 12_000 * USERS_OF_A_NAMESPACE, USERS_OF_A_NAMESPACE)
 PROCESSES: Final = range(CONTAINERS.stop, CONTAINERS.stop + _SINGLE)
 MODULES: Final = range(PROCESSES.stop, PROCESSES.stop + _SINGLE)
-INGRESS: Final = MODULES.stop  # the ingress proxy
+INGRESS: Final = MODULES.stop  # the user id of the ingress proxy
 ALL: Final = range(_FIRST, INGRESS + 1)
 NOBODY: Final = 65534
 

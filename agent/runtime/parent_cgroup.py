@@ -28,8 +28,8 @@ class Bounds:
         return self.pids // 2 or PIDS_WITHOUT_PARENT
 
     def oom_score_adj(self, limit_bytes: int) -> int:
-        """The kernel kills the process with the highest sum of this and its share of memory, in thousandths.
-        Subtracting the share of its limit ranks a container that has one below every container that has none."""
+        """The kernel kills the process with the highest sum of this value and its share of memory, in thousandths.
+        Subtracting the limit's share ranks every limited container below every unlimited container."""
         share = -(-1000 * limit_bytes // self.memory_bytes) if self.memory_bytes else 0
         return max(_OOM_SCORE_ADJ_MIN, OOM_SCORE_ADJ_MAX - share)
 

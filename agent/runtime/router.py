@@ -1,6 +1,6 @@
 """Combines several runtimes behind one protocol, and routes each replica by its source: image, module or process.
 
-The router asks the runtimes (`list`) which one holds a replica, so a restarted agent finds every replica. While a
+The router locates each replica by calling `list` on the runtimes, so a restarted agent finds every replica. While a
 runtime does not respond, `list` raises, because omitted replicas would be treated as gone. The error carries the other
 runtimes' results.
 """
@@ -37,15 +37,15 @@ from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.observe import redaction
 
-_OWN_RUNTIME = {Source.PROCESS: "process", Source.MODULE: "wasm"}  # images go to any other
+_OWN_RUNTIME = {Source.PROCESS: "process", Source.MODULE: "wasm"}  # images go to any other runtime
 _EVENTS_MAX = 1024
-_LIST_TIMEOUT_S = 25.0  # per runtime; below the caller's timeout for all of them
+_LIST_TIMEOUT_S = 25.0  # per runtime; below the caller's timeout for the whole listing
 _NO_IMAGE = ("BadManifest", "PlatformMissing")  # the errors from pulling a module as an image
 
 
 class RouterRuntime:
-    """`runtimes` by preference. One named `process` takes processes, one named `wasm` modules, the first other one
-    takes images. If a replica names several sources, the most isolated one that this device can run is used."""
+    """`runtimes` is in order of preference. Processes go to `process`, modules to `wasm`, and images to the first other
+    runtime. If a replica names several sources, the most isolated source that this device can run is used."""
 
     name = "router"
 
@@ -91,7 +91,7 @@ class RouterRuntime:
         return tuple(info for info, _ in described), tuple(features[name] for name in sorted(features))
 
     def runtime_name(self, spec: WorkloadSpec) -> str:
-        """The name of the runtime that runs this; empty when this node has none for it."""
+        """The name of the runtime that runs this spec; empty if this node has no suitable runtime."""
         try:
             return self._for(spec).name
         except CloudlessError:
@@ -318,7 +318,7 @@ async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:
             return await runtime.list()
     except CloudlessError as error:
         return error
-    except OSError as error:  # TimeoutError is one
+    except OSError as error:  # includes TimeoutError
         return Unavailable(f"cannot list the replicas of runtime {runtime.name}: {error or 'timed out'}")
 
 

@@ -24,7 +24,7 @@ async def read_all(
 ) -> dict[str, Mapping[str, bytes]]:
     """`references`: names, each with whether it is optional. A missing optional secret is empty."""
     data: dict[str, Mapping[str, bytes]] = {}
-    for name, optional in sorted(set(references)):  # a required reference comes before an optional one
+    for name, optional in sorted(set(references)):  # a required reference sorts before an optional one
         try:
             if name not in data:
                 data[name] = await read_secret(sandbox.namespace, name, sandbox.replica_id)

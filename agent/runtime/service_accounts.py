@@ -43,7 +43,7 @@ class TokenSource:
 class _Account:
     directory: Path
     relay: ApiRelay
-    network: int  # the inode of its network namespace; 0: the host's
+    network: int  # the inode of the replica's network namespace; 0: the host's
     address: str
     bundle: bytes = b""
     renewal: asyncio.Task[None] | None = None
@@ -148,7 +148,7 @@ def _inode(network_namespace: Path | None) -> int:
 
 
 def _earlier_port(directory: Path) -> int:
-    """The port that running programs were told; 0 if there is none."""
+    """The port that was given to running programs; 0 if there is none."""
     with contextlib.suppress(FileNotFoundError, ValueError):
         return int((directory / "address").read_text().rpartition(":")[2])
     return 0

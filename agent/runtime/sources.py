@@ -1,4 +1,4 @@
-"""Selects the values that a container takes from config maps and secrets, and reports those that are missing.
+"""Selects the values that a container takes from config maps and secrets, and reports missing sources.
 
 A missing source is a FailedPrecondition that names it, so the container waits and starts when the source appears.
 """
@@ -27,7 +27,7 @@ def facts_of(sandbox: Sandbox, node: NodeFacts, *, address: str) -> ReplicaFacts
 
 
 def mounted_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
-    """Without duplicates. Raises InvalidArgument (UnknownVolume)."""
+    """The volumes that the container mounts, without duplicates. Raises InvalidArgument (UnknownVolume)."""
     volumes = {volume.name: volume for volume in sandbox.spec.volumes}
     for mount in container.volume_mounts:
         if mount.name not in volumes:
@@ -36,7 +36,7 @@ def mounted_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
 
 
 def file_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
-    """The file volumes that the container mounts, and those that are copied into its persistent volumes."""
+    """The file volumes that the container mounts, or that are copied into its persistent volumes."""
     mounted = mounted_volumes(sandbox, container)
     names = {each.name for each in mounted} | {each.persistent.copy_from for each in mounted if each.persistent}
     return [volume for volume in sandbox.spec.volumes if volume.name in names and is_file_volume(volume)]
@@ -64,7 +64,7 @@ def config_map_text(sandbox: Sandbox, reference: EnvReference) -> Mapping[str, s
 
 
 def config_map_value(sandbox: Sandbox, reference: ConfigMapKeyReference) -> str | None:
-    """None: it is optional, and missing."""
+    """None: the value is optional and missing."""
     data = _config_map(sandbox, reference.name, optional=reference.optional).data
     source = f"config map {sandbox.namespace}/{reference.name}"
     found = selected(data, [reference.key], optional=reference.optional, source=source, reason="ConfigMapKeyMissing")
@@ -72,14 +72,14 @@ def config_map_value(sandbox: Sandbox, reference: ConfigMapKeyReference) -> str 
 
 
 def config_map_files(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, bytes]:
-    """By key: the values that the volume shows."""
+    """The values that the volume exposes, by key."""
     binary = _config_map(sandbox, source.name, optional=source.optional).binary_data
     values = _config_map_keys(sandbox, source)
     return {key: base64.b64decode(text) if key in binary else text.encode() for key, text in values.items()}
 
 
 def selected(data: Mapping[str, V], keys: Iterable[str], *, optional: bool, source: str, reason: str) -> dict[str, V]:
-    """The values of these keys. Raises FailedPrecondition with `reason` for a missing one, unless it is optional."""
+    """The values of these keys. Raises FailedPrecondition with `reason` for a missing required key."""
     found = {}
     for key in keys:
         if key in data:

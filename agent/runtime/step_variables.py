@@ -21,7 +21,7 @@ from cloudless.host.files import write_atomic
 from cloudless.workflow import step_jobs
 
 MOUNT_PATH: Final = "/run/cloudless/step"  # in a container
-# Directly in the step's directory, which the program cannot replace, unlike a directory below it.
+# Stored directly in the step's directory, because the program could replace a subdirectory.
 INPUT: Final = "cloudless-input.json"
 OUTPUT: Final = "cloudless-output.json"
 FILES: Final = "cloudless-files"
@@ -45,7 +45,7 @@ def with_source(sandbox: Sandbox, container: Container, *, mounted: bool) -> Con
 
 
 def with_volume(sandbox: Sandbox, *, mounted: bool) -> Sandbox:
-    """The volume is limited like the largest writable layer, unless a container has no limit."""
+    """The volume gets the largest limit of the writable layers, or no limit if any container has none."""
     if sandbox.spec.step is None or not mounted:
         return sandbox
     limits = [each.resources.limits.storage_bytes for each in all_containers(sandbox.spec)]

@@ -19,8 +19,8 @@ NO_PROXY: Final[Mapping[str, str]] = {HTTP_PROXY: "", SOCKS_PROXY: ""}
 _REFERENCE: Final = re.compile(r"\$\(([A-Za-z_][A-Za-z0-9_]*)\)")
 _KUBERNETES: Final = re.compile(r"\$\$|\$\(([^)]*)\)")
 
-VARIABLE_BYTES_MAX: Final = 128 * 2**10  # of `NAME=value` and its terminator: MAX_ARG_STRLEN in execve(2)
-ENVIRONMENT_BYTES_MAX: Final = 2**20  # half of what execve(2) takes with the usual stack limit, arguments included
+VARIABLE_BYTES_MAX: Final = 128 * 2**10  # includes `NAME=value` and its terminator: MAX_ARG_STRLEN in execve(2)
+ENVIRONMENT_BYTES_MAX: Final = 2**20  # half of execve(2)'s limit with the usual stack size, arguments included
 BAD_ENVIRONMENT: Final = "BadEnvironment"
 ENVIRONMENT_TOO_LARGE: Final = "EnvironmentTooLarge"
 REFUSALS: Final = frozenset({BAD_ENVIRONMENT, ENVIRONMENT_TOO_LARGE})
@@ -46,20 +46,20 @@ def apart(
 
 
 def values(variables: Iterable[EnvVar], known: Mapping[str, str]) -> dict[str, str]:
-    """By name. References to what is not `known` stay as they are. Raises InvalidArgument (EnvironmentTooLarge) before
-    it builds a value that exceeds a limit."""
+    """The expanded values, by name. References to names not in `known` are unchanged. Raises InvalidArgument
+    (EnvironmentTooLarge) before it builds a value that exceeds a limit."""
     return _expand(variables, known, beside={})
 
 
 def values_of(container: Container, known: Mapping[str, str]) -> dict[str, str]:
-    """As `values`, unless the container's are final, as they are after `environment.resolve`."""
+    """As `values`, but skips expansion if the container's values are final, as after `environment.resolve`."""
     return values(container.env, {} if container.substitution is Substitution.NONE else known)
 
 
 def expand(text: str, known: Mapping[str, str], *, what: str) -> tuple[str, set[str]]:
     """The text as Kubernetes expands it, and the names that it refers to. `$$` is `$`, a reference to an unknown name
     stays, and values are not expanded again. Raises InvalidArgument (EnvironmentTooLarge), which names `what`."""
-    end = text.rfind(")") + 1  # no reference begins after it, and searching for one there would take quadratic time
+    end = text.rfind(")") + 1  # no reference begins after this; searching there would take quadratic time
     pieces, names, at = [], set(), 0
     for found in _KUBERNETES.finditer(text, 0, end):
         pieces += [text[at : found.start()], "$" if found[1] is None else known.get(found[1], found[0])]
@@ -74,8 +74,8 @@ def expand(text: str, known: Mapping[str, str], *, what: str) -> tuple[str, set[
 
 
 def probe_command(container: Container, command: Sequence[str]) -> Sequence[str]:
-    """Kubernetes expands an exec probe from the values as written, in which a variable with a source is empty. Raises
-    as `expand` does."""
+    """Kubernetes expands an exec probe from the values as written; a variable with a source counts as empty. Raises as
+    `expand` does."""
     if container.substitution is not Substitution.KUBERNETES:
         return command
     written = {variable.name: variable.value for variable in container.env}
@@ -83,7 +83,7 @@ def probe_command(container: Container, command: Sequence[str]) -> Sequence[str]
 
 
 def expand_arguments(words: Sequence[str], known: Mapping[str, str], *, what: str) -> tuple[list[str], list[set[str]]]:
-    """`expand` for each word, within the limit for all of them."""
+    """Applies `expand` to each word, within one limit for all words."""
     expanded, names, total = [], [], 0
     for word in words:
         text, used = expand(word, known, what=f"a word of {what}")
@@ -108,7 +108,7 @@ def check_secrets(secrets: Mapping[str, bytes]) -> None:
     for name, value in secrets.items():
         fault = "contains a zero byte" if b"\0" in value else "" if _is_utf8(value) else "is not valid UTF-8"
         if fault:
-            # The remedy is in the message: a replica's status shows nothing else.
+            # The remedy is in the message, because a replica's status shows only the message.
             what = f"the secret of environment variable {name} {fault}; {_USE_A_FILE}"
             raise InvalidArgument(what, reason=BAD_ENVIRONMENT)
         total_bytes = _counted(name, len(value), total_bytes=total_bytes)

@@ -1,4 +1,4 @@
-"""Calls the connected coordinator, beside the session's stream."""
+"""Makes calls to the connected coordinator, outside the session's stream."""
 
 from __future__ import annotations
 

@@ -2,9 +2,9 @@
 
 `Session.run` dials, sends Hello, and runs a `Link` until it breaks. It then tries another coordinator immediately. Each
 agent uses its own order, so the agents of a failed coordinator spread over the others. After all were tried, it backs
-off with jitter. A second link opens alongside the first after a certificate renewal, or to another coordinator when the
-current one is suspect (silent, or without a leader). The first link closes only after the second receives Welcome.
-While no coordinator responds, the supervisor continues from its journal.
+off with jitter. A second link opens after a certificate renewal, or when the current coordinator is suspect (silent, or
+without a leader). The first link closes only after the second receives Welcome. While no coordinator responds, the
+supervisor continues from its journal.
 
 The code depends only on `MessageStream`, the Clock and injected randomness, so the simulator runs it unchanged.
 """
@@ -36,13 +36,13 @@ CONNECT_TIMEOUT_S_FIRST: Final = 2.5
 GOODBYE_TIMEOUT_S: Final = 2.0
 RETRY_DELAY_S_MIN: Final = 0.25
 RETRY_DELAY_S_MAX: Final = 10.0  # a restarted coordinator waits this long, plus the connect timeout
-LEADERLESS_DELAY_S_MAX: Final = 60.0  # a session exists meanwhile, and there may be no leader for a long time
+LEADERLESS_DELAY_S_MAX: Final = 60.0  # longer, as a session exists meanwhile and a leader may take long to appear
 # A link that lasts this long resets the backoff.
 _LASTED_S: Final = 30.0
-# lower, as coordinators may fail one after another, which should not grow the backoff
+# Lower with several coordinators, because they may fail in turn, and that should not increase the backoff.
 _LASTED_S_OF_SEVERAL: Final = 5.0
-# Long backoff when another live agent with this identity holds or takes the session. Otherwise the two would compete
-# for it indefinitely; a user must decide which one stays.
+# These reasons mean that another live agent with this identity has the session. They cause a long backoff, so that the
+# two do not compete indefinitely. A user must decide which agent stays.
 CONTESTED: Final = ("SessionReplaced", "IdentityInUse")
 CONTESTED_DELAY_S_MIN: Final = 60.0
 CONTESTED_DELAY_S_MAX: Final = 30 * 60.0
@@ -75,8 +75,8 @@ class Session:
         self._wake = asyncio.Event()  # the live link ended, or a rotation is wanted
         self._rotate = False
         self._round: list[str] = []  # addresses that are still to be tried before the next pause
-        self._round_for = ("", "")  # the doubt and live address that the round was built for
-        self._last_address = ""  # of the link that broke last
+        self._round_for = ("", "")  # the suspicion and the live address when the round was built
+        self._last_address = ""  # the address of the link that broke last
         self._contested = 0  # consecutive times that another agent held or took the session
 
     @property
@@ -89,7 +89,7 @@ class Session:
         return self._live.link.stream if self._live is not None and self.connected else None
 
     def rotate(self) -> None:
-        """Asks for a new link (the credentials changed); the old one serves until the new one is welcomed."""
+        """Requests a new link because the credentials changed. The old link serves until the new link gets Welcome."""
         self._rotate = True
         self._wake.set()
 
@@ -117,7 +117,7 @@ class Session:
 
     async def run(self) -> None:
         """Keeps a link up until cancelled."""
-        failures, failures_beside = 0, 0  # consecutive failures without a link, and while one is open
+        failures, failures_beside = 0, 0  # consecutive failures without a link, and with an open link
         try:
             while True:
                 if self.connected and not self._rotate and not self._suspicion():
@@ -133,7 +133,7 @@ class Session:
             metrics.SESSION_CONNECTED.set(0)
 
     async def _reconnect(self, failures: int, failures_beside: int) -> tuple[int, int]:
-        """Tries to open a new link. Returns the consecutive failures without a link, and while one is open.
+        """Tries to open a new link. Returns the consecutive failures without a link, and with an open link.
 
         Separate from `run`, whose local variables live as long as the new link and would keep the old link's connection
         open. gRPC also copies each task's variables whenever a channel is closed.
@@ -240,7 +240,7 @@ class Session:
                 cause=str(error) or "timed out",
                 attempt=failures + 1,
             )
-            # With a link open this is no identity conflict: that link holds the identity.
+            # An open link already holds this identity, so this is no identity conflict.
             if isinstance(error, CloudlessError) and error.reason in CONTESTED and not self.connected:
                 await self._yield_to_other(address, error)
             return None
@@ -258,7 +258,7 @@ class Session:
         return live.link.suspicion if any(address != live.address for address in self.addresses()) else ""
 
     def _next_address(self, addresses: Sequence[str], suspicion: str) -> str:
-        """The next address of this round. A new round shuffles all addresses and puts the one that failed last at the
+        """The next address of this round. A new round shuffles all addresses and puts the last failed address at the
         end. The current coordinator comes first for a certificate rotation, and is omitted if it is suspect."""
         live = self._live if self.connected else None
         wanted = (suspicion, live.address if live is not None else "")

@@ -1,7 +1,7 @@
 """Sends a stream's heartbeats, and tracks the coordinator's health from its responses.
 
 Each heartbeat carries the node's usage and the last round-trip time. A coordinator that stays silent for long is
-considered down. Before that, or when it knows no leader, it is suspect, and the session looks for another one.
+considered down. A shorter silence or a missing leader makes it suspect, and the session tries another.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _INTERVAL_MS_DEFAULT: Final = 1_000
 # heavy loss; a coordinator that exits is detected immediately, as the connection closes.
 _SILENT_HEARTBEATS: Final = 10
 _SILENCE_S_MIN: Final = 10.0
-# Fewer than a coordinator may miss before it declares the node lost, so that the agent switches in time.
+# Lower than the missed heartbeats after which a node is declared lost, so that the agent switches in time.
 _SUSPECT_HEARTBEATS: Final = 3
 _SUSPECT_S_MIN: Final = 1.0
 # Longer than an election takes.
@@ -45,7 +45,7 @@ class Heartbeats:
         self._interval_s = _INTERVAL_MS_DEFAULT / 1000  # as configured on the coordinator
         self._asked_s = 0.0  # the longer interval that the coordinator currently requests, if any
         self._stretch_s = 0.0  # the next heartbeat's extra delay beyond `_interval_s`
-        self._hurry = asyncio.Event()  # a shorter interval was asked for
+        self._hurry = asyncio.Event()  # set when the coordinator requests a shorter interval
         self._heard_s = 0.0
         self._beats_sent: dict[int, float] = {}
         self._rtt_us = 0
@@ -98,7 +98,7 @@ class Heartbeats:
             self._beats_sent[sequence] = _now_s()
             if len(self._beats_sent) > 64:
                 del self._beats_sent[min(self._beats_sent)]
-            # A stalled transport must not hold back the check above.
+            # A stalled transport must not delay the silence check above.
             try:
                 async with asyncio.timeout(silence_s):
                     await send(pb.ConnectRequest(heartbeat=beat))

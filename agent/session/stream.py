@@ -1,7 +1,7 @@
 """Runs one stream to a coordinator, from Hello until it closes.
 
-Several tasks run concurrently: heartbeats, status reports (a full one after Welcome, then changes, one at a time and
-retried until acknowledged), other updates, and receiving. Only one message is sent at a time.
+Several tasks run concurrently: heartbeats, status reports, other updates, and receiving. Reports (full after Welcome,
+then changes) are sequential and retried until acknowledged. Only one message is sent at a time.
 """
 
 from __future__ import annotations
@@ -120,8 +120,8 @@ class Link:
         self._assignments: asyncio.Queue[pb.ConnectResponse] = asyncio.Queue(maxsize=16)
         self._identity = object()  # outlives this link in `CataloguePosition`, without keeping its connection open
         self._catalogue: list[pb.Catalogue] = []  # buffered until the last part arrives
-        self._routes: list[IngressTable] = []  # likewise
-        self._certificates: tuple[bytes, ...] = ()  # of the coordinator that signs on this stream
+        self._routes: list[IngressTable] = []  # also buffered until the last part arrives
+        self._certificates: tuple[bytes, ...] = ()  # the certificates of the coordinator that signs on this stream
         self._config_maps = ReceivedConfigMaps()
         self._sets = ReceivedSets()
 
@@ -280,8 +280,8 @@ class Link:
             await self._send(pb.ConnectRequest(node_ports=report))
 
     async def _report_device(self) -> None:
-        """Sends each change of the device description, starting with any since Hello: a link is not notified of changes
-        until it becomes the current one."""
+        """Sends each change of the device description, including any since Hello. A link is not notified of changes
+        until it is the current link."""
         if to_proto(self._services.device(), types_pb2.DeviceInfo) != self._hello_device:
             self._device_changed.set()
         while True:

@@ -27,7 +27,7 @@ In = TypeVar("In")
 _CLOSE_TIMEOUT_S = 2.0
 _RENEWAL_TIMEOUT_S = 15.0
 _SECRET_DATA_TIMEOUT_S = 20.0  # 1 MiB over a slow link
-_SECRETS_TIMEOUT_S = 4.0  # below the registry timeout of a start from a cached image
+_SECRETS_TIMEOUT_S = 4.0  # below the registry timeout that applies to a start from a cached image
 
 
 class Connection:
@@ -83,7 +83,7 @@ class Connection:
 
     async def replica_token(self, replica_id: str) -> tuple[str, int]:
         """A service account token and its lifetime in ms. Raises NotFound (ServiceAccountMissing), PermissionDenied."""
-        from cloudless.api.v1 import auth_pb2, auth_pb2_grpc  # most nodes never need them
+        from cloudless.api.v1 import auth_pb2, auth_pb2_grpc  # most nodes never need these modules
 
         stub = auth_pb2_grpc.ReplicaTokenServiceStub(self._channel)  # type: ignore[no-untyped-call]
         answer = await self._ask(stub.IssueReplicaToken, auth_pb2.IssueReplicaTokenRequest(replica_id=replica_id))
@@ -105,7 +105,7 @@ class Connection:
 
     async def bucket_secret(self, access_key_id: str) -> str:
         """Raises NotFound (NoSuchBucket, InvalidAccessKeyId)."""
-        from cloudless.api.v1 import s3_gateway_pb2, s3_gateway_pb2_grpc  # most nodes never need them
+        from cloudless.api.v1 import s3_gateway_pb2, s3_gateway_pb2_grpc  # most nodes never need these modules
 
         stub = s3_gateway_pb2_grpc.S3GatewayServiceStub(self._channel)  # type: ignore[no-untyped-call]
         request = s3_gateway_pb2.ResolveAccessKeyRequest(access_key_id=access_key_id)
@@ -202,7 +202,7 @@ class GrpcStream(Generic[Out, In]):
         return self.connection.explain(status)
 
     async def close(self) -> None:
-        """Half-closes, waits briefly for the peer to read what was sent, then cancels the call."""
+        """Half-closes, waits briefly for the peer to read the sent data, then cancels the call."""
         if self._closed:
             return
         self._closed = True

@@ -13,8 +13,8 @@ class ReceivedSets:
         self._last = b""
 
     def complete(self, message: pb.SignedAssignments) -> None:
-        """Replaces the patch, if there is one, with the whole set, which is then verified and journalled like any
-        other. Raises Unavailable (BadAssignmentPatch): the next session begins with a whole set."""
+        """Replaces the patch, if there is one, with the whole set, which is then verified and journaled as usual.
+        Raises Unavailable (BadAssignmentPatch); the next session begins with a whole set."""
         if message.patch:
             last, end = self._last, 0
             parts: list[bytes] = []

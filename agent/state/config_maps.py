@@ -1,4 +1,4 @@
-"""Puts the contents of config maps, which arrive beside a signed set, back into its assignments."""
+"""Restores the contents of config maps to a signed set's assignments. The contents arrive separately from the set."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cloudless.errors import Unauthenticated
 
 
 class ReceivedConfigMaps:
-    """The contents that one stream has delivered: those of its last set, and the parts that came since."""
+    """The contents that one stream has delivered: its last set's contents, and the parts received since."""
 
     def __init__(self) -> None:
         self._contents: dict[bytes, bytearray] = {}
@@ -22,7 +22,7 @@ class ReceivedConfigMaps:
         self._contents.setdefault(part.sha256, bytearray()).extend(part.data)
 
     def complete(self, message: pb.SignedAssignments) -> None:
-        """Fills in the set's contents, so that it can be verified and journalled by itself."""
+        """Fills in the set's contents, so that it can be verified and journaled on its own."""
         self._contents = {each.sha256: self._contents.get(each.sha256, bytearray()) for each in message.config_maps}
         for each in message.config_maps:
             each.data = bytes(self._contents[each.sha256])

@@ -48,7 +48,7 @@ ASSIGNMENTS: Final = "assignments"
 LEASE: Final = "lease"
 CLOCK: Final = "clock"
 FACTS: Final = "facts"
-UNSIGNED: Final = "JournalUnsigned"  # written by or for an agent of an earlier version, so not an attack
+UNSIGNED: Final = "JournalUnsigned"  # the set was written by or for an older agent, so it is not an attack
 _MAGIC: Final = b"cloudless-journal"
 _VERSION: Final = 1
 _SIGNED: Final = 2  # the format version of signed files
@@ -183,9 +183,9 @@ class Journal:
         self._grants = grants
         self._facts: dict[str, tuple[ContainerFacts, ...]] = {}
         self._coordinators: tuple[str, ...] = ()
-        self.refused = ""  # why a file failed signature verification in `load`; empty: none did
+        self.refused = ""  # why a file failed signature verification in `load`; empty if no file failed
         self._unsaved: dict[str, Callable[[], bytes]] = {}  # by file: produces its latest, unwritten content
-        self._owing = asyncio.Event()  # `run` has something to write
+        self._owing = asyncio.Event()  # set when `run` has something to write
         self._writing = asyncio.Lock()
 
     def load(self) -> JournalContents:
@@ -244,15 +244,15 @@ class Journal:
     async def save_assignments(
         self, revision: int, assignments: Iterable[Assignment], granted: VerifiedAssignments | None = None
     ) -> None:
-        """Durable on return. `granted` is the same set as a coordinator signed it. Raises OSError: the old set
-        stays, until `run` has written this one."""
+        """Durable on return. `granted` is the same set as a coordinator signed it. Raises OSError; the old set then
+        stays until `run` has written the new set."""
         if granted is None:
             await self._write(ASSIGNMENTS, encode_assignments(revision, assignments))
         else:
             await self._write(ASSIGNMENTS, granted.message.SerializeToString(), version=_SIGNED)
 
     async def save_lease(self, renewal: Renewal) -> None:
-        """A renewal of the newest set. Durable on return, and so is that set. Raises OSError: the older lease stays."""
+        """Saves a renewal of the newest set. Both are durable on return. Raises OSError; the older lease then stays."""
         await self._settle(ASSIGNMENTS)
         await self._write(LEASE, renewal.message.SerializeToString(), version=_SIGNED)
 
@@ -310,7 +310,7 @@ class Journal:
         for name in tuple(self._unsaved):
             try:
                 await self._settle(name)
-            except OSError as error:  # another file may be smaller
+            except OSError as error:  # continue, as a smaller file may still fit
                 refused = error
         if refused is not None:
             raise refused
@@ -347,7 +347,7 @@ class Journal:
     async def _write_newest(self, name: str) -> None:
         async with self._writing:
             newest = self._unsaved.pop(name, None)
-            if newest is None:  # it was written meanwhile
+            if newest is None:  # the file was written meanwhile
                 return
             try:
                 await asyncio.to_thread(write_private, self._directory / name, newest())

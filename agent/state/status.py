@@ -27,7 +27,7 @@ class Observation:
 class _Entry:
     observation: Observation
     version: int
-    assigned: bool = True  # False: dropped once the coordinator has acknowledged that the replica is gone
+    assigned: bool = True  # False: the entry is dropped once the replica's removal is acknowledged
 
 
 class StatusReports:
@@ -78,7 +78,7 @@ class StatusReports:
         return tuple(entry.observation for _, entry in sorted(self._entries.items()))
 
     def since(self, version: int) -> tuple[Observation, ...]:
-        """What changed after this version, by replica id."""
+        """The changes after this version, by replica id."""
         return tuple(e.observation for _, e in sorted(self._entries.items()) if e.version > version)
 
     async def wait_beyond(self, version: int) -> None:

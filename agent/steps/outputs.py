@@ -21,9 +21,9 @@ from cloudless.workflow import step_jobs
 from cloudless.workflow.engine.values import json_values
 
 FILES_MAX: Final = 1000
-FILES_BYTES_MAX: Final = 64 * 2**30  # together; a sparse file can be far larger than the disk
+FILES_BYTES_MAX: Final = 64 * 2**30  # the limit for all files together; a sparse file can be far larger than the disk
 DEPTH_MAX: Final = 32
-LOG_BYTES_MAX: Final = 32 * 2**20  # of one container, in the bucket
+LOG_BYTES_MAX: Final = 32 * 2**20  # the limit of one container's log in the bucket
 _INVALID_FILES: Final = "InvalidFiles"
 _NO_FOLLOW: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
@@ -49,14 +49,14 @@ def _redacted(value: Any, redact: Callable[[str], str]) -> Any:
         return {redact(key): _redacted(each, redact) for key, each in value.items()}
     if isinstance(value, list):
         return [_redacted(each, redact) for each in value]
-    if type(value) in (int, float) and redact(str(value)) == REDACTED:  # only as a whole: digits coincide
+    if type(value) in (int, float) and redact(str(value)) == REDACTED:  # whole numbers only: digits match by chance
         return REDACTED
     return redact(value) if isinstance(value, str) else value
 
 
 def output_files(directory: Path) -> Iterator[tuple[str, BinaryIO]]:
-    """Each file below CLOUDLESS_FILES with its relative path, open until the next one is asked for. Raises
-    InvalidArgument (InvalidFiles)."""
+    """Yields each file below CLOUDLESS_FILES with its relative path. A file stays open until the next is requested.
+    Raises InvalidArgument (InvalidFiles)."""
     left, bytes_left = FILES_MAX, FILES_BYTES_MAX
 
     def walk(name: str, parent: int | None, path: tuple[str, ...]) -> Iterator[tuple[str, BinaryIO]]:

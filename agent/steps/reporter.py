@@ -34,7 +34,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 RETRY_S_MAX: Final = 10.0
-UPLOAD_TRIES: Final = 12  # about a minute and a half
+UPLOAD_TRIES: Final = 12  # the retries take about a minute and a half
 UPLOADS_MAX: Final = 2
 LOGS_S: Final = 60.0  # how long the removal of a replica waits for its logs
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
@@ -60,7 +60,7 @@ class StepReporter:
     gateway: Callable[[], Awaitable[str]]
 
     def __post_init__(self) -> None:
-        self._results: dict[str, asyncio.Task[None]] = {}  # by replica, until it is stopped
+        self._results: dict[str, asyncio.Task[None]] = {}  # by replica, until the replica is stopped
         self._file_uploads = asyncio.Semaphore(UPLOADS_MAX)
         self._log_uploads = asyncio.Semaphore(UPLOADS_MAX)
 
@@ -68,7 +68,7 @@ class StepReporter:
         return str((await self.call("GetStepInput", pb.GetStepInputRequest(replica_id=replica_id))).input)
 
     async def run(self, replicas: Replicas) -> None:
-        """Until cancelled."""
+        """Runs until cancelled."""
         version = 0
         async with asyncio.TaskGroup() as tasks:
             while True:
@@ -97,7 +97,7 @@ class StepReporter:
             result.problem, result.problem_message = error.reason, mask(error.message)
         except (CloudlessError, OSError) as error:
             result.problem, result.problem_message = "OutputNotStored", mask(str(error))
-        except Exception:  # one step's output must not crash the agent, which would repeat at each start
+        except Exception:  # one step's output must not crash the agent, as the crash would recur at each start
             log.exception("step.output_unreadable", replica=replica_id)
             result.problem, result.problem_message = "OutputNotStored", "the agent failed to read it; see its log"
         try:
@@ -128,7 +128,7 @@ class StepReporter:
         )
 
         async def once() -> None:
-            # All attempts use the same keys for their files. This raises if another attempt has superseded this one.
+            # All attempts use the same keys for their files. This raises if the attempt has been superseded.
             if directory is not None:
                 await _retried(lambda: self.input_of(replica_id))
             await uploads.upload(location, objects=objects, directory=directory)
@@ -136,11 +136,11 @@ class StepReporter:
         await _retried(once, tries=UPLOAD_TRIES)
 
     async def removing(self, assignment: Assignment) -> None:
-        """Call before the sandbox is removed. The coordinators delete a job when they have its result, so this is
-        not on the path to the next step. Logs that cannot be saved in time stay only on this node."""
+        """Call before the sandbox is removed. The coordinators delete a job when they have its result, so this does not
+        delay the next step. Logs that cannot be saved in time stay only on this node."""
         if (step := assignment.spec.step) is None:
             return
-        # A removal without `stopping` is that of an evicted replica on a full disk, which must not wait for long.
+        # A removal without `stopping` concerns an evicted replica on a full disk, and must not wait long.
         try:
             async with asyncio.timeout(LOGS_S if assignment.stopping else RETRY_S_MAX):
                 await self._save_logs(assignment, step)
@@ -157,7 +157,7 @@ class StepReporter:
 
         paths = {name: self.runtime.log_path(replica_id, name) for name in names}
         if not await asyncio.to_thread(lambda: any(map(Path.exists, paths.values()))):
-            return  # it never started, or an earlier removal has saved them and then failed
+            return  # the replica never started, or an earlier removal saved the logs and then failed
         request = pb.SaveStepLogsRequest(replica_id=replica_id)
         for name, path in paths.items():
             data, omitted = await asyncio.to_thread(read, path, 2 * tail_bytes)  # a secret may span the cut
@@ -183,7 +183,7 @@ class StepReporter:
 async def _retried(
     work: Callable[[], Awaitable[T]], *, tries: int = 0, final: tuple[type[CloudlessError], ...] | None = None
 ) -> T:
-    """Retries after a retryable error; with `final`, after every error but those. `tries` 0: no limit."""
+    """Retries after a retryable error, or, if `final` is given, after any error not in it. `tries` 0: no limit."""
     backoff = Backoff(first_s=0.5, max_s=RETRY_S_MAX)
     while True:
         try:

@@ -1,4 +1,4 @@
-"""Keeps the mounted files of running replicas up to date with their sources, and their logs watched."""
+"""Keeps the mounted files of running replicas up to date with their sources, and watches the replicas' logs."""
 
 from __future__ import annotations
 
@@ -51,6 +51,6 @@ async def follow_logs(supervisor: Supervisor, log_path: Callable[[str, str], Pat
         version = supervisor.reports.version
         paths = []
         for replica_id, assignment in supervisor.running().items():
-            with contextlib.suppress(CloudlessError):  # it has no sandbox yet
+            with contextlib.suppress(CloudlessError):  # the replica has no sandbox yet
                 paths += [log_path(replica_id, container.name) for container in all_containers(assignment.spec)]
         watcher.watch(paths)

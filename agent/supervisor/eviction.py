@@ -93,19 +93,19 @@ class PressureWatch:
             await self._evict(decision.evict_for, decision.details[decision.evict_for])
 
     async def relieve_memory(self, detail: str) -> None:
-        """Evicts one replica because of `detail`, unless one that was evicted is still stopping."""
+        """Evicts one replica because of `detail`, unless an evicted replica is still stopping."""
         if not self._ending():
             await self._evict(Resource.MEMORY, detail)
 
     def _clears(self) -> bool:
-        """Whether replicas evicted for disk pressure are still being removed. No other is evicted until a later check
-        shows how much space that freed."""
+        """Whether replicas evicted for disk pressure are still being removed. No other replica is evicted until a later
+        check shows how much space that freed."""
         before, self._clearing = self._clearing, Resource.DISK.value in self.active and self.supervisor.clear_evicted()
         return before or self._clearing
 
     async def _freed_space(self) -> bool:
-        """Removes unused images. True if any was removed or the disk is no longer short, as after the cleanup of a
-        partial pull; no replica is then evicted for now."""
+        """Removes unused images. True if any was removed or disk pressure has ended, as after the cleanup of a partial
+        pull. Eviction is then postponed."""
         if self.reclaim is None:
             return False
         limits = self._limits()
@@ -194,7 +194,7 @@ class PressureWatch:
                 async with asyncio.timeout(_STATS_TIMEOUT_S):
                     total += (await self.runtime.stats(replica_id, container.name)).memory_bytes
             except (CloudlessError, TimeoutError, OSError):
-                continue  # it has just exited, or the runtime does not respond
+                continue  # the container has just exited, or the runtime does not respond
         return total
 
     async def _disk_of(self, replica_id: str, assignment: Assignment) -> int:
@@ -222,8 +222,8 @@ def _uses(resource: Resource, chosen: Candidate) -> str:
 
 
 def volumes(folders: Sequence[Path], system: System) -> tuple[Volume, ...]:
-    """The distinct file systems of these directories. The first directory need not exist yet; other missing ones are
-    skipped."""
+    """The distinct file systems of these directories. The first directory need not exist yet; other missing directories
+    are skipped."""
     found: dict[int, Volume] = {}
     for at, folder in enumerate(folders):
         if at and not folder.exists():

@@ -48,9 +48,9 @@ class LocalReplica:
     assigned: bool  # in the current assignment set; False: it is being removed
     timer: asyncio.TimerHandle | None = None
     trace: ReplicaTrace = field(default_factory=ReplicaTrace)
-    # Written by its effects
+    # Written by the replica's effects
     operations_ended: int = 0
-    preparing: set[asyncio.Future[Any]] = field(default_factory=set)  # waiting for an image
+    preparing: set[asyncio.Future[Any]] = field(default_factory=set)  # operations waiting for an image
     reported: ReplicaStatus | None = None  # the latest status, reported or about to be
 
 
@@ -138,7 +138,7 @@ class EffectExecutor:
         secrets += (each for each in earlier if each.replica and each not in secrets)
         match event:
             case m.OperationFailed() if event.reason in REFUSALS:
-                pass  # it names a variable, and a secret may contain that name
+                pass  # the message names a variable, and a secret may contain that name
             case m.OperationFailed() | m.ImageAwaited():
                 event = replace(event, message=redaction.redact(event.message, secrets))
             case m.ProbeFinished() | m.PreStopFinished():

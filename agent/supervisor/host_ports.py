@@ -25,7 +25,7 @@ _CALL_S: Final = 30.0
 _RETRY_DELAY_S: Final = 1.0
 # A runtime that does not answer must not keep a container from being stopped.
 _WITHDRAWAL_S: Final = 2.0
-# Far longer than a slow `nft` takes: clients connect, and a rollout stops the previous replica, once this one is ready.
+# Far longer than a slow `nft` takes. Once a replica is ready, clients connect and a rollout stops its predecessor.
 _ADMISSION_S: Final = 30.0
 
 

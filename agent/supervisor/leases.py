@@ -1,8 +1,8 @@
 """Enforces the node's leases on its replicas. The rules are in `core.leases`.
 
 It maintains trusted time, reports which replicas may not run, and wakes when that changes. Trusted time is saved
-periodically, so a device without a battery-backed clock resumes from it after a reboot. The first saves come early and
-later ones rarely, to limit flash wear.
+periodically, so a device without a battery-backed clock resumes from it after a reboot. Saves are frequent at first and
+then rare, to limit flash wear.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class LeaseTracker:
         self._clock = clock
         self._boottime = boottime or clock.monotonic_ms
         self._boot_id = boot_id
-        self._saved: Lease | None = None  # the newest one in the journal; None: see `saved`
+        self._saved: Lease | None = None  # the newest lease in the journal; None: see `saved`
         self._time = TimePoint(0, 0)
         self._changed = asyncio.Event()
         self._expired: tuple[str, ...] = ()
@@ -80,13 +80,13 @@ class LeaseTracker:
         self._changed.set()
 
     def covers(self, granted: VerifiedAssignments | None) -> bool:
-        """Whether the journal already has this same set, signed or not, so that only its lease is new."""
+        """Whether the journal already has this set, signed or not, so that only its lease is new."""
         if granted is None:
             return self.lease is None
         return self.renewed_by(granted.lease) and self._saved is not None and self._saved.digest == granted.lease.digest
 
     def renewed_by(self, lease: Lease) -> bool:
-        """Whether it is a lease on the assignments that the node has."""
+        """Whether this is a lease on the node's current assignments."""
         return self.lease is not None and self.lease.digest == lease.digest
 
     def worth_saving(self, lease: Lease, assignments: Iterable[Assignment]) -> bool:

@@ -1,7 +1,7 @@
 """Keeps the parent cgroup's limits at the capacity that the node's owner lends.
 
-Lowering a memory limit below the current use would have the kernel kill at once (cgroup v2) or refuse (v1). So the
-limit first only stops growth, and replicas are evicted gracefully until the rest fits.
+Lowering a memory limit below the current use makes the kernel kill processes (cgroup v2) or refuse the limit (v1). So
+the limit at first only stops growth, and replicas are evicted gracefully until the rest fit.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 
 _INTERVAL_S: Final = 1.0
 _TRANSIENT: Final = (errno.EBUSY, errno.EINTR, errno.EAGAIN, errno.ENOMEM)
-_HEADROOM_BYTES: Final = 64 * 2**20  # above the current usage: for kernel memory, and for shutting down
+_HEADROOM_BYTES: Final = 64 * 2**20  # added to the current usage, for kernel memory and for shutting down
 
 
 @dataclass(eq=False)
@@ -39,7 +39,7 @@ class NodeLimits:
         self._failures: dict[str, str] = {}
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Runs until cancelled."""
         while True:
             await asyncio.sleep(_INTERVAL_S)
             await self.apply()
@@ -67,7 +67,7 @@ class NodeLimits:
             if self._failures.get(resource) != str(error):
                 log.warning("node.not_limited", resource=resource, cause=str(error))
             self._failures[resource] = str(error)
-            if error.errno not in _TRANSIENT:  # permanent, as on a phone: retrying every second would waste power
+            if error.errno not in _TRANSIENT:  # a permanent error, as on a phone: retrying would waste power
                 self._applied[resource] = amount
         else:
             self._applied[resource] = amount

@@ -139,7 +139,7 @@ class OperationRunner:
                 container = next(c for c in all_containers(assignment.spec) if c.name == name)
                 if self.log_recorder is not None:
                     await self.log_recorder.starting(replica_id, name, attempt)
-                if known is not None:  # these may have changed during a long pull
+                if known is not None:  # config maps and labels may have changed during a long pull
                     assignment = replace(assignment, config_maps=known.config_maps, labels=known.labels)
                 view = await runtime.start_container(sandbox_of(assignment), container, attempt=attempt)
                 return m.ContainerStarted(view)

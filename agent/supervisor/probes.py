@@ -28,16 +28,16 @@ Prober: TypeAlias = Callable[[str, Assignment, Check], Awaitable[tuple[bool | No
 
 _STATUS_LINE_BYTES: Final = 4096
 _SERVING: Final = 1
-_SERVING_STATUS: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")  # of grpc.health.v1
+_SERVING_STATUS: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")  # grpc.health.v1's statuses
 _STARTS_AT_ONCE: Final = 8
 _START_TIMEOUT_MS: Final = 30_000
-_DETAIL_MAX: Final = 256  # of a program's output or a server's error
-# The container or the runtime is gone. That is no probe result; the next observation handles it.
+_DETAIL_MAX: Final = 256  # the length limit of a program's output or a server's error
+# The container or the runtime is gone. That is not a probe result; the next observation handles it.
 _NOT_A_VERDICT: Final = frozenset({"ContainerNotRunning", "RuntimeUnavailable", "ReplicaNotFound"})
 
 
 def port_of(container: Container, port: str) -> int | None:
-    """The number of a probe's port: a number already, or the name of one of the container's ports."""
+    """A probe's port number. The port is given as a number, or as the name of one of the container's ports."""
     if port.isdigit():
         return int(port)
     return next((p.container_port for p in container.ports if p.name == port), None)

@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 LIST_TIMEOUT_S: Final = 30.0
 _RETRY_DELAY_S_MIN: Final = 0.2
 _RETRY_DELAY_S_MAX: Final = 10.0
-# The delay from subscribing to events until the resync that catches those missed before.
+# The delay from subscribing to events until the resync that catches previously missed events.
 _SUBSCRIBED_DELAY_S: Final = 1.0
 
 
@@ -33,7 +33,7 @@ class Resyncer:
     """Observes the runtime for one agent. Event loop only.
 
     `post` delivers an event to a replica. `operations_ended` counts a replica's finished operations; None for an
-    unknown replica. `listed_all` receives all sandboxes found, by replica, and the ids of those removed during the
+    unknown replica. `listed_all` receives all sandboxes found, by replica, and the ids of replicas removed during the
     listing. `resyncing` is called when a full resync starts.
     """
 
@@ -67,7 +67,7 @@ class Resyncer:
         self.resyncing()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Runs until cancelled."""
         self._wanted.set()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow_events())

@@ -39,7 +39,7 @@ from cloudless.core.spec import WorkloadSpec, all_containers
 log = structlog.get_logger(__name__)
 
 RESYNC_INTERVAL_S: Final = 30.0
-_REMOVALS_MAX: Final = 8  # failed removals (a few minutes) after which eviction stops waiting for the space
+_REMOVALS_MAX: Final = 8  # after this many failed removals (a few minutes), eviction stops waiting for the space
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class _Hold:
 
     reason: str
     message: str
-    only: Callable[[Assignment], bool] | None  # None: everything
+    only: Callable[[Assignment], bool] | None  # None: all replicas
 
 
 class Supervisor:
@@ -171,7 +171,7 @@ class Supervisor:
             if wanted == self._assignments and self._lease_tracker.covers(granted):
                 self.revision = revision
                 if granted is not None:
-                    self.volumes.assign_tasks(granted.volume_tasks)  # a restarted agent has not resumed them
+                    self.volumes.assign_tasks(granted.volume_tasks)  # a restarted agent has not resumed these tasks
                     await self._take_renewal(Renewal(granted.lease, granted.message.lease))
                 return True
             self._lease_tracker.saved(None)  # a broken link cancels this call, but the write continues
@@ -241,9 +241,9 @@ class Supervisor:
         """Stops the assigned replicas gracefully and starts none until `release`. `only` selects the replicas, and is
         called once for each.
 
-        A held replica waits with this reason (CamelCase, such as `OwnerTerms`) and resumes afterwards. One with the
-        restart policy Never fails with this reason instead. A hold is not journaled: call this before `run` to hold the
-        replicas found after a restart. Idempotent; each call replaces the previous hold.
+        A held replica waits with this reason (CamelCase, such as `OwnerTerms`) and resumes afterwards. A replica with
+        the restart policy Never fails with this reason instead. A hold is not journaled: call this before `run` to hold
+        the replicas found after a restart. Idempotent; each call replaces the previous hold.
         """
         before, self._hold = self._hold, _Hold(reason, message, only)
         if only is None:  # selective holds are not logged: most devices always have one
@@ -284,7 +284,7 @@ class Supervisor:
         return local.state.assignment if local else None
 
     def phase(self, replica_id: str) -> ReplicaPhase | None:
-        """None: not on this node."""
+        """The replica's phase; None if it is not on this node."""
         local = self._replicas.get(replica_id)
         return local.state.phase if local else None
 
@@ -294,7 +294,7 @@ class Supervisor:
         return local.state.address if local else ""
 
     def namespace(self, replica_id: str) -> str:
-        """Empty: it is not assigned to this node."""
+        """The replica's namespace; empty if it is not assigned to this node."""
         assignment = self.assignment(replica_id)
         return assignment.namespace if assignment is not None else ""
 
@@ -380,7 +380,7 @@ class Supervisor:
         self._journal.forget(replica_id)
 
     def _post(self, replica_id: str, event: m.Event) -> None:
-        """Steps the replica; an event that comes out of a step waits until that step is done."""
+        """Steps the replica. An event posted during a step waits until that step is done."""
         self._inbox.append((replica_id, event))
         if self._stepping:
             return

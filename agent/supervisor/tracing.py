@@ -25,13 +25,13 @@ class ReplicaTrace:
     """The trace span of one replica on this node. Event loop only."""
 
     def __init__(self) -> None:
-        self.parent: str | None = None  # the traceparent of its operations, for `tracing.span`
+        self.parent: str | None = None  # the traceparent of the replica's operations, for `tracing.span`
         self._span: trace.Span | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._stopping = False
 
     def begin(self, assignment: Assignment, cause: str) -> None:
-        """`cause`: the traceparent that came with the assignment; empty: it is in no trace."""
+        """`cause`: the traceparent that came with the assignment; empty: the assignment is not traced."""
         self.end("Superseded")
         self._stopping = assignment.stopping
         name = "replica.stop" if assignment.stopping else "replica.start"
@@ -55,7 +55,7 @@ class ReplicaTrace:
 
 
 class TraceParents:
-    """The traceparents that came with the newest assignments, until these are acted on."""
+    """The traceparents of the newest assignments, kept until the assignments are acted on."""
 
     def __init__(self) -> None:
         self._known: Mapping[str, str] | None = None

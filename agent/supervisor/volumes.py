@@ -1,6 +1,6 @@
 """Reconciles the node's persistent volumes with its assignments, reports them, and fences their writers.
 
-The decisions are those of `core.volumes`.
+`core.volumes` makes the decisions.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from cloudless.errors import FailedPrecondition
 log = structlog.get_logger(__name__)
 
 _RETRY_S: Final = 5.0
-_ASSIGNMENTS_S: Final = 8.0  # less than a coordinator waits for a channel
+_ASSIGNMENTS_S: Final = 8.0  # shorter than a coordinator's wait for a channel
 _IDLE_SAMPLE_S: Final = 5.0
 
 
 class VolumeDisk(Protocol):
     """The volumes' storage. Every call is idempotent and may raise OSError."""
 
-    sample_interval_s: float  # between two scans while a replica uses a volume
+    sample_interval_s: float  # the interval between scans while a replica uses a volume
 
     async def scan(self) -> Sequence[StoredVolume]:
         """Every volume, with its current use."""
@@ -60,7 +60,7 @@ class Volumes:
     epochs_changed: Callable[[], None]
 
     def __post_init__(self) -> None:
-        self.version = 0  # of `reports`
+        self.version = 0  # the version of `reports`
         self.tasks: dict[str, VolumeTask] = {}  # by id
         self._uploads: list[str] = []  # the uid of each running `cp` into a volume
         self._assigned: dict[str, AssignedVolume] = {}
@@ -71,7 +71,7 @@ class Volumes:
         self._scanned = False
         self._assigned_changed = asyncio.Event()
         self._reported = asyncio.Event()
-        self._changed = asyncio.Event()  # set and cleared at once, to wake the starts that wait
+        self._changed = asyncio.Event()  # set and cleared immediately, to wake waiting starts
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
         assigned = {volume.uid: volume for volume in volumes}
@@ -99,8 +99,8 @@ class Volumes:
         return m.Held(rules.STALE_ATTACHMENT, f"volume {attachment.volume} has been attached to a newer replica")
 
     async def admit(self, assignment: Callable[[], Assignment | None], *, tell: Callable[[str, str], None]) -> None:
-        """Returns when a container of the replica may start. `assignment` gives its current one, whose epochs may rise
-        meanwhile. `tell` gets the reason and message of each new obstacle, and empty ones when the last is gone."""
+        """Returns when a container of the replica may start. `assignment` returns the current assignment, whose epochs
+        may rise. `tell` gets each new obstacle's reason and message, and empty strings at the end."""
         told = ("", "")
         while True:
             current = assignment()
@@ -115,7 +115,7 @@ class Volumes:
 
     async def require(self, uid: str, name: str) -> None:
         """Raises FailedPrecondition unless the volume's files may be used. A client can learn that a volume is ready
-        before this node has the assignments that say so; it waits for those."""
+        before this node receives those assignments, so this call waits for them."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_ASSIGNMENTS_S):
                 while not self._scanned or uid not in self._assigned or self._assigned[uid].create:
@@ -126,7 +126,7 @@ class Volumes:
 
     @contextlib.asynccontextmanager
     async def copying(self, uid: str, name: str, *, upload: bool) -> AsyncIterator[None]:
-        """`require`, held during a `cp`. The last snapshot of a move waits for uploads, and refuses new ones."""
+        """As `require`, held during a `cp`. The last snapshot of a move waits for uploads and refuses new uploads."""
         await self.require(uid, name)
         if not upload:
             yield
@@ -164,7 +164,7 @@ class Volumes:
             await self._reported.wait()
 
     async def run(self, ready: asyncio.Event) -> None:
-        """Until cancelled. `ready` is set once `replicas` is complete."""
+        """Runs until cancelled. `ready` is set once `replicas` is complete."""
         disk = self.disk
         if disk is None:
             return

@@ -1,7 +1,7 @@
 """Removes the bundle of a dead shim that containerd failed to clean up.
 
 containerd runs the shim's `delete` command once, for at most 5 s. If that fails, it forgets the task but keeps the
-bundle directory, and refuses each new task of that container until it is restarted (`Delete` in containerd's
+bundle directory. Until containerd restarts, it then refuses each new task of that container (`Delete` in containerd's
 core/runtime/v2/binary.go). The old process may still run.
 """
 
@@ -31,9 +31,9 @@ def stale(message: str, *, namespace: str, container_id: str) -> Path | None:
 
 
 def remove(bundle: Path, *, address: str) -> None:
-    """Kills what still runs from the bundle, and deletes it. Blocks. Raises FailedPrecondition."""
+    """Kills the bundle's remaining processes, and deletes it. Blocks. Raises FailedPrecondition."""
     try:
-        if (bundle / "runtime").exists():  # the shim writes this before it calls the OCI runtime
+        if (bundle / "runtime").exists():  # the shim writes this file before it calls the OCI runtime
             _delete_container(bundle, address)
         rootfs = bundle / "rootfs"
         linux.detach_mounts(rootfs)

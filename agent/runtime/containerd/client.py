@@ -56,7 +56,7 @@ TASK_TIMEOUT_S = 120.0
 _DEADLINE_SLACK_S = 0.05  # both sides round a deadline, and gRPC caches its clock
 _MESSAGE_BYTES_MAX = 64 * 2**20
 _LEASE_HOURS = 24  # so that a killed agent's lease expires
-_KEPT_HOURS = 7 * 24  # across all attempts: data written while a lease expires is lost
+_KEPT_HOURS = 7 * 24  # covers all attempts, because data written while a lease expires is lost
 
 _ERRORS: dict[grpc.StatusCode, type[CloudlessError]] = {
     grpc.StatusCode.NOT_FOUND: NotFound,
@@ -90,7 +90,7 @@ def translate(error: grpc.aio.AioRpcError, *, deadline_s: float = math.inf) -> C
     # The daemon may detect the deadline first.
     if error.code() is grpc.StatusCode.UNKNOWN and details.startswith("context deadline exceeded"):
         return DeadlineExceeded(f"containerd: {details}")
-    # 1.6 has no status of its own for "the daemon is shutting down" and for a shim that went away
+    # containerd 1.6 has no specific status for a daemon that is shutting down, or for a shim that has exited.
     if error.code() is grpc.StatusCode.UNKNOWN and details.endswith((": ttrpc: closed", "ttrpc: closed: unknown")):
         return Unavailable(f"containerd: {details}", reason="RuntimeUnavailable")
     return _ERRORS.get(error.code(), Internal)(f"containerd: {details}")
@@ -110,7 +110,7 @@ class Client:
                 ("grpc.max_receive_message_length", _MESSAGE_BYTES_MAX),
                 ("grpc.max_send_message_length", _MESSAGE_BYTES_MAX),
                 ("grpc.initial_reconnect_backoff_ms", 100),
-                # despite its name, the time limit of one attempt to connect
+                # Despite its name, this is the timeout of one connection attempt.
                 ("grpc.min_reconnect_backoff_ms", 5000),
                 ("grpc.max_reconnect_backoff_ms", 1000),
                 ("grpc.default_authority", "localhost"),
@@ -172,8 +172,8 @@ class Client:
 
     @contextlib.asynccontextmanager
     async def lease(self) -> AsyncIterator[None]:
-        """Protects everything created in the block from garbage collection. On exit, whatever is still unreferenced is
-        collected before this returns."""
+        """Protects everything created in the block from garbage collection. On exit, unreferenced content is collected
+        before this returns."""
         request = leases_pb2.CreateRequest(
             id=f"cloudless-{uuid.uuid4()}", labels={"containerd.io/gc.expire": _expiry(_LEASE_HOURS)}
         )
@@ -226,6 +226,6 @@ class Client:
 
 
 def _expiry(hours: int) -> str:
-    # the label's meaning is a wall clock time: containerd compares it with its own
+    # The label holds a wall clock time, which containerd compares with its own clock.
     moment = datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=hours)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")

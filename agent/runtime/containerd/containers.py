@@ -24,13 +24,13 @@ from cloudless.errors import FailedPrecondition, NotFound
 log = structlog.get_logger(__name__)
 
 _LOCK_PATIENCE_S: Final = 2.0  # how long a listing waits for an operation on one replica
-# The directories of `Storage.image_volume` and `Storage.volume`, after the replica's.
+# Matches the directories of `Storage.image_volume` and `Storage.volume`, below the replica's directory.
 _VOLUME: Final = r"/(?:layers/([^/]+)/)?volumes/([a-z0-9-]+)"
 _ANY_VOLUME: Final = re.compile(_VOLUME.encode() + b'"')
 
 
 def _volumes(record: containers_pb2.Container, replica_id: str) -> tuple[ReplicaVolume, ...]:
-    if not _ANY_VOLUME.search(record.spec.value):  # fast path: most have none, and this runs for every listing
+    if not _ANY_VOLUME.search(record.spec.value):  # fast path for every listing: most have no volume
         return ()
     found = []
     for mount in json.loads(record.spec.value).get("mounts", ()):
@@ -62,7 +62,7 @@ class Containers:
         self._tasks = tasks
         self._cgroup_prefix = cgroup_prefix
         self._lock = lock
-        self._names = {  # replica and container
+        self._names = {  # values: (replica id, container name)
             record.id: (record.labels[labels.REPLICA], record.labels[labels.CONTAINER])
             for record in records
             if labels.CONTAINER in record.labels
@@ -103,7 +103,7 @@ class Containers:
         return record
 
     async def running(self, replica_id: str, container: str) -> tuple[containers_pb2.Container, process_pb2.Process]:
-        """Its record and its task. Raises NotFound, FailedPrecondition (ContainerNotRunning)."""
+        """The container's record and task. Raises NotFound, FailedPrecondition (ContainerNotRunning)."""
         record = await self.record(replica_id, container)
         task = await self._tasks.process(record.id)
         if task is None or task.status == process_pb2.STOPPED:
@@ -159,7 +159,7 @@ class Containers:
     ) -> ContainerView:
         if task is None:
             return labels.container_view(record.labels, starting=record.id in self._starting)
-        if task.status == process_pb2.CREATED:  # it has not run: an agent may have been killed before it started it
+        if task.status == process_pb2.CREATED:  # never ran: an agent may have been killed before starting it
             return labels.container_view(record.labels, starting=True)
         if task.status == process_pb2.STOPPED:
             written = record.labels

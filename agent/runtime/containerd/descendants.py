@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-_REAP_S: Final = 0.5  # for parents to reap their killed children
-_KILL_S: Final = 1.0  # after that, for all that are left to exit
+_REAP_S: Final = 0.5  # the time for parents to reap their killed children
+_KILL_S: Final = 1.0  # the additional time for all remaining processes to exit
 _PAUSE_S: Final = 0.005
 
 
@@ -32,12 +32,12 @@ def kill_session(leader: int, *, container_id: str) -> None:
     container's cgroup. Blocks for up to 1.5 s: call it in a thread.
 
     Children are killed before their parents, which then reap them. An orphan would pass to the container's first
-    process, which often reaps nothing, and its zombie would count against the pids limit permanently."""
+    process, which often reaps nothing. Its zombie would then count against the pids limit permanently."""
     sessions = {leader}
     began = time.monotonic()
     while (elapsed_s := time.monotonic() - began) < _REAP_S + _KILL_S:
         family = _family(_processes(), sessions)
-        sessions |= family.keys()  # one that called setsid leads the session with its own id
+        sessions |= family.keys()  # a process that called setsid leads a session with its own id
         alive = {pid for pid, process in family.items() if not process.is_zombie and _is_in(pid, container_id)}
         parents = {process.parent for process in family.values()} & alive
         if not alive:
@@ -63,7 +63,7 @@ def _family(processes: Mapping[int, _Process], sessions: set[int]) -> dict[int, 
 def _processes() -> dict[int, _Process]:
     found = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(OSError, ValueError):  # it exited meanwhile
+        with contextlib.suppress(OSError, ValueError):  # the process exited meanwhile
             state, parent, _, session, *_ = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()
             found[int(name)] = _Process(int(parent), int(session), state == b"Z")
     return found

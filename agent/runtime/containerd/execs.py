@@ -30,7 +30,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFo
 _RECONNECT_S = 0.5
 _ABANDON_S = 2.0
 _LOST_EXIT_CODE = 255
-_QUEUE = 16  # chunks of at most 64 KiB
+_QUEUE = 16  # the queue length, in chunks of at most 64 KiB
 # runc needs a varying number of threads in the container before the command starts, so near the pids limit it sometimes
 # fails. The command has not run then, so a retry is safe. runc's message varies by version and timing, so containerd's
 # prefix is matched instead.
@@ -50,15 +50,15 @@ class ContainerdExec:
         self._id = f"exec-{uuid.uuid4().hex}"
         self._terminal = request.tty
         self._kills_descendants = request.kill_descendants
-        self._pid = 0  # on the host; 0: not known
+        self._pid = 0  # the pid on the host; 0: unknown
         self._directory = fifos / self._id
         self._full_spec = memory / self._id if memory is not None else None
         self._stdin: FifoWriter | None = None
         self._outputs: list[tuple[bool, FifoReader]] = []
         self._waiter: asyncio.Task[int] | None = None
         self._closing = False
-        self._runtime_failed = False  # before the command began
-        self._was_cut_off = False  # the connection to containerd was lost while it ran
+        self._runtime_failed = False  # the OCI runtime failed before the command began
+        self._was_cut_off = False  # the connection to containerd was lost while the process ran
 
     @classmethod
     async def start(
@@ -107,7 +107,7 @@ class ContainerdExec:
 
     async def write_stdin(self, data: bytes) -> None:
         if self._stdin is not None:
-            with contextlib.suppress(BrokenPipeError):  # it closed its stdin; its exit code reports any failure
+            with contextlib.suppress(BrokenPipeError):  # the process closed stdin; its exit code reports any failure
                 await self._stdin.write(data)
 
     async def close_stdin(self) -> None:
@@ -218,12 +218,12 @@ class ContainerdExec:
                 request = tasks_pb2.WaitRequest(container_id=self._container_id, exec_id=self._id)
                 code = int((await self._client.call(self._client.tasks.Wait, request, timeout=None)).exit_status)
                 break
-            except NotFound:  # the task is gone, and with it the process
+            except NotFound:  # the task is gone, so the process is too
                 break
             except Unavailable:
                 self._was_cut_off = True
                 await asyncio.sleep(_RECONNECT_S)
-                if self._closing:  # `close` could not reach containerd to kill it
+                if self._closing:  # `close` could not reach containerd to kill the process
                     with contextlib.suppress(CloudlessError):
                         await self._kill()
         if self._stdin is not None:
@@ -237,8 +237,8 @@ class ContainerdExec:
         await self._client.call(self._client.tasks.DeleteProcess, request)
 
     async def _abandon(self) -> None:
-        """Cleans up after a failed or cancelled start, which may have taken effect anyway. The streams stay open until
-        then, because a shim without a peer on them blocks and answers no other call."""
+        """Cleans up after a failed or cancelled start, which may have taken effect anyway. The streams stay open during
+        the cleanup, because a shim without a peer on them blocks and answers no other call."""
         try:
             async with asyncio.timeout(_ABANDON_S):
                 await self._end()
@@ -273,7 +273,7 @@ class ContainerdExec:
                 return
             except Unavailable:
                 raise
-            except CloudlessError:  # it is still running
+            except CloudlessError:  # the process is still running
                 with contextlib.suppress(CloudlessError):
                     await self._kill()
             await asyncio.sleep(backoff.fail())
@@ -290,5 +290,5 @@ class ContainerdExec:
             self._stdin.close()
         try:
             self._directory.rmdir()  # each stream has removed its file
-        except OSError:  # a partly created stream has not
+        except OSError:  # a partly created stream left its file
             shutil.rmtree(self._directory, ignore_errors=True)

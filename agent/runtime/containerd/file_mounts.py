@@ -20,7 +20,7 @@ from cloudless.errors import FailedPrecondition
 
 # The limit per container. Items and mounts can repeat a value, so the limits of the sources do not bound this.
 BYTES_MAX: Final = 64 * 2**20
-_FILE_BYTES: Final = 512  # counted for each file besides its data
+_FILE_BYTES: Final = 512  # the overhead counted for each file, in addition to its data
 _OF_THE_SANDBOX: Final = tuple(map(path_parts, MOUNTED_FILES))
 
 
@@ -51,10 +51,10 @@ class FileMounts:
         return self._create(volume, "copy", self._files_of(volume), mountpoints={}, follows=False)
 
     def create(self, others: Mapping[Parts, Path]) -> dict[Parts, Path]:
-        """What to mount, by mount path. `others`: the same for the container's other mounts."""
+        """The paths to mount, by mount path. `others`: such paths for the container's other mounts."""
         found: dict[Parts, Path] = {}
         is_directory = dict.fromkeys(_OF_THE_SANDBOX, False) | {path: each.is_dir() for path, each in others.items()}
-        # A tree needs to know whether each mount within it is a file, so those come first.
+        # Create inner mounts first, because a tree needs to know whether each mount within it is a file.
         for index, mount, volume in sorted(self._mounts, key=lambda each: -len(path_parts(each[1].mount_path))):
             target = path_parts(mount.mount_path)
             found[target] = self._create(

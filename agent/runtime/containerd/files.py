@@ -10,7 +10,7 @@ from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime_api import FileAccess
 from cloudless.errors import FailedPrecondition
 
-# Runtimes whose containers are processes of the host kernel. Only for these is a process's root the container's.
+# Runtimes that run containers on the host kernel. Only there is a process's root directory the container's root.
 _HERE: Final = ("io.containerd.runc.", "io.containerd.crun.")
 _CAPABILITIES: Final = {
     "CAP_CHOWN": 0,
@@ -22,7 +22,7 @@ _CAPABILITIES: Final = {
 
 
 def access(record: containers_pb2.Container, pid: int) -> FileAccess:
-    """`pid` is that of the container's first process. Raises FailedPrecondition (`FeatureMissing`)."""
+    """`pid` is the container's first process. Raises FailedPrecondition (`FeatureMissing`)."""
     if not record.runtime.name.startswith(_HERE):
         raise FailedPrecondition(
             f"cannot access the files of containers that {record.runtime.name} runs",

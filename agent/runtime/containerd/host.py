@@ -47,7 +47,7 @@ def detect(*, architecture: str, cgroup_prefix: str) -> Host:
 
 
 def kernel_version(release: str) -> tuple[int, int]:
-    """The first two numbers of `uname -r`; (0, 0) where there are none."""
+    """The first two numbers of `uname -r`; (0, 0) if there are none."""
     match = re.match(r"([0-9]+)\.([0-9]+)", release)
     return (int(match[1]), int(match[2])) if match else (0, 0)
 
@@ -152,8 +152,8 @@ def features(
 
 
 def _app_armor(host: Host, failure: str) -> list[Feature]:
-    """`containerd.apparmor-profile` is reported only where the kernel has AppArmor: the doctors warn when it is
-    unavailable, and a kernel without AppArmor needs no warning."""
+    """`containerd.apparmor-profile` is reported only if the kernel has AppArmor. The doctor commands warn when the
+    feature is unavailable, and other kernels need no warning."""
     loaded, cause = APP_ARMOR_PROFILE in host.app_armor_profiles, failure or apparmor.why_not_loaded()
     found = [_feature("apparmor", loaded, APP_ARMOR_PROFILE, cause)]
     if not apparmor.why_unavailable():

@@ -32,7 +32,7 @@ _FIRST_USER = _PREFIX + "first-user"
 _ATTEMPT = _PREFIX + "attempt"
 _IMAGE_DIGEST = _PREFIX + "image-digest"
 _STOP_SIGNAL = _PREFIX + "stop-signal"
-_HEALTH_CHECK = _PREFIX + "health-check-"  # and a number: one label holds at most 4096 bytes
+_HEALTH_CHECK = _PREFIX + "health-check-"  # a number follows, as one label holds at most 4096 bytes
 _HEALTH_CHECK_PART = 3000
 _STARTED_AT_MS = _PREFIX + "started-at-ms"
 _FINISHED_AT_MS = _PREFIX + "finished-at-ms"
@@ -43,7 +43,7 @@ FILTER = f'labels."{REPLICA}"'  # containerd's filter syntax: everything that ha
 # The exit code of a container whose exit was never observed, as after a power cut.
 LOST_EXIT_CODE = 255
 
-# identifiers.Validate of containerd: at most 76 characters, separators single and inside
+# As containerd's identifiers.Validate: at most 76 characters, with single separators and none at either end.
 _IDENTIFIER = re.compile(r"[A-Za-z0-9]+([._-][A-Za-z0-9]+)*")
 _IDENTIFIER_MAX = 76
 _REPLICA_ID = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,126}[A-Za-z0-9])?")
@@ -61,8 +61,8 @@ class SandboxRecord:
     ports: tuple[PortBinding, ...]
     host_network: bool
     egress_bps: int = 0  # 0: no limit
-    egress: Egress | None = None  # None: anywhere
-    first_user: int = 0  # the host uid of its user 0; 0: no user namespace
+    egress: Egress | None = None  # None: egress is unrestricted
+    first_user: int = 0  # the host uid of the replica's user 0; 0: no user namespace
 
     def view(self, containers: Sequence[ContainerView] = ()) -> SandboxView:
         return SandboxView(
@@ -118,7 +118,7 @@ def sandbox_labels(
 
 
 def _egress_bps(spec: WorkloadSpec) -> int:
-    """Init containers run alone, so the highest of their limits counts if it is above the sum of the others."""
+    """The summed limit of the containers, or the highest init container limit if higher: init containers run alone."""
     together = sum(container.resources.limits.egress_bps for container in running_containers(spec))
     return max([together, *(container.resources.limits.egress_bps for container in spec.init_containers)])
 
@@ -189,7 +189,7 @@ def _read_egress(text: str) -> Egress:
         ports, _, protocol = rest.partition("/")
         numbers = tuple(int(port) for port in ports.split(",") if port)
         known = Protocol(protocol) if protocol else None
-        is_network = ":" in to or to.partition("/")[0].rpartition(".")[2].isdigit()  # no name has either
+        is_network = ":" in to or to.partition("/")[0].rpartition(".")[2].isdigit()  # a host name matches neither
         rules.append(EgressRule(to, numbers, known) if is_network else EgressRule("", numbers, known, host=to))
     return Egress(tuple(rules))
 
@@ -209,8 +209,8 @@ def stop_signal_of(labels: Mapping[str, str]) -> str:
 
 
 def container_view(labels: Mapping[str, str], *, pid: int | None = None, starting: bool = False) -> ContainerView:
-    """A container's view from its record. `pid` is that of its running task (0: currently unknown), or None without a
-    task. One that is not running, starting or recorded as exited has lost its task."""
+    """A container's view from its record. `pid` is its running task's pid (0: currently unknown), or None without a
+    task. A container that is not running, starting or recorded as exited has lost its task."""
     started = _integer(labels, _STARTED_AT_MS)
     view = ContainerView(
         replica_id=labels[REPLICA],

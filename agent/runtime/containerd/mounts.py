@@ -40,8 +40,8 @@ class Mounter:
     async def make(
         self, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
     ) -> ContainerStorage:
-        """Ephemeral volumes as they were left, the sources of `copyFrom`, and an empty layer for this attempt if that
-        has a limit. Raises FailedPrecondition."""
+        """Prepares ephemeral volumes (keeping their contents) and the sources of `copyFrom`. A writable layer with a
+        limit starts empty for this attempt. Raises FailedPrecondition."""
         replica, volumes = sandbox.replica_id, {}
         files = FileMounts(self._storage, sandbox, container, facts, owner=owner)
         mounted = sources.mounted_volumes(sandbox, container)
@@ -49,7 +49,7 @@ class Mounter:
         for volume in sources.file_volumes(sandbox, container):
             if volume.name in copied:
                 volumes[volume.name] = await asyncio.to_thread(files.copy, volume)
-        for volume in mounted:  # `PersistentVolumes` adds its own, once the image is known
+        for volume in mounted:  # `PersistentVolumes` adds persistent volumes once the image is known
             if (ephemeral := volume.ephemeral) is not None:
                 volumes[volume.name] = await asyncio.to_thread(
                     self._storage.volume,
@@ -133,8 +133,8 @@ class Mounter:
         *,
         owner: int,
     ) -> ContainerStorage:
-        """`storage` with the image's VOLUMEs, and with the seeds of all volumes that start with its files. Raises
-        InvalidArgument, FailedPrecondition (StorageUnavailable)."""
+        """`storage` with the image's VOLUMEs, and with the seeds of all volumes that start with the image's files.
+        Raises InvalidArgument, FailedPrecondition (StorageUnavailable)."""
         replica = sandbox.replica_id
         from_image = {each.name for each in sandbox.spec.volumes if each.ephemeral and each.ephemeral.from_image}
         group = None if (gid := fs_group_of(sandbox.spec)) is None else owner + gid
@@ -157,18 +157,18 @@ def _file_sources(sandbox: Sandbox) -> object:
 
 
 def _memory_size(volume: EphemeralVolume, facts: ReplicaFacts) -> int:
-    """As in Kubernetes, at most the replica's memory limit, because its files outlive the container that was charged
-    for them."""
+    """The size of a memory volume. As in Kubernetes, it is at most the replica's memory limit, because the files
+    outlive the container that was charged for them."""
     limits = [each.resources.limits.memory_bytes for each in all_containers(facts.spec)]
     sizes = (volume.size_limit_bytes, sum(limits) if all(limits) else 0, facts.node.lent.memory_bytes)
     return min((size for size in sizes if size), default=0)
 
 
 def _give_to_group(directory: Path, gid: int) -> None:
-    """An ephemeral volume is empty when it gets its group, and its files inherit that."""
+    """An ephemeral volume is empty when it gets its group, and its files inherit that group."""
     try:
         if not fs_group.is_applied(directory, gid):
-            if directory.stat().st_gid == gid:  # it is in use, and the modes below it are the application's
+            if directory.stat().st_gid == gid:  # the volume is in use, and the application owns the modes in it
                 directory.chmod(directory.stat().st_mode | stat.S_ISGID)
             else:
                 fs_group.apply(directory, gid)

@@ -33,9 +33,9 @@ log = structlog.get_logger(__name__)
 
 # Siblings of the directory that containers see: a partial copy, a complete copy, and the marker that seeding is done.
 _COPYING, _COPIED, _SEEDED = "seed.partial", "seed", "seeded"
-_FILES: Final = "..data"  # of a file volume: the directory with its real files
+_FILES: Final = "..data"  # the directory that holds a file volume's real files
 
-OpenImage = Callable[[], contextlib.AbstractAsyncContextManager[Sequence[Any]]]  # yields the mounts of its snapshot
+OpenImage = Callable[[], contextlib.AbstractAsyncContextManager[Sequence[Any]]]  # yields the snapshot's mounts
 
 
 class PersistentVolumes:
@@ -56,9 +56,9 @@ class PersistentVolumes:
         user: tuple[int, int],
         users: idmap.UserNamespace | None,
     ) -> dict[str, Path]:
-        """The directory of each persistent volume that the container mounts, by name. `sources`: the directories of
-        the volumes that `copyFrom` names; `user`: the container's uid and gid. Raises FailedPrecondition, and
-        InvalidArgument where the image has a file at a mount path."""
+        """The directory of each persistent volume that the container mounts, by name. `sources`: the directories of the
+        volumes that `copyFrom` names; `user`: the container's uid and gid. Raises FailedPrecondition, and
+        InvalidArgument if the image has a file at a mount path."""
         attachments = {attachment.name: attachment for attachment in sandbox.volumes}
         mounted = {mount.name for mount in container.volume_mounts}
         paths = {}
@@ -189,8 +189,8 @@ def _finish_seed(data: Path) -> bool:
 
 
 def apply_group_once(root: Path, gid: int, marker: Path, *, force: bool = False) -> None:
-    """Runs once per replica: an application may then restrict the modes, as PostgreSQL does, and keep running while
-    another container of the replica starts. Raises OSError."""
+    """Applies `fsGroup` once per replica. An application such as PostgreSQL may then restrict the modes, and another
+    container's start does not reset them. Raises OSError."""
     if force or not (marker.exists() or fs_group.is_applied(root, gid)):
         fs_group.apply(root, gid)
     if not marker.exists():

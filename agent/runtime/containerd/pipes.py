@@ -57,8 +57,8 @@ class FifoReader:
 class FifoWriter:
     """The agent's end of a process's stdin.
 
-    The shim opens its end in the background, at times after it has reported the start. Until then a write would fail,
-    and a close would leave the shim waiting for a writer forever, so both wait for it.
+    The shim opens its end in the background, sometimes after it has reported the start. Until then a write would fail,
+    and a close would leave the shim waiting forever. Both therefore wait for the shim.
     """
 
     def __init__(self, path: Path) -> None:
@@ -117,18 +117,18 @@ class FifoWriter:
 
 class AbandonedFifos:
     """Unblocks shims that wait on the FIFOs of a killed agent. A shim that is starting an exec waits half a minute for
-    their other end, and answers no other call meanwhile. This opens that end; `close` closes it, which gives EOF."""
+    their other end, and answers no other call meanwhile. This class opens that end; `close` then signals EOF."""
 
     def __init__(self, folder: Path) -> None:
         """Opens and removes the FIFOs. Everything under `folder` must belong to the agent."""
         self._descriptors: list[int] = []
         for path in folder.glob("*/*"):
-            with contextlib.suppress(OSError):  # both ends at once: never blocks
+            with contextlib.suppress(OSError):  # opening both ends at once never blocks
                 self._descriptors.append(os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC))
         for directory in folder.glob("*"):
             shutil.rmtree(directory, ignore_errors=True)
 
     def close(self) -> None:
-        """Closes the FIFOs. Idempotent. Call only after any shim that found one has had time to open it."""
+        """Closes the FIFOs. Idempotent. Call only after any waiting shim has had time to open its FIFO."""
         while self._descriptors:
             os.close(self._descriptors.pop())

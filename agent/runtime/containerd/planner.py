@@ -1,4 +1,4 @@
-"""Prepares what a container needs on the node (variables, secrets, volumes, devices), and makes its plan."""
+"""Prepares a container's variables, secrets, volumes and devices on the node, and builds its plan."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class PreparedStart:
 
     owner: int
     facts: ReplicaFacts
-    variables: Mapping[str, str]  # those that the fabric defines
+    variables: Mapping[str, str]  # the variables that the fabric defines
     resolved: environment.Resolved
     storage: ContainerStorage
     shared: SharedNamespaces | None
@@ -139,7 +139,7 @@ class Planner:
         if container.devices:
             plan = await self._with_devices(plan, container)
         if label := plan.spec["linux"].get("mountLabel"):
-            shown = [path for name, path in storage.volumes.items() if name not in of_host]  # those keep their labels
+            shown = [path for name, path in storage.volumes.items() if name not in of_host]  # host paths keep labels
             shown += self.folders.mounted_files(sandbox.replica_id).values()
             shown += [each for each in storage.mounts.values() if each.is_relative_to(self.folders.volumes)]
             shown += [*storage.image_volumes.values(), *account.values(), *([shared.shm] if shared else [])]
@@ -172,7 +172,7 @@ class Planner:
             raise FailedPrecondition(what, reason="FeatureMissing", remedy="mount them as a volume")
         profile = None
         if (wanted := context.seccomp_profile) and wanted.type == "Localhost" and not context.privileged:
-            profile = profiles.local(self.config.seccomp_dir, wanted.path)  # at each start: its owner may change it
+            profile = profiles.local(self.config.seccomp_dir, wanted.path)  # read at each start, as it may change
         provided = spec.SandboxResources(
             network_namespace=self.sandboxes.network_namespace(replica),
             hostname=hostname(sandbox),
@@ -183,7 +183,7 @@ class Planner:
             mounts=storage.mounts,
             image_volumes=storage.image_volumes,
             users=self.sandboxes.users(replica),
-            # the other shims run each container on a kernel of its own
+            # The other shims run each container on its own kernel.
             shared=prepared.shared if chosen.shim == classes.RUNC_SHIM else None,
         )
         document = spec.build(
@@ -223,7 +223,7 @@ class Planner:
         )
 
     async def prepare_account(self, sandbox: Sandbox) -> dict[str, Path]:
-        """What to mount, by mount path. Needs the replica's lock."""
+        """The paths to mount, by mount path. Needs the replica's lock."""
         if not sandbox.spec.service_account:
             return {}
         replica = sandbox.replica_id

@@ -1,4 +1,4 @@
-"""Derives what a container needs for one start from its spec: storage, variables, user and stop signal. Pure."""
+"""Derives a container's storage, variables, user and stop signal for one start from its spec. Pure."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ _SIGTERM = 15
 
 @dataclass(frozen=True, slots=True)
 class ContainerStorage:
-    """A container's writable storage. `layer` None: its writable layer has no limit. `secrets`: those in its
+    """A container's writable storage. `layer` None: its writable layer has no limit. `secrets`: the secrets in its
     environment, by variable."""
 
     volumes: Mapping[str, Path] = field(default_factory=dict)
     layer: Path | None = None
     secrets: Mapping[str, str] = field(default_factory=dict)
     image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
-    seeds: tuple[Seed, ...] = ()  # of all volumes that start with files of the image
+    seeds: tuple[Seed, ...] = ()  # one for each volume that starts with files of the image
     mounts: Mapping[str, Path] = field(default_factory=dict)  # the source of each volume mount, by `mount_target`
     account: Mapping[str, Path] = field(default_factory=dict)  # the service account's directory, by mount path
 
 
 def fabric_variables(sandbox: Sandbox, *, node_name: str, address: str) -> dict[str, str]:
-    """The variables that every container gets. `address`: where a program on the host's network listens; empty for
-    others."""
+    """The variables that every container gets. `address`: the listen address on the host's network; empty if the
+    replica has its own network."""
     optional = {"CLOUDLESS_NODE": node_name, "CLOUDLESS_ADDRESS": address}
     return {
         "CLOUDLESS_REPLICA": sandbox.replica_id,
@@ -52,7 +52,7 @@ def fabric_variables(sandbox: Sandbox, *, node_name: str, address: str) -> dict[
 
 
 def user_of(sandbox: Sandbox, container: Container, image: ResolvedImage, accounts: tuple[str, str]) -> users.User:
-    """The user that the container runs as, who is a member of the replica's `fsGroup`. Raises InvalidArgument."""
+    """The user that the container runs as, with the replica's `fsGroup` among its groups. Raises InvalidArgument."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     passwd, group = accounts
     user = users.resolve(

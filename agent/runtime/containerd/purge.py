@@ -20,7 +20,7 @@ from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 
-# Where the shim makes runc and crun keep container state, regardless of the daemon's configuration.
+# The directory in which the shim makes runc and crun keep container state, whatever the daemon's configuration.
 _RUNTIME_STATE = Path("/run/containerd/runc")
 # Each round removes at least one layer of an image.
 _ROUNDS_MAX = 600
@@ -66,7 +66,7 @@ def remove_runtime_state(namespace: str) -> None:
 
 
 async def _remove_snapshots(client: Client, tasks: Tasks, snapshotter: str) -> None:
-    """The leaves first: a snapshot with children cannot be removed. Raises FailedPrecondition if one stays."""
+    """Removes leaves first, as a snapshot with children cannot be removed. Raises FailedPrecondition if any remains."""
     for attempt in range(_ROUNDS_MAX):
         async with client.lease():  # ending a lease triggers garbage collection, which releases the parents
             pass

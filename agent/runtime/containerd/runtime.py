@@ -321,7 +321,7 @@ class ContainerdRuntime:
 
     async def update_files(self, sandbox: Sandbox) -> None:
         lock = self._lock(sandbox.replica_id)
-        # A slow start must not delay the files of other replicas; the call is repeated.
+        # A slow start must not delay the files of other replicas; a busy replica waits for the next call.
         if self._planner.outdated(sandbox) and not lock.locked():
             async with lock:
                 await self._planner.update_files(sandbox)
@@ -436,8 +436,8 @@ class ContainerdRuntime:
         return self._connected().images
 
     async def _remove_strays(self, records: Sequence[containers_pb2.Container]) -> None:
-        """Removes what a killed agent left partly created or removed. A failure does not block the node; it is retried
-        at the next start."""
+        """Removes resources that a killed agent left partly created or removed. A failure does not block the node; it
+        is retried at the next start."""
         for record in records:
             if record.labels[labels.REPLICA] not in self._sandboxes:
                 try:
@@ -464,8 +464,8 @@ class ContainerdRuntime:
         container = prepared.resolved.container
         async with self._creating:
             image = await images.resolve(container.image)
-            # An image that already ran here is exempt from later policy changes. Any other is verified again, as it may
-            # have changed since `prepare_image`.
+            # An image that already ran here is exempt from later policy changes. Any other image is verified again, as
+            # it may have changed since `prepare_image`.
             if present is None or present.image_digest != image.digest:
                 await self._images.manager.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())

@@ -1,8 +1,8 @@
 """Passes secrets to a container's environment without writing them to disk.
 
-containerd stores each container's configuration on disk, so it gets one without the secrets. It starts a small wrapper
-in place of the OCI runtime, and the wrapper gives the runtime the full configuration from memory. Exec processes work
-the same way, because containerd's shim writes their spec to a file.
+containerd stores each container's configuration on disk, so the secrets are left out of it. containerd starts a small
+wrapper in place of the OCI runtime. The wrapper gives the runtime the full configuration from memory. Exec processes
+work the same way, because containerd's shim writes their spec to a file.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ exec {runtime} "$@"
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """A container's process spec, as it was started. `memory`: the in-memory directory with the full spec of each exec,
-    by id, as containerd gets it without the environment; None if the container has no secrets."""
+    """A container's process spec, as it was started. `memory`: the in-memory directory with each exec's full spec, by
+    id; containerd gets the spec without the environment. None if the container has no secrets."""
 
     spec: Mapping[str, Any]
     memory: Path | None = None
@@ -76,7 +76,7 @@ class SecretWrapper:
 
     def store_configuration(self, container_id: str, spec: Mapping[str, Any], *, memory: Path) -> Process:
         """Stores the full configuration for a container's next start. `memory`: a directory on a tmpfs."""
-        shutil.rmtree(memory / _BESIDE, ignore_errors=True)  # a killed agent may have left some
+        shutil.rmtree(memory / _BESIDE, ignore_errors=True)  # a killed agent may have left files here
         (memory / _BESIDE).mkdir(mode=0o700)
         file, link = memory / _CONFIGURATION, self._folder / container_id
         keep_in_memory(file, spec)
@@ -93,7 +93,7 @@ class SecretWrapper:
         except FileNotFoundError:
             return None
         memory = link.readlink().with_name(_BESIDE)
-        return Process(spec, memory if memory.is_dir() else None)  # older versions did not create it
+        return Process(spec, memory if memory.is_dir() else None)  # older versions did not create the directory
 
     def forget(self, container_id: str) -> None:
         (self._folder / container_id).unlink(missing_ok=True)
@@ -110,12 +110,12 @@ def keep_in_memory(file: Path, spec: Mapping[str, Any]) -> None:
 
 def with_secrets(spec: Mapping[str, Any], secrets: Mapping[str, str], arguments: Sequence[str] = ()) -> dict[str, Any]:
     """The configuration with these variables in the environment of its process, and with `arguments` in place of its
-    last ones."""
+    last arguments."""
     process = spec["process"]
     if arguments:
         process = {**process, "args": [*process["args"][: -len(arguments)], *arguments]}
-    # The OCI specification does not define which of two entries with one name wins, so remove the other, such as an
-    # image's default.
+    # Remove any other entry of the same name, such as an image's default. The OCI specification does not define which
+    # duplicate wins.
     others = (entry for entry in process["env"] if entry.partition("=")[0] not in secrets)
     environment = [*others, *(f"{name}={value}" for name, value in secrets.items())]
     return {**spec, "process": {**process, "env": environment}}

@@ -1,4 +1,4 @@
-"""Keeps a container's shim, and with it the exit status, over a restart of containerd.
+"""Keeps a container's shim, and therefore its exit status, across a restart of containerd.
 
 At start, containerd 1.7 and 2.x delete each shim that has no processes, unless a sandbox record has the shim's id
 (`loadShim` in containerd's core/runtime/v2/shim_load.go). A container that exited while containerd was down would lose
@@ -26,7 +26,7 @@ async def pin(client: Client, container_id: str, *, runtime: str) -> None:
     record = sandbox_store_pb2.Sandbox(sandbox_id=container_id, runtime=sandbox_store_pb2.Sandbox.Runtime(name=runtime))
     try:
         await client.call(client.sandbox_store.Create, sandbox_store_pb2.StoreCreateRequest(sandbox=record))
-    except AlreadyExists:  # from an earlier attempt
+    except AlreadyExists:  # an earlier attempt created the record
         return
     except (Internal, InvalidArgument) as error:
         if _NO_STORE not in error.message:
@@ -35,6 +35,6 @@ async def pin(client: Client, container_id: str, *, runtime: str) -> None:
 
 async def unpin(client: Client, container_id: str) -> None:
     """Idempotent. Raises Unavailable."""
-    # Internal: 1.6 has no store, and 1.7 has no status for a record that is missing.
+    # Internal: containerd 1.6 has no store, and 1.7 has no status for a missing record.
     with contextlib.suppress(NotFound, Internal):
         await client.call(client.sandbox_store.Delete, sandbox_store_pb2.StoreDeleteRequest(sandbox_id=container_id))

@@ -30,7 +30,7 @@ def resident_bytes(cgroup: str) -> int:
 
     total = 0
     for pid in cgroups.processes(cgroup):
-        with contextlib.suppress(psutil.Error):  # it has exited meanwhile
+        with contextlib.suppress(psutil.Error):  # the process has exited meanwhile
             total += psutil.Process(pid).memory_info().rss
     return total
 

@@ -34,8 +34,8 @@ def _another_spelling(path: Path) -> str:
 
 
 def _appender(log: Path) -> str:
-    """A logging program for the shim, which would write a terminal's output over the beginning of a file. The program
-    gets the output as descriptor 3 and no PATH, and reports that it is ready by closing descriptor 5."""
+    """A logging program that appends. The shim itself would write a terminal's output over the start of the file. The
+    program reads descriptor 3, has no PATH, and signals readiness by closing descriptor 5."""
     if (cat := shutil.which("cat")) is None:
         raise FailedPrecondition("tty needs the program cat on the node", reason="FeatureMissing")
     script = f"exec {shlex.quote(cat)} <&3 >>{shlex.quote(str(log))} 5>&-"

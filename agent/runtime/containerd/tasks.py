@@ -56,11 +56,11 @@ RUNTIME = "io.containerd.runc.v2"
 _SHIM_SOCKETS = Path("/run/containerd/s")  # compiled into the shim
 _KILL_WAIT_S = 30.0
 _CLEANUP_ROUNDS, _CLEANUP_ROUND_S = 50, 0.1
-# what the OCI runtimes say when the workload itself is at fault: program, working directory, user
+# OCI runtime errors that the workload itself causes: a bad program, working directory or user.
 _WORKLOAD_AT_FAULT = re.compile(
     r'exec: ".*|executable file not found|exec format error|chdir to cwd|mkdir .*: (not a dir|read-only)'
 )
-# The subset of those that concern the program itself.
+# The subset of these errors that concern the program itself.
 _PROGRAM = re.compile(r'exec: "|executable file not found')
 _NOT_FOUND = re.compile(r"executable file not found|no such file or directory|not a directory")
 _NOT_EXECUTABLE = re.compile(r"permission denied|is a directory")
@@ -77,12 +77,12 @@ class Plan:
     spec: Mapping[str, Any]
     log: Path
     runtime: str  # the shim, as containerd names it
-    binary: str  # of the OCI runtime; empty: the shim's default
+    binary: str  # the OCI runtime's executable; empty: the shim's default
     attempt: int
     upper: Path | None = None  # the size-limited directory of the writable layer; None: no limit
     seeds: tuple[Seed, ...] = ()  # volumes to fill from the image before the container starts
-    users: UserNamespace | None = None  # None: the host's
-    secrets: Mapping[str, str] = field(default_factory=dict, repr=False)  # in its environment, and in no spec
+    users: UserNamespace | None = None  # None: the host's user namespace
+    secrets: Mapping[str, str] = field(default_factory=dict, repr=False)  # secret variables, which no spec contains
     stdin: bool = False  # keep stdin open
 
     @property
@@ -91,7 +91,7 @@ class Plan:
 
 
 class Tasks:
-    """Event loop only. Calls for one container must not overlap; that is the caller's lock."""
+    """Event loop only. The caller's lock must keep calls for one container from overlapping."""
 
     def __init__(self, client: Client, *, snapshotter: str) -> None:
         self._client = client
@@ -99,8 +99,8 @@ class Tasks:
 
     async def start(self, plan: Plan) -> int:
         """Starts a container that has no task; returns its pid. Leaves nothing behind when it fails. Raises
-        InvalidArgument (CommandNotFound, CommandNotExecutable, StartFailed) where the workload is at fault,
-        FailedPrecondition where the node is."""
+        InvalidArgument (CommandNotFound, CommandNotExecutable, StartFailed) if the workload is at fault, and
+        FailedPrecondition if the node is."""
         await self._record(plan)
         try:
             mounts = await self._prepare(plan)
@@ -123,7 +123,7 @@ class Tasks:
             await self._give_up(plan.container_id)
             if isinstance(error, Internal):
                 raise start_failure(error.message) from None
-            if isinstance(error, NotFound):  # the parent snapshot: the image was deleted meanwhile
+            if isinstance(error, NotFound):  # the parent snapshot is missing: the image was deleted meanwhile
                 what = f"the image {plan.image} is not unpacked: {error.message}"
                 raise FailedPrecondition(what, reason="ImageMissing") from None
             raise
@@ -192,7 +192,7 @@ class Tasks:
         await asyncio.to_thread(self._shim_socket(container_id).unlink, missing_ok=True)
 
     def _shim_socket(self, container_id: str) -> Path:
-        """As the shim names it: the digest of daemon, namespace and container."""
+        """The shim's socket, named by the digest of the daemon's address, the namespace and the container id."""
         name = "/".join((self._client.address, self._client.namespace, container_id))
         return _SHIM_SOCKETS / hashlib.sha256(name.encode()).hexdigest()
 
@@ -202,7 +202,7 @@ class Tasks:
             await self._client.call(self._client.snapshots.Remove, request)
 
     async def _record(self, plan: Plan) -> None:
-        """Writes the container's record, replacing that of an earlier attempt."""
+        """Writes the container's record, replacing an earlier attempt's record."""
         container = containers_pb2.Container(
             id=plan.container_id,
             labels=dict(plan.labels),
@@ -280,7 +280,7 @@ class Tasks:
                 raise
 
     async def _exited(self, container_id: str, *, timeout_s: float) -> bool:
-        """False if it is still running after the timeout."""
+        """False if the task is still running after the timeout."""
         try:
             request = tasks_pb2.WaitRequest(container_id=container_id)
             await self._client.call(self._client.tasks.Wait, request, timeout=timeout_s)
@@ -348,9 +348,9 @@ def _fault(text: str) -> str:
 def _options(plan: Plan) -> any_pb2.Any | None:
     if plan.runtime != RUNTIME or not (plan.binary or plan.users):
         return None
-    # The shim gives the pipes of stdio to this user. Those of the host's root cannot be opened as /dev/stdout from
+    # The shim gives the stdio pipes to this user. Pipes owned by the host's root cannot be opened as /dev/stdout from
     # inside a user namespace.
     root = plan.users.first_id if plan.users else 0
     options = runc_options_pb2.Options(binary_name=plan.binary, io_uid=root, io_gid=root)
-    # Any.Pack() would add a prefix that containerd does not find
+    # Any.Pack() would add a type URL prefix that containerd does not recognize.
     return any_pb2.Any(type_url=_OPTIONS_TYPE, value=options.SerializeToString())

@@ -20,7 +20,7 @@ from cloudless.errors import Unavailable
 
 _CONTROLLERS = ("cpu", "cpuacct", "memory", "pids")
 _PERIOD_US = 100_000
-_QUOTA_US_MIN = 1000  # the kernel refuses less
+_QUOTA_US_MIN = 1000  # the kernel rejects a lower quota
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +55,10 @@ def _mounts(root: Path) -> tuple[dict[str, Path], Path | None]:
 @dataclass(slots=True)
 class Cgroups:
     """`parents`: the directory that holds the groups, for each usable controller. `missing`: the reason, for each
-    unusable one."""
+    unusable controller."""
 
     parents: dict[str, Path] = field(default_factory=dict)
-    unified: frozenset[str] = frozenset()  # those of `parents` that are v2
+    unified: frozenset[str] = frozenset()  # the controllers in `parents` that are v2
     missing: dict[str, str] = field(default_factory=dict)
 
     @classmethod
@@ -122,7 +122,7 @@ class Cgroups:
         return [str(self.parents["memory"] / group / name)]
 
     def make(self, group: str, resources: Resources) -> None:
-        """A fresh group with the limits; one of an earlier attempt is removed first. Raises OSError."""
+        """Creates a new group with the limits, after removing any group of an earlier attempt. Raises OSError."""
         self.remove(group)
         paths = self._paths(group)
         for path in paths.values():
@@ -138,7 +138,7 @@ class Cgroups:
             _write(paths["pids"] / "pids.max", self._bounds().pids_of_unlimited)
 
     def _bounds(self) -> Bounds:
-        """The process limit of the nearest cgroup above the groups that has one."""
+        """The process limit of the nearest limited ancestor of the groups."""
         for parent in self.parents["pids"].parents:
             with contextlib.suppress(OSError, ValueError):
                 return Bounds(pids=int((parent / "pids.max").read_text()))

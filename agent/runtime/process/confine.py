@@ -53,8 +53,8 @@ class Confinement:
 
     @property
     def confines_reads(self) -> bool:
-        """Under proot every program starts through proot's loader. If no Landlock rule can name that file, reading and
-        executing have to stay unrestricted."""
+        """Whether reads can be confined. Under proot every program starts through proot's loader. If no Landlock rule
+        can name that file, reading and executing stay unrestricted."""
         return self.has("landlock") and (
             not self.has("proot") or self.has("loader-by-path") or self.has("loader-by-exe")
         )
@@ -127,7 +127,7 @@ class Confinement:
 
 
 def merged(sandbox: Sandbox, container: Container) -> SecurityContext:
-    """The container's security context over the workload's."""
+    """The workload's security context, overridden by the container's."""
     return security_rules.merged(sandbox.spec.security_context, container.security_context)
 
 
@@ -196,7 +196,7 @@ def _rlimits(container: Container, confinement: Confinement, uid: int) -> list[s
     limits = container.resources.limits
     found = [f"{resource.RLIMIT_CORE}:0", f"{resource.RLIMIT_NOFILE}:{_FILES_MAX}"]
     if limits.memory_bytes and "memory" in confinement.cgroups.missing:
-        # Twice the limit: slow growth past the limit is killed and reported by polling; this stops sudden growth.
+        # Twice the limit. This stops sudden growth; polling kills and reports slow growth past the limit.
         found.append(f"{resource.RLIMIT_DATA}:{2 * limits.memory_bytes}")
     pids = limits.pids or (PIDS_WITHOUT_PARENT if container.resources.unlimited else 0)
     if pids and "pids" in confinement.cgroups.missing:
@@ -212,13 +212,13 @@ def _environment(container: Container, *, home: str, address: str, proxy: Mappin
 
 
 def loader_rules(confinement: Confinement) -> list[str]:
-    """The Landlock rule for proot's loader, where the guest sees that at its path on the host."""
+    """The Landlock rule for proot's loader, if the guest sees the loader at its host path."""
     return [f"{landlock.RUN_FILE}:{confinement.probes['proot'].detail}"] if confinement.has("loader-by-path") else []
 
 
 def home_of(folder: ReplicaDirectory, confinement: Confinement) -> str:
-    """Where a replica's programs see its directory."""
-    return "/tmp" if confinement.private_tmp else str(folder.work)  # noqa: S108 (its own)
+    """The path at which a replica's programs see its directory."""
+    return "/tmp" if confinement.private_tmp else str(folder.work)  # noqa: S108 (the replica's own /tmp)
 
 
 def record(
@@ -230,8 +230,8 @@ def record(
     confinement: Confinement,
     proxy: Mapping[str, str],
 ) -> dict[str, str | int | list[str]]:
-    """The content of `<attempt>.spec`. `proxy`: the variables by which it reaches services. Raises InvalidArgument or
-    FailedPrecondition for a spec that cannot be honoured."""
+    """The content of `<attempt>.spec`. `proxy`: the variables by which the container reaches services. Raises
+    InvalidArgument or FailedPrecondition for a spec that cannot be honoured."""
     context = merged(sandbox, container)
     _check(context, container, confinement)
     uid, gid = user_of(context, confinement, own=folder.user)

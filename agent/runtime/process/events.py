@@ -31,14 +31,14 @@ class EventHub:
             listener.wake.set()
 
     def close(self) -> None:
-        """Ends every present listener's iteration; later ones may listen again."""
+        """Ends the iteration of every current listener; new listeners are still accepted."""
         for listener in self._listeners:
             listener.closed = True
             listener.wake.set()
         self._listeners = set()
 
     def listen(self) -> AsyncIterator[RuntimeEvent]:
-        """Events published from this call on (not from the first `anext`)."""
+        """Yields the events published after this call (not after the first `anext`)."""
         listener = _Listener()
         self._listeners.add(listener)
         return self._iterate(listener)

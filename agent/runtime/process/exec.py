@@ -35,7 +35,7 @@ _PENDING_MAX = 16  # chunks read ahead of a slow receiver
 
 
 class _Output:
-    """Chunks from several ends, bounded, until all have closed."""
+    """A bounded queue of chunks from several streams. It ends when all streams have closed."""
 
     def __init__(self, ends: int) -> None:
         self._queue: asyncio.Queue[tuple[bool, bytes] | None] = asyncio.Queue(_PENDING_MAX)
@@ -129,7 +129,7 @@ class ProcessExec:
             self._terminal.resize(columns=columns, rows=rows)
 
     def kill(self, number: int = signal.SIGKILL) -> None:
-        """Signals the process and its group, unless it has been reaped, as its pid may then be reused."""
+        """Signals the process and its group. Skips a reaped process, because its pid may have been reused."""
         if self._process.returncode is None:
             try:
                 os.killpg(self._process.pid, number)
@@ -165,7 +165,7 @@ def _record(spec: records.Record, request: ExecRequest) -> dict[str, list[str]]:
     changed = {"arg": list(request.command), "env": [f"{name}={value}" for name, value in environment.items()]}
     if request.tty:
         changed["tty"] = ["1"]
-        if "landlock" in spec:  # this one terminal, so that /dev/stderr can be opened
+        if "landlock" in spec:  # allow only this terminal, so that /dev/stderr can be opened
             changed["landlock_rule"] = [*spec["landlock_rule"], *landlock.to_use("/proc/self/fd/0")]
     return {**spec, **changed}
 
@@ -195,7 +195,7 @@ async def start(spec: records.Record, request: ExecRequest) -> ProcessExec:
                 handed_over.callback(os.close, slave)
                 terminal = _Terminal(master)
                 terminal.resize(columns=request.columns, rows=request.rows)
-                if os.fstat(slave).st_mode & 0o077:  # some systems make it group-writable; Android forbids chmod
+                if os.fstat(slave).st_mode & 0o077:  # some systems allow group writes; Android forbids chmod
                     os.fchmod(slave, 0o600)
                 if "uid" in spec and records.number(spec, "uid") != SHARED:
                     os.chown(slave, records.number(spec, "uid"), records.number(spec, "gid"))

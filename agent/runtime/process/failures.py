@@ -19,7 +19,7 @@ _REASONS = {
 
 def refused(report: bytes) -> CloudlessError:
     """`report`: `stage errno text` from launch.py. A fault of the program is permanent; a restriction that this device
-    lacks may be available on another one."""
+    lacks may be available on another device."""
     text = report.decode(errors="replace")
     stage, _, rest = text.partition(" ")
     number, _, message = rest.partition(" ")

@@ -34,7 +34,7 @@ class Finding:
 
 @functools.cache
 def run() -> Mapping[str, Finding]:
-    """A finding for each of NAMES. Takes about 30 ms the first time (one small interpreter).
+    """A finding for each of NAMES. The first call takes about 30 ms, to run one small interpreter.
 
     Raises Unavailable (KernelNotProbed) if the probe did not answer, as on a device that is out of memory; the next
     call retries. Treating that as a kernel without features would run processes without their sandbox.

@@ -30,8 +30,8 @@ TERMINALS = ("/dev/pts", "/dev/ptmx")  # only with a private /dev/pts; otherwise
 def handled(abi: int) -> tuple[int, int, int, int]:
     """(file rights, network rights, scopes, size of the attribute structure) that a kernel of this ABI handles.
 
-    Network rights stay 0: what a container may dial is decided elsewhere. From ABI 6 on a container cannot signal
-    processes outside, nor reach their abstract sockets.
+    Network rights stay 0, because egress is controlled elsewhere. From ABI 6 on a container cannot signal processes
+    outside, nor reach their abstract sockets.
     """
     files = (1 << 13) - 1
     if abi >= 2:

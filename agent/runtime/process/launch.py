@@ -11,7 +11,7 @@ Landlock, then the user and group, and last the seccomp filter, which forbids th
 
 from __future__ import annotations
 
-import _signal  # the enum-free core of `signal`: half the start-up time
+import _signal  # the core of `signal` without enums, which halves the start-up time
 import ctypes
 import errno
 import os
@@ -20,7 +20,7 @@ import stat
 import struct
 import sys
 
-sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the standard library wins
+sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # appended, so the standard library takes precedence
 
 from records import Record, decode, number, one, read
 
@@ -35,7 +35,7 @@ _SECCOMP_MODE_FILTER = 2
 _CAPABILITY_VERSION_3 = 0x20080522
 _LANDLOCK_CREATE_RULESET, _LANDLOCK_ADD_RULE, _LANDLOCK_RESTRICT_SELF = 444, 445, 446  # on every architecture
 _LANDLOCK_RULE_PATH_BENEATH = 1
-_LANDLOCK_FILE_RIGHTS = 0x1 | 0x2 | 0x4 | 0x4000 | 0x8000  # execute, write, read, truncate, ioctl: all a file has
+_LANDLOCK_FILE_RIGHTS = 0x1 | 0x2 | 0x4 | 0x4000 | 0x8000  # execute, write, read, truncate, ioctl: all file rights
 _TIOCSCTTY = 0x540E
 _OPENAT2, _AT_FDCWD = 437, -100
 
@@ -76,7 +76,7 @@ def _limit(record: Record) -> None:
         try:
             with open("/proc/self/oom_score_adj", "w") as file:
                 file.write(str(score))
-        except OSError:  # Android denies it
+        except OSError:  # Android denies this call
             pass
     if nice := number(record, "nice"):
         # An agent that is itself niced may not be allowed to give its containers a higher priority.
@@ -111,7 +111,7 @@ def _private_mounts(record: Record) -> None:
 
 def _open_loader() -> int:
     """The file that the kernel executed for this process. Under proot that is proot's loader, which may have no path in
-    the guest; proot redirects open(2) of /proc/self/exe to the program, but leaves openat2(2) to the kernel."""
+    the guest. proot redirects open(2) of /proc/self/exe to the program, but leaves openat2(2) to the kernel."""
     how = struct.pack("=QQQ", os.O_PATH | os.O_CLOEXEC, 0, 0)
     result = _libc.syscall(_OPENAT2, _AT_FDCWD, b"/proc/self/exe", how, ctypes.c_size_t(len(how)))
     return _check("landlock", result, "proot's loader")
@@ -139,7 +139,7 @@ def restrict_files(record: Record) -> None:
         try:
             beneath = os.open(path, os.O_PATH | os.O_CLOEXEC)
         except OSError:
-            continue  # a device lacks some of the usual directories, or this user may not see them anyway
+            continue  # the directory is missing on this device, or this user cannot see it anyway
         _allow(ruleset, beneath=beneath, rights=int(rights_text) & handled, name=path)
     if "landlock_loader" in record:
         _allow(ruleset, beneath=_open_loader(), rights=number(record, "landlock_loader"), name="proot's loader")
@@ -153,7 +153,7 @@ def _become(record: Record) -> None:
     keep = [int(value) for value in record.get("capability", [])]
     for capability in range(64):
         if capability not in keep:
-            _prctl(_PR_CAPBSET_DROP, capability)  # EINVAL past the last one that the kernel has
+            _prctl(_PR_CAPBSET_DROP, capability)  # fails with EINVAL past the kernel's last capability
     if keep:
         _check("identity", _prctl(_PR_SET_KEEPCAPS, 1), "keep capabilities")
     os.setgroups([])
@@ -181,7 +181,7 @@ def _seccomp(record: Record) -> None:
 
 
 def confine(record: Record, *, parent: int) -> None:
-    """`parent`: the process whose exit kills this one."""
+    """`parent`: the process whose exit kills this process."""
     os.umask(0o022)
     _join_cgroups(record)
     _limit(record)
@@ -193,7 +193,7 @@ def confine(record: Record, *, parent: int) -> None:
         restrict_files(record)
     if "uid" in record:
         _become(record)
-    _prctl(_PR_SET_PDEATHSIG, _signal.SIGKILL)  # after the identity: changing it clears this
+    _prctl(_PR_SET_PDEATHSIG, _signal.SIGKILL)  # changing the user clears this signal, so set it afterwards
     if os.getppid() != parent:
         os._exit(137)
     if folder := one(record, "working_dir"):
@@ -223,7 +223,7 @@ def execute(record: Record) -> None:
     failure = OSError(errno.ENOENT, os.strerror(errno.ENOENT))
     for path in places:
         try:
-            os.execve(path, arguments, environment)  # noqa: S606 (that is what this program is for)
+            os.execve(path, arguments, environment)  # noqa: S606 (executing is this program's purpose)
         except OSError as error:
             if failure.errno != errno.EACCES:
                 failure = error

@@ -1,7 +1,7 @@
 """A replica's directory for files that must not reach the disk.
 
-It is on /dev/shm, which also an agent without root can write to. A link in the replica's directory records its random
-name. Where replicas have their own mounts, `launch.py` shows it read-only at `MOUNTED_AT`.
+It is on /dev/shm, which even a non-root agent can write to. A link in the replica's directory records its random name.
+If replicas have their own mounts, `launch.py` mounts it read-only at `MOUNTED_AT`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _LINK: Final = "memory"
 
 
 def find(folder: Path) -> Path | None:
-    """The directory of the replica with this directory; None if it has none, as after a reboot."""
+    """The memory directory that this replica directory links to; None if there is none, as after a reboot."""
     try:
         directory = (folder / _LINK).readlink()
         found = directory.parent.lstat()
@@ -31,8 +31,8 @@ def find(folder: Path) -> Path | None:
 
 
 def ensure(folder: Path, *, other_user: bool) -> Path:
-    """Idempotent. `other_user`: the replica accesses it by its real path, and not as the agent's user, so only the
-    random name protects it. Raises FailedPrecondition (FeatureMissing)."""
+    """Idempotent. `other_user`: the replica accesses the directory by its real path as another user, so only the random
+    name protects it. Raises FailedPrecondition (FeatureMissing)."""
     if (directory := find(folder)) is not None:
         return directory
     directory = _PARENT / f"cloudless-{secrets.token_hex(8)}" / secrets.token_hex(16)

@@ -13,7 +13,7 @@ import struct
 import sys
 from collections.abc import Callable
 
-sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the standard library wins
+sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # appended, so the standard library takes precedence
 
 import launch
 
@@ -65,7 +65,7 @@ def _user_namespace() -> tuple[int, str]:
 
 
 def _proot() -> tuple[int, str]:
-    """proot has the kernel execute its loader in place of every program. The detail is the loader's path on the host:
+    """proot makes the kernel execute its loader in place of every program. The detail is the loader's path on the host:
     the file that is mapped at this process's `startcode` (proc_pid_stat(5))."""
     with open("/proc/self/status", "rb") as file:
         if b"\nTracerPid:\t0\n" in file.read():
@@ -82,7 +82,7 @@ def _proot() -> tuple[int, str]:
 
 
 def _loader(*, by_exe: bool) -> tuple[int, str]:
-    """Whether a program starts under proot when Landlock allows executing only the loader, found in this way."""
+    """Whether a program starts under proot if Landlock allows executing only the loader. `by_exe`: how to find it."""
     value, path = _proot()
     if value < 0:
         return value, ""
@@ -91,7 +91,7 @@ def _loader(*, by_exe: bool) -> tuple[int, str]:
         try:
             rule = {"landlock_loader": ["1"]} if by_exe else {"landlock_rule": [f"1:{path}"]}
             _no_new_privs()
-            launch.restrict_files({"landlock": ["1:0:0:8"], **rule})  # handles the right to execute, and no other
+            launch.restrict_files({"landlock": ["1:0:0:8"], **rule})  # handles only the execute right
             os.execv(sys.executable, [sys.executable, "-I", "-S", "-c", ""])  # noqa: S606
         finally:
             os._exit(1)

@@ -49,13 +49,13 @@ class Process:
                 os.kill(self.pid, number)
 
     async def ended(self) -> None:
-        """Returns once it has exited. Without pidfds, polls every 200 ms."""
+        """Returns once the process has exited. Without pidfds, polls every 200 ms."""
         try:
             descriptor = linux.open_process(self.pid)
         except ProcessLookupError:
             return
         except OSError:
-            while self.alive():  # noqa: ASYNC110 (nothing tells)
+            while self.alive():  # noqa: ASYNC110 (there is no event to wait for)
                 await asyncio.sleep(_POLL_S)
             return
         try:
@@ -66,7 +66,7 @@ class Process:
 
 
 def descendants(pid: int) -> list[int]:
-    """Every living descendant, itself excluded."""
+    """Every living descendant, excluding this process."""
     parents: dict[int, list[int]] = {}
     for name in os.listdir("/proc"):
         if name.isdigit() and (fields := stat_fields(name)):
@@ -81,7 +81,7 @@ def descendants(pid: int) -> list[int]:
 
 
 def tree_usage(pid: int) -> ContainerStats:
-    """What the living descendants use; those that have ended are counted with the parent that reaped them."""
+    """The living descendants' usage. An exited descendant counts towards the parent that reaped it."""
     cpu_ticks = pages = count = 0
     for member in descendants(pid):
         if not (fields := stat_fields(member)):

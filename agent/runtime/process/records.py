@@ -14,7 +14,7 @@ _RESERVED_BYTES = 512  # more than an exit record needs
 
 
 def encode(fields: Mapping[str, str | int | Sequence[str]]) -> bytes:
-    """Raises ValueError for a value that holds a NUL byte: no argument or variable can."""
+    """Raises ValueError for a value with a NUL byte, which no argument or variable can contain."""
     items = []
     for key, value in fields.items():
         values = [str(value)] if isinstance(value, (str, int)) else value
@@ -47,8 +47,8 @@ def read(path: str | os.PathLike[str]) -> Record | None:
 
 
 def write(path: str | os.PathLike[str], fields: Mapping[str, str | int | Sequence[str]]) -> None:
-    """Atomic against a crash of the writer; readers see the old record or the new one. It may be lost in a power cut.
-    Raises OSError, which names the file."""
+    """Atomic against a crash of the writer; readers see the old or the new record. The write may be lost in a power
+    cut. Raises OSError, which names the file."""
     os.rename(_write_beside(os.fspath(path), encode(fields)), path)
 
 
@@ -91,13 +91,13 @@ def stat_fields(pid: int | str) -> list[bytes]:
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             return file.read().rpartition(b")")[2].split()
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # hidepid=1: another user's
+    except (FileNotFoundError, ProcessLookupError, PermissionError):  # with hidepid=1, another user's process
         return []
 
 
 def start_time(pid: int) -> int:
-    """When a process began, in clock ticks since boot: with the pid, an identity that is never used twice. 0
-    when there is no such process that this user may see (a zombie still counts)."""
+    """When a process began, in clock ticks since boot. With the pid, this identifies it uniquely. 0 if this user can
+    see no such process (a zombie still counts)."""
     return int(fields[19]) if (fields := stat_fields(pid)) else 0
 
 

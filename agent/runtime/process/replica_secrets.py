@@ -39,7 +39,7 @@ class Fetched:
 
 
 def files_directory(in_memory: Path | str, container: str) -> Path:
-    """The root of a container's mount paths, given the replica's memory directory or where it is mounted."""
+    """The root of a container's mount paths, given the replica's memory directory or its mount point."""
     return Path(in_memory, _FILES, container)
 
 
@@ -76,8 +76,8 @@ class ReplicaSecrets:
     def keep(
         self, folder: ReplicaDirectory, container: Container, fetched: Fetched, *, gid: int, by_path: bool
     ) -> None:
-        """`gid`: the container's group. `by_path`: it reaches the memory directory as another user, without a mount.
-        Idempotent. Blocks. Raises FailedPrecondition (StorageUnavailable), InvalidArgument (BadFileName)."""
+        """`gid`: the container's group. `by_path`: the container reaches the memory directory as another user, without
+        a mount. Idempotent. Blocks. Raises FailedPrecondition (StorageUnavailable), InvalidArgument (BadFileName)."""
         if _values_file(folder, container.name) is not None:
             return
         in_memory = memory.ensure(folder.path, other_user=by_path)
@@ -92,12 +92,12 @@ class ReplicaSecrets:
         self.adopt(folder)
 
     def variables(self, folder: ReplicaDirectory, container: str) -> Mapping[str, bytes]:
-        """For `environment.resolve`, after `keep`."""
+        """The secret values for `environment.resolve`. Call after `keep`."""
         path = _values_file(folder, container)
         return {} if path is None else _read_values(path)
 
     def write_environment(self, folder: ReplicaDirectory, container: str, variables: Mapping[str, str]) -> Path:
-        """Returns the file for `launch.py`. After `keep`. Raises OSError."""
+        """Returns the file for `launch.py`. Call after `keep`. Raises OSError."""
         values = _values_file(folder, container)
         if values is None:
             raise FailedPrecondition(f"the secrets of container {container} are gone", reason="SecretUnavailable")
@@ -120,7 +120,7 @@ class ReplicaSecrets:
 
 
 def _volumes(sandbox: Sandbox, container: Container) -> dict[str, SecretVolume]:
-    """By mount path, without its leading slash."""
+    """The container's secret volumes, by mount path without the leading slash."""
     by_name = {volume.name: volume.secret for volume in sandbox.spec.volumes}
     mounts = ((mount_target(mount.mount_path)[1:], by_name.get(mount.name)) for mount in container.volume_mounts)
     return {target: source for target, source in mounts if source is not None}
@@ -138,7 +138,7 @@ def _read_values(path: Path) -> dict[str, bytes]:
 
 
 def _write_files(root: Path, container: Container, files: Mapping[str, bytes], *, gid: int) -> None:
-    """The agent stays the owner, so the program cannot plant a link among them."""
+    """The agent keeps ownership of the files, so the program cannot plant a link among them."""
     targets = [mount_target(mount.mount_path)[1:] for mount in container.volume_mounts]
     if bad := next((path for path in (*targets, *files) if relative_path_problem(path)), None):
         raise InvalidArgument(f"{bad!r:.80} is not a valid file name", reason="BadFileName")

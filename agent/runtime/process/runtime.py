@@ -52,13 +52,13 @@ log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent")
 
 SHIM = Path(__file__).with_name("shim.py")
-_ACCOUNT = "serviceaccount"  # in a replica's `memory`
+_ACCOUNT = "serviceaccount"  # a directory in the replica's `memory`
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm", "armv8l": "arm"}
 
 
 class ProcessRuntime:
-    """`directory`: where everything is kept (mode 0700). `cgroup_prefix`: parent cgroup of this agent's containers;
-    two agents on one device need different ones. `root`: where /proc and /sys are looked for (tests)."""
+    """`directory`: holds all state (mode 0700). `cgroup_prefix`: parent cgroup of this agent's containers; two agents
+    on one device need different prefixes. `root`: where /proc and /sys are looked for (tests)."""
 
     name = "process"
     user_ids: ClassVar[range] = ids.PROCESSES  # for replicas, if the agent is root
@@ -76,8 +76,8 @@ class ProcessRuntime:
         read_secret: ReadSecret = no_secrets,
         accounts: ServiceAccounts | None = None,
     ) -> None:
-        """`address` is what replicas are told to listen on (`CLOUDLESS_ADDRESS`) and what is reported for them. `proxy`
-        gives the variables by which a replica finds services."""
+        """`address` is the replicas' listen address (`CLOUDLESS_ADDRESS`), and is also reported in their status.
+        `proxy` returns the variables by which a replica finds services."""
         self._directory = directory
         self._clock = clock
         self._cgroup_prefix = cgroup_prefix
@@ -239,7 +239,7 @@ class ProcessRuntime:
         container = await asyncio.to_thread(self._program, container, folder)
         fields = self._record(sandbox, container, folder, group)
         try:
-            if hidden:  # the record is on the disk
+            if hidden:  # secrets stay out of the record, which is on the disk
                 fields["env"] = [entry for entry in fields["env"] if entry.partition("=")[0] not in hidden]
                 fields["secret_env"] = str(self._secrets.write_environment(folder, container.name, hidden))
             run.mkdir(mode=0o700, exist_ok=True)
@@ -266,7 +266,7 @@ class ProcessRuntime:
     def _resolve(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory
     ) -> tuple[Container, Mapping[str, str]]:
-        """The container with final variables, of which the secret ones are empty, and the values of those."""
+        """The container with its final variables (secrets left empty), and the values of the secret variables."""
         facts, own = (
             sources.facts_of(sandbox, self._node(), address=folder.address),
             self._own_variables(container, folder),
@@ -370,7 +370,7 @@ class ProcessRuntime:
         sessions.add(session)
         now = self._watches.settled(self._folder(request.replica_id), request.container)
         if now is None or now.exit is not None or now.number != attempt.number:
-            await self._close_sessions(key)  # it ended meanwhile, and with it everything that ran inside
+            await self._close_sessions(key)  # the container exited meanwhile, which also ended its execs
         return session
 
     async def _close_sessions(self, key: Key) -> None:
@@ -391,13 +391,13 @@ class ProcessRuntime:
 
     async def update_files(self, sandbox: Sandbox) -> None:
         lock = self._lock(sandbox.replica_id)
-        if self._accounts.outdated(sandbox) and not lock.locked():  # the call is repeated
+        if self._accounts.outdated(sandbox) and not lock.locked():  # a busy replica waits for the next call
             async with lock:
                 if (folder := state.ReplicaDirectory(self._directory, sandbox.replica_id)).exists():
                     await self._prepare_account(sandbox, folder)
 
     async def over_limit(self, sandbox: Sandbox) -> str:
-        return ""  # a process has no limit of storage
+        return ""  # a process has no storage limit
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
         """Access to the replica's own directory only; all other files belong to the device."""

@@ -101,10 +101,10 @@ def _refuse(number: int) -> int:
 
 
 def program(arch: str, *, unix_sockets: bool) -> bytes | None:
-    """The filter for `arch` (amd64, arm64, arm), for prctl(PR_SET_SECCOMP); None where the numbers are not known.
+    """The filter for `arch` (amd64, arm64, arm), for prctl(PR_SET_SECCOMP); None if the numbers are not known.
 
-    `unix_sockets` False refuses socket(AF_UNIX): for containers that run as the device's own user, whose session
-    services (D-Bus, container engines) listen on such sockets and would do anything for that user.
+    `unix_sockets` False refuses socket(AF_UNIX). Use it for containers that run as the device's own user: session
+    services (D-Bus, container engines) listen on such sockets and fully trust that user.
     """
     if arch not in _ARCHITECTURES:
         return None
@@ -112,7 +112,7 @@ def program(arch: str, *, unix_sockets: bool) -> bytes | None:
     code: list[tuple[int, int, int, int]] = []
 
     def test(opcode: int, value: int, then: list[tuple[int, int, int, int]]) -> None:
-        """Runs `then` when the test holds; it must end with a return."""
+        """Runs `then` when the test holds; `then` must end with a return."""
         code.append((opcode, 0, len(then), value))
         code.extend(then)
 

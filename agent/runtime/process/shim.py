@@ -22,7 +22,7 @@ import os
 import sys
 import time
 
-sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the standard library wins
+sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # appended, so the standard library takes precedence
 
 from records import Record, boot_id, one, read, reserve, start_time, stat_fields, write
 
@@ -48,7 +48,7 @@ def _start(record: Record, log: str, error_write: int) -> int:
     pid = os.fork()
     if pid:
         return pid
-    import launch  # here, so that the shim stays small
+    import launch  # imported late, so that the shim stays small
 
     os.setsid()
     log_fd = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
@@ -59,7 +59,7 @@ def _start(record: Record, log: str, error_write: int) -> int:
 
 
 def _children() -> list[int]:
-    """Own children: those of dead descendants too, since this process is their subreaper."""
+    """This process's children. As a subreaper, it also inherits the children of dead descendants."""
     me = os.getpid()
     try:
         with open(f"/proc/{me}/task/{me}/children") as file:
@@ -182,8 +182,8 @@ def main() -> None:
     _kill_the_rest(record)
     exit_code = 128 - code if code < 0 else code
     if exit_code == 0 and time.monotonic() - sigterm_at_s[0] < _SHUTDOWN_GRACE_S:
-        # The agent signals only the program. A SIGTERM to the shim too means a system shutdown, so the work did not
-        # complete.
+        # The agent signals only the program. If the shim also gets SIGTERM, the system is shutting down and the work
+        # did not complete.
         exit_code = 128 + _signal.SIGTERM
     write(base + ".exit", {"exit_code": exit_code, "oom": int(oom), "finished_at_ms": finished_at_ms})
 

@@ -52,7 +52,7 @@ class Attempt:
         return self.folder / f"{self.number}.{kind}"
 
     def supervised(self) -> bool:
-        """Whether a shim from this boot is alive and will record its exit."""
+        """Whether a shim from this boot is alive and will record the attempt's exit."""
         return records.one(self.status, "boot") == records.boot_id() and self.shim.alive()
 
     def spec(self) -> records.Record:
@@ -132,7 +132,7 @@ class ReplicaDirectory:
 
     @property
     def user(self) -> int | None:
-        """Its own user; None where it has none (yet)."""
+        """The replica's own user; None if it has none yet."""
         return records.number(records.read(self.path / "sandbox") or {}, "user") or None
 
     def hand_over(self, user: int) -> None:

@@ -2,7 +2,7 @@
 
 Same-user access (signals, terminals, files) therefore cannot reach another replica. A device that is itself a container
 may have too few user ids; there, all replicas share one user. A replica that an earlier version started under the
-shared user gets its own once none of its processes runs.
+shared user gets its own user once none of its processes runs.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ def _has(table: Path, wanted: range) -> bool:
 
 
 def hand_over(tree: Path, user: int) -> None:
-    """Changes to `user` the files owned by the shared user or by an earlier, interrupted call. No process that can
-    write there may be running. Idempotent."""
+    """Gives `user` the files of the shared user, and the files that an interrupted call left. No process that can write
+    there may be running. Idempotent."""
     for _, folders, files, here in os.fwalk(tree, follow_symlinks=False):
         for name in (*folders, *files):
             status = os.stat(name, dir_fd=here, follow_symlinks=False)

@@ -1,4 +1,4 @@
-"""Follows the process runtime's containers to their end: records exits, stops them, and enforces memory limits."""
+"""Watches the process runtime's containers until they exit: records exits, stops them, and enforces memory limits."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class ExitWatcher:
         attempt = folder.attempt(container)
         if attempt is None or attempt.exit is not None or attempt.supervised():
             return attempt
-        attempt = folder.attempt(container)  # the shim may have written it and left since
+        attempt = folder.attempt(container)  # the shim may have written the exit record and exited meanwhile
         if attempt is None or attempt.exit is not None:
             return attempt
         key = (folder.replica_id, container)
@@ -89,7 +89,7 @@ class ExitWatcher:
         try:
             records.write(attempt.file("exit"), known.exit or {})
             self._unwritten.pop(key, None)
-        except OSError as error:  # a full disk, which the removal of this very replica may free
+        except OSError as error:  # the disk is full, and removing this replica may free space
             if self._unwritten.get(key) is not known:
                 log.warning("container.end_not_written", replica=key[0], container=container, cause=str(error))
             self._unwritten[key] = known

@@ -14,7 +14,7 @@ import sys
 import threading
 from typing import Any, Final
 
-TRAPPED: Final = 134  # as a program that aborts
+TRAPPED: Final = 134  # the exit status of a program that aborts
 STOPPED: Final = 143
 NOT_A_MODULE: Final = 65
 
@@ -40,7 +40,7 @@ def _complain(text: str) -> None:
 
 
 def check(path: str) -> int:
-    """Whether it is a module that `run` can start."""
+    """Whether `run` can start this module."""
     import wasmtime
 
     return NOT_A_MODULE if _compiled(wasmtime.Engine(), path) is None else 0

@@ -39,7 +39,7 @@ _TOUCH_INTERVAL_MS: Final = 5 * 60_000
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """`digest` is the file's. `manifest` is the digest that its registry resolved the name to; empty if it was
+    """`digest` is the file's digest. `manifest` is the digest that the registry resolved the name to; empty if
     imported."""
 
     digest: str
@@ -86,8 +86,8 @@ class Modules:
         return path, module
 
     def add(self, file: Path, reference: str) -> Image:
-        """Imports a module under this name, which replaces any module of that name. Raises InvalidArgument, and keeps
-        nothing, if it cannot be run."""
+        """Imports a module, replacing any module of this name. Raises InvalidArgument and keeps nothing if the module
+        cannot be run."""
         if not reference:
             raise InvalidArgument(
                 "a module file does not contain a name", reason="NoReference", remedy="specify one with --reference"
@@ -120,7 +120,7 @@ class Modules:
         with self._changing:
             if not path.exists():
                 path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-                # Another user runs it, so the parent directories can be traversed but not listed.
+                # Another user runs the module, so the parent directories can be traversed but not listed.
                 self._root.chmod(0o711)
                 temporary = path.with_suffix(f".{os.getpid()}.tmp")
                 put(file, temporary)
@@ -148,8 +148,8 @@ class Modules:
         now_ms: Callable[[], int],
         enough: Callable[[], bool] | None = None,
     ) -> Sequence[Image]:
-        """Removes pulled modules, least recently used first. Imported ones are kept, as they cannot be fetched again,
-        and a running module has its own hard link. `keep` has names as in specs; `now_ms` is the wall clock."""
+        """Removes pulled modules, least recently used first. Imported modules are kept, as they cannot be fetched
+        again. A running module has its own hard link. `keep` has names as in specs; `now_ms` is the wall clock."""
         kept = {full_name(each) for each in keep}
         removed = []
         with self._changing:

@@ -41,7 +41,7 @@ MODULE_TYPES: Final = ("application/wasm", "application/vnd.wasm.content.layer.v
 _PLATFORMS: Final = (Platform("wasm", "wasip1"), Platform("wasm", "wasi"), Platform("wasm32", "wasi"))
 _TAR_BYTES_MAX: Final = MODULE_BYTES_MAX + 2**20
 _PIECE: Final = 2**20
-_CHECK_EVERY: Final = 16  # pieces
+_CHECK_EVERY: Final = 16  # free space is checked after this many pieces
 
 
 class ModulePuller:
@@ -83,7 +83,7 @@ class ModulePuller:
             found = await self._registry.manifest(reference, str(descriptor["digest"]))
             try:
                 return await self._below(found, reference, depth=depth + 1)
-            except BadDocument as error:  # a manifest without a platform may be for another one
+            except BadDocument as error:  # a manifest that names no platform may be for a different platform
                 refused = refused or error
             except FailedPrecondition as error:
                 if error.reason != PLATFORM_MISSING:
@@ -153,8 +153,8 @@ class ModulePuller:
 
 
 def _fitting(manifests: object, name: str) -> Sequence[Mapping[str, Any]]:
-    """The descriptors that may be for this runtime: those with a matching platform, then those without one. Never
-    empty. Raises BadDocument, or FailedPrecondition(PlatformMissing)."""
+    """The candidate descriptors for this runtime: first with a matching platform, then without a platform. Never empty.
+    Raises BadDocument, or FailedPrecondition(PlatformMissing)."""
     stated = [
         descriptor
         for platform in _PLATFORMS

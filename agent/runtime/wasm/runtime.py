@@ -44,12 +44,12 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 HOST_BYTES: Final = 96 * 2**20
 MODULE: Final = ".module.wasm"  # in the replica's directory
 HOST_PIDS: Final = 32  # threads of the engine while it compiles
-_IDENTITY: Final = "module"  # in an attempt's record
+_IDENTITY: Final = "module"  # a key in an attempt's record
 _PARTIAL_KEPT_S: Final = 24 * 3600.0
 
 
 class WasmRuntime(ProcessRuntime):
-    """`directory` is like the process runtime's, but separate. Modules are stored under it."""
+    """`directory` is laid out like the process runtime's, but is separate. Modules are stored under it."""
 
     name = "wasm"
     user_ids = ids.MODULES
@@ -77,7 +77,7 @@ class WasmRuntime(ProcessRuntime):
         self._registries = registries or RegistriesConfig()
         self._ask_secrets = ask_secrets
         self._manager: ImageManager | None = None
-        self._found: dict[tuple[str, str], tuple[Path, Module]] = {}  # replica, container: what is being started
+        self._found: dict[tuple[str, str], tuple[Path, Module]] = {}  # the starting module, by (replica, container)
 
     async def start(self) -> None:
         if why := _missing():
@@ -130,8 +130,8 @@ class WasmRuntime(ProcessRuntime):
     ) -> ContainerView:
         found = await asyncio.to_thread(self._modules.find, container.module)
         demands = _demanded(sandbox, container)
-        # A module that already ran here is exempt from later policy changes. Any other is verified again, as it may
-        # have changed since `prepare_image`.
+        # A module that already ran here is exempt from later policy changes. Any other module is verified again, as it
+        # may have changed since `prepare_image`.
         if demands and self._ran(sandbox, container) != found[1].identity:
             await self._images().verify(container.module, found[1].identity, demands)
         await asyncio.to_thread(self._modules.touch, container.module, now_ms=self._clock.now_ms())
@@ -155,7 +155,7 @@ class WasmRuntime(ProcessRuntime):
 
     def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
         path, _ = self._found[folder.replica_id, container.name]
-        # Link it into the replica's directory, as the sandbox can see no other file of the agent.
+        # Link the module into the replica's directory, as the sandbox can see no other file of the agent.
         link = folder.work / MODULE
         link.unlink(missing_ok=True)
         if self._ready().has("proot"):
@@ -186,7 +186,7 @@ class WasmRuntime(ProcessRuntime):
     ) -> dict[str, Any]:
         confinement = self._ready()
         fields = super()._record(sandbox, container, folder, group)
-        # No private /tmp: the interpreter itself may lie below it, and a module sees nothing of it anyway.
+        # No private /tmp: the interpreter may be installed there, and a module cannot see /tmp anyway.
         fields.pop("private_tmp", None)
         fields.pop("private_terminals", None)
         fields["home"] = str(folder.work)
@@ -198,7 +198,7 @@ class WasmRuntime(ProcessRuntime):
                 *loader_rules(confinement),
             ]
         if confinement.root and not _everyone_reaches():
-            # Run as root without any capability, under Landlock, which restricts its reads just as much.
+            # Run as root without any capability. Landlock restricts its reads as it would another user's.
             _require_landlock(confinement)
             fields["uid"] = fields["gid"] = 0
         return fields

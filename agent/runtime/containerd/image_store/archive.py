@@ -87,7 +87,7 @@ class Blob:
     digest: str
     size: int
     data: bytes | None = None
-    offset: int = 0  # in the archive, when `data` is None
+    offset: int = 0  # the offset in the archive, used when `data` is None
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +98,7 @@ class ArchivedImage:
     layers: tuple[Blob, ...]  # the lowest first
     diff_ids: tuple[str, ...]
     indexes: tuple[Blob, ...] = ()  # the indexes that led to the manifest, outermost first
-    signatures: tuple[Signed, ...] = ()  # of the whole archive, unverified
+    signatures: tuple[Signed, ...] = ()  # all signatures in the archive, unverified
 
     @property
     def target(self) -> Blob:
@@ -212,7 +212,7 @@ def _oci_image(
     for number, candidate in enumerate(candidates):
         try:
             return _image_of(file, index, names, candidate, platform, indexes=indexes)
-        except BadArchive as error:  # a manifest without a platform may be for another one
+        except BadArchive as error:  # a manifest that names no platform may be for a different platform
             refused = refused if number else error
     raise refused
 

@@ -40,7 +40,7 @@ class BlobExporter:
             raise NotFound(f"no image of {repository} on this node has {digest}", reason=BLOB_NOT_FOUND)
         try:
             found = await self._client.call(self._client.content.Info, content_pb2.InfoRequest(digest=digest))
-        except NotFound:  # it belongs to another platform
+        except NotFound:  # the blob belongs to another platform
             raise NotFound(f"{digest} of {repository} is not on this node", reason=BLOB_NOT_FOUND) from None
 
         async def read(offset: int) -> AsyncGenerator[bytes, None]:
@@ -73,7 +73,7 @@ class BlobExporter:
             entries = document["manifests"]
             for entry in entries if isinstance(entries, list) and depth < INDEX_DEPTH_MAX else ():
                 parts |= await self._walk(str(check_descriptor(entry)["digest"]), depth=depth + 1)
-        except (NotFound, Corrupt, BadDocument):  # missing or corrupt: it has no parts to serve
+        except (NotFound, Corrupt, BadDocument):  # a missing or corrupt document has no parts to serve
             pass
         return parts
 

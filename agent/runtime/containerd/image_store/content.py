@@ -128,7 +128,7 @@ async def _write(
     call = client.content.Write(metadata=client.metadata)
 
     async def exchange(request: content_pb2.WriteContentRequest) -> Any:
-        # one at a time: containerd answers AlreadyExists to the first, and a stream of writes would race with it
+        # Send one request at a time: containerd may answer the first with AlreadyExists, and later writes would race.
         try:
             async with asyncio.timeout(TASK_TIMEOUT_S):
                 await write_to(call, request)

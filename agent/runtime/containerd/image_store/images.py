@@ -45,7 +45,7 @@ from cloudless.host import linux
 log = structlog.get_logger(__name__)
 IMPORTS = Counter("cloudless_image_imports_total", "Image archives imported", ["result"])
 
-# uname's machine: OCI architecture and variant. Other machines, such as riscv64, have the same name in both.
+# Maps uname's machine to the OCI architecture and variant. Others, such as riscv64, have the same name in both.
 _PLATFORMS = {
     "x86_64": ("amd64", ""),
     "aarch64": ("arm64", "v8"),
@@ -68,9 +68,9 @@ _TOUCH_INTERVAL_MS = 5 * 60_000
 class ResolvedImage:
     """An unpacked image, with everything needed to start a container from it."""
 
-    name: str  # its name in containerd
-    target: str  # the digest that the name points to: the index's, if there is one
-    digest: str  # of the manifest for this platform
+    name: str  # the image's name in containerd
+    target: str  # the digest that the name points to; the index's digest, if the image has an index
+    digest: str  # the digest of the manifest for this platform
     chain_id: str  # the unpacked snapshot; empty: the image has no layers
     config: Mapping[str, Any]  # the `config` object of the image's config document
 
@@ -178,7 +178,7 @@ class ImageStore:
             self._noting = [each for each in self._noting if each is not names]
 
     async def present(self, reference: str) -> bool:
-        """Whether the image is stored and unpacked. Raises the errors of `resolve` for a corrupt one."""
+        """Whether the image is stored and unpacked. Raises the errors of `resolve` for a corrupt image."""
         try:
             await self.resolve(reference)
         except FailedPrecondition as error:
@@ -188,7 +188,7 @@ class ImageStore:
         return True
 
     async def target(self, reference: str) -> str:
-        """The digest that the name points to locally (the index's, if there is one); empty if it is not stored."""
+        """The digest that the name points to locally (an index or a manifest); empty if it is not stored."""
         stored = await self._find(reference)
         return "" if stored is None else str(stored.target.digest)
 
@@ -223,7 +223,7 @@ class ImageStore:
         """Records that the image is in use, at most once every few minutes."""
         if abs(now_ms - self._touched.get(name, 0)) < _TOUCH_INTERVAL_MS:
             return
-        # containerd 1.7 and 2.x crash on a request without a target, even though the mask leaves the stored one alone.
+        # containerd 1.7 and 2.x crash on a request without a target, even though the mask excludes the target.
         image = images_pb2.Image(name=name, labels={USED_AT: str(now_ms)}, target=types_pb2.Descriptor())
         request = images_pb2.UpdateImageRequest(image=image)
         request.update_mask.paths.append(f"labels.{USED_AT}")
@@ -411,7 +411,7 @@ class ImageStore:
         try:
             request = snapshots_pb2.RemoveSnapshotRequest(snapshotter=self.snapshotter, key=key)
             await self._client.call(self._client.snapshots.Remove, request)
-        except CloudlessError as error:  # the end of the lease frees it as well
+        except CloudlessError as error:  # the end of the lease also frees the snapshot
             log.debug("snapshot.kept", key=key, cause=str(error))
 
     async def unpacked(self, chain: str) -> bool:
@@ -429,8 +429,8 @@ class ImageStore:
         return nearest_existing(Path(folder)) if folder else None
 
     async def sweep(self) -> None:
-        """Makes containerd delete orphaned snapshot data, as left by a full disk. It looks for that whenever a snapshot
-        is removed."""
+        """Makes containerd delete orphaned snapshot data, as left by a full disk. containerd looks for such data
+        whenever a snapshot is removed."""
         try:
             await self._create_and_remove_snapshot()
         except CloudlessError as error:

@@ -51,7 +51,7 @@ class Pruner:
             removed: list[Image] = []
             now_ms = self._store.now_ms()
             for name in sorted(ages, key=lambda name: (ages[name], name)):
-                if name in kept or used_before_ms < ages[name] <= now_ms:  # a future time: the clock was wrong
+                if name in kept or used_before_ms < ages[name] <= now_ms:  # a future time means a wrong clock
                     continue
                 if enough is not None and enough():
                     break
@@ -71,7 +71,7 @@ class Pruner:
         return removed
 
     async def _used_since(self, name: str, used_at: int) -> bool:
-        """Whether it was used, pulled or pinned since it was listed. Raises NotFound."""
+        """Whether the image was used, pulled or pinned since it was listed. Raises NotFound."""
         answer = await self._client.call(self._client.images.Get, images_pb2.GetImageRequest(name=name))
         return PINNED in answer.image.labels or used_at_ms(answer.image.labels) != used_at
 

@@ -82,7 +82,7 @@ class Puller:
         return Image(str(reference), manifest.digest, size, from_nodes=tuple(sorted(progress.from_nodes)))
 
     async def _below(self, chain: tuple[Document, ...], reference: Reference, progress: Progress) -> _Found:
-        """Resolves the last document to an image: itself, or an index's entry for this device."""
+        """Resolves the last document to an image: the document itself, or an index's entry for this device."""
         document = archive.parse_document(chain[-1].data)
         if "manifests" not in document:
             return await self._image(chain, document, reference, progress)
@@ -207,13 +207,13 @@ class Puller:
 
 
 class _AttemptProgress:
-    """What one attempt at a layer adds to the progress."""
+    """The contribution of one attempt at a layer to the pull's progress."""
 
     def __init__(self, progress: Progress, source: str) -> None:
         self._progress = progress
         self._source = source
         self._bytes = 0
-        self.continued = False  # it resumed an earlier attempt
+        self.continued = False  # this attempt resumed an earlier attempt's data
 
     def before(self, offset: int) -> None:
         self.continued = offset > 0
@@ -244,7 +244,7 @@ PULL_LEASES: Final = "cloudless-pull-"
 
 
 def _typed(document: Document) -> Document:
-    """The document with its media type: the one that it declares, else one inferred from its content (some tools send
+    """The document with its declared media type, or else a type inferred from its content (some tools send
     text/plain)."""
     content_of = json.loads(document.data)
     media_type = content_of.get("mediaType") or document.media_type

@@ -1,8 +1,8 @@
 """Indexes the members of a tar archive without unpacking it.
 
 It reads ustar, GNU long names, and pax paths and sizes. The input is untrusted: every number is bounded, every step
-advances, and nothing is written. Names serve only as keys, but a name that escapes the archive's root is still
-rejected, because no legitimate archive has one.
+advances, and nothing is written. Names serve only as keys. A name that escapes the archive's root is still rejected,
+because no legitimate archive has such a name.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from cloudless.agent.images.documents import BadDocument
 
 _BLOCK = 512
 _MEMBERS_MAX = 100_000
-_HEADER_BYTES_MAX = 64 * 1024  # a long name or a pax header
+_HEADER_BYTES_MAX = 64 * 1024  # the size limit of a long name or a pax header
 _LINKS_MAX = 8
 _REGULAR = (b"0", b"\0", b"7")
 _SYMLINK, _HARDLINK = b"2", b"1"
@@ -29,7 +29,7 @@ BadArchive = BadDocument
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    offset: int  # of the content, from the start of the archive
+    offset: int  # the offset of the content from the start of the archive
     size: int  # bytes
 
 

@@ -46,7 +46,7 @@ def loaded_profiles() -> frozenset[str]:
 
 
 def why_not_loaded() -> str:
-    """Why the default profile is missing, as far as a process that has not tried to load it can tell."""
+    """Why the default profile is missing, as far as can be determined without trying to load it."""
     return why_unavailable() or (f"the profile {APP_ARMOR_PROFILE} is not loaded" if _find_parser() else _NO_PARSER)
 
 
@@ -54,15 +54,15 @@ class DefaultProfile:
     """Keeps the default profile loaded. Thread-safe."""
 
     def __init__(self) -> None:
-        self.failure = ""  # why the last attempt to load it failed; empty if none did
+        self.failure = ""  # why the last attempt to load the profile failed; empty if none failed
         self._replaced = False
         self._lock = threading.Lock()
 
     def ensure_loaded(self) -> None:
         """Loads the profile where the kernel has AppArmor. Blocks while the parser runs, and never raises.
 
-        The first call replaces a loaded profile, which may be that of an older agent. Later calls load it only if it
-        is missing: `aa-remove-unknown` and `aa-teardown` unload it.
+        The first call replaces a loaded profile, which may come from an older agent. Later calls load it only if it is
+        missing: `aa-remove-unknown` and `aa-teardown` unload it.
         """
         if why_unavailable():
             return

@@ -1,7 +1,7 @@
 """Finds devices in the spec files of the Container Device Interface (cncf-tags/container-device-interface, SPEC.md).
 
-The files belong to the node's owner, and are read at each start. A device in a later directory replaces one of the same
-name in an earlier directory; two of one name in the same directory are an error.
+The files belong to the node's owner, and are read at each start. A device in a later directory replaces an earlier
+device of the same name. A duplicate name within one directory is an error.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def parse(data: bytes, *, is_json: bool) -> SpecFile:
 
 
 def edits_of(stated: Any) -> Edits:
-    """Raises ValueError, also for a kind of edit that is not supported: the device might not work without it."""
+    """Raises ValueError, also for an unsupported kind of edit, because the device might need that edit."""
     if not isinstance(stated := stated or {}, dict):
         raise ValueError("containerEdits is not a map")
     if unknown := [key for key, value in stated.items() if key not in _EDITS and value]:

@@ -57,7 +57,7 @@ def processes(path: str, root: Path = ROOT) -> list[int]:
 
 
 def remove(path: str, root: Path = ROOT) -> None:
-    """Removes an empty cgroup, with its empty children, in every hierarchy. Idempotent; one in use stays."""
+    """Removes an empty cgroup, with its empty children, in every hierarchy. Idempotent; a cgroup in use is kept."""
     relative = path.strip("/")
     if not relative:
         return

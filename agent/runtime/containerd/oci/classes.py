@@ -1,8 +1,7 @@
 """Detects the runtime classes of this device by looking for their executables.
 
-runc and crun run behind containerd's own shim. The others provide a shim, whose file name containerd derives from the
-last two parts of the runtime's name. containerd searches its own PATH for it; the agent assumes that its PATH is the
-same.
+runc and crun run behind containerd's own shim. The other runtimes provide a shim. containerd derives its file name from
+the last two parts of the runtime's name, and searches its own PATH. The agent assumes that both have the same PATH.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ class RuntimeClass:
 @dataclass(frozen=True, slots=True)
 class _Kind:
     shim: str
-    program: str  # the class is available only if this is installed
+    program: str  # the class is available only if this program is installed
     binary: str = ""  # the OCI runtime that the shim must use; empty: its default
     needs_kvm: bool = False
     needs_one_cgroup_version: bool = False

@@ -34,7 +34,7 @@ def with_devices(
 
 
 def _nodes(device: Device, real: str) -> list[dict[str, Any]]:
-    """The device file, or all those below a directory such as /dev/dri."""
+    """The device file, or all device files below a directory such as /dev/dri."""
     target = device.container_path or device.host_path
     try:
         found = list(_below(real, target)) if stat.S_ISDIR(os.lstat(real).st_mode) else [_node(real, target)]

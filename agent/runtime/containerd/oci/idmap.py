@@ -26,7 +26,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.commands import run_command
 
-_SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_MOUNT_SETATTR = 428, 429, 442  # on every architecture
+_SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_MOUNT_SETATTR = 428, 429, 442  # the same on every architecture
 _AT_FDCWD, _AT_EMPTY_PATH = -100, 0x1000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MOUNT_ATTR_IDMAP = 1, 4, 0x0010_0000
 _TRIAL_TIMEOUT_S: Final = 10
@@ -104,9 +104,9 @@ def release(layers: Path) -> None:
 
 @functools.cache
 def why_not(directory: Path, *, state: Path) -> str:
-    """Why this device cannot give replicas user namespaces; empty if it can. Tries every step under `directory`, once,
-    as the kernel does not change. `state`: containerd's state directory, which such a container's root must traverse to
-    reach its file system."""
+    """Why this device cannot give replicas user namespaces; empty if it can. Tries every step under `directory`, only
+    once, because the kernel does not change. `state`: containerd's state directory, which such a container's root must
+    traverse to reach its file system."""
     for folder in (state, *state.parents):
         with contextlib.suppress(OSError):
             if not folder.stat().st_mode & 0o001:

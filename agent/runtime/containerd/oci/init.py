@@ -1,4 +1,4 @@
-"""The init process of containers that ask for one (`init: true`): it forwards signals and reaps orphans."""
+"""The init process for containers with `init: true`. It forwards signals and reaps orphans."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ def shipped() -> Mapping[str, Profile]:
 
 def local(directory: Path, name: str) -> Profile:
     """Reads one of the owner's profiles. Raises InvalidArgument for an invalid name, and
-    FailedPrecondition(reason="FeatureMissing") if it is missing or invalid, as another node may have it."""
+    FailedPrecondition(reason="FeatureMissing") for a missing or invalid profile, as another node may have it."""
     if not is_profile_name(name):
         raise InvalidArgument(f"{name!r:.80} is not a valid profile name", reason="UnknownProfile")
     try:

@@ -18,8 +18,8 @@ from cloudless.errors import InvalidArgument
 
 PROFILE_BYTES_MAX: Final = 2**20
 _RULES_MAX: Final = 4096
-_NAMES_MAX: Final = 2048  # of one rule
-_ARGUMENTS: Final = 6  # of a system call
+_NAMES_MAX: Final = 2048  # the most system call names in one rule
+_ARGUMENTS: Final = 6  # the most arguments that a system call has
 _ERRNO_MAX: Final = 4095
 
 # Excludes the actions that need a supervisor outside the container (NOTIFY, TRACE).
@@ -39,7 +39,7 @@ _ARGUMENT_KEYS: Final = {"index", "value", "valueTwo", "op"}
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """None: any kernel. Capabilities: any of them."""
+    """A rule's `includes` or `excludes`. `kernel` None: any version. Any one of the `capabilities` matches."""
 
     architectures: frozenset[str] = frozenset()
     capabilities: frozenset[str] = frozenset()
@@ -135,7 +135,7 @@ def _profile(document: Mapping[str, Any]) -> Profile:
     )
 
 
-# For profiles that do not name the machine, as Docker's.
+# The machine of each architecture, for profiles that do not name it, such as Docker's.
 _MACHINES: Final = {
     "SCMP_ARCH_X86_64": "amd64",
     "SCMP_ARCH_AARCH64": "arm64",

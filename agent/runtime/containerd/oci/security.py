@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from cloudless.core.spec import Capabilities
 from cloudless.errors import InvalidArgument
 
-# What servers need to drop root and bind a low port: Docker's list without device nodes, raw sockets, chroot, audit,
-# and setting other programs' capabilities.
+# The capabilities that servers need to drop root and bind a low port: Docker's list without device nodes, raw sockets,
+# chroot, audit, and setting other programs' capabilities.
 DEFAULT_CAPABILITIES = (
     "CAP_CHOWN",
     "CAP_DAC_OVERRIDE",
@@ -20,7 +20,7 @@ DEFAULT_CAPABILITIES = (
     "CAP_SETUID",
     "CAP_NET_BIND_SERVICE",
 )
-# in the order of linux/capability.h: the position is the number
+# In the order of linux/capability.h, so each name's position is its number.
 _NAMES = """
 CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE NET_BIND_SERVICE
 NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO SYS_CHROOT SYS_PTRACE SYS_PACCT
@@ -33,7 +33,7 @@ ALL_CAPABILITIES = tuple(f"CAP_{name}" for name in _NAMES.split())
 @dataclasses.dataclass(frozen=True, slots=True)
 class CapabilitySet:
     granted: tuple[str, ...]
-    added: tuple[str, ...]  # those asked for by name; a program that is not root keeps them as well
+    added: tuple[str, ...]  # the capabilities added by name; a non-root program also keeps them
 
 
 def effective_capabilities(wanted: Capabilities | None, *, host: Iterable[str], privileged: bool) -> CapabilitySet:

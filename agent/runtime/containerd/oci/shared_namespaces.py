@@ -30,7 +30,7 @@ class SharedNamespaces:
 
 
 def ensure(shared: SharedNamespaces, *, shm_size_bytes: int, users: UserNamespace | None) -> None:
-    """Creates what is missing, as after a reboot. `shm_size_bytes` 0: the default. Blocks. Raises FailedPrecondition
+    """Creates the missing mounts, as after a reboot. `shm_size_bytes` 0: the default. Blocks. Raises FailedPrecondition
     (StartFailed)."""
     owner = users.namespace if users else None
     try:

@@ -25,7 +25,7 @@ from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityC
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# a name of our own, so that no other program's profile is used by accident
+# A project-specific name, so that no other program's profile is used by accident.
 APP_ARMOR_PROFILE = "cloudless-default"
 SELINUX_FILE_TYPE = "cloudless_file_t"
 CONTROLLERS = frozenset({"cpu", "memory", "pids"})  # the cgroup controllers that enforce limits
@@ -34,7 +34,7 @@ _SHM = "/dev/shm"  # noqa: S108
 _CATEGORIES = 1024
 _PERIOD_US = 100_000
 _LONG_PERIOD_US = 1_000_000
-_QUOTA_US_MIN = 1000  # the kernel refuses less
+_QUOTA_US_MIN = 1000  # the kernel rejects a lower quota
 _SHARES_PER_CPU = 1024
 _SHARES_MIN, _SHARES_MAX = 2, 262_144
 
@@ -63,29 +63,29 @@ class Host:
     capabilities: tuple[str, ...]
     seccomp_profiles: Mapping[str, Profile] | None  # RuntimeDefault and Strict; None: the kernel has no seccomp
     kernel: tuple[int, int] = (4, 14)
-    app_armor_profiles: frozenset[str] = frozenset()  # those that are loaded; none where the kernel has no AppArmor
-    selinux_label: str = ""  # our policy module's; empty if SELinux or the module is missing
+    app_armor_profiles: frozenset[str] = frozenset()  # the loaded profiles; none if the kernel has no AppArmor
+    selinux_label: str = ""  # the label of our policy module; empty if SELinux or the module is missing
     swap_accounting: bool = False
     cgroup_prefix: str = "cloudless"
-    controllers: frozenset[str] = CONTROLLERS  # those that the kernel has enabled
+    controllers: frozenset[str] = CONTROLLERS  # the controllers that the kernel has enabled
     init_program: str = ""  # the path of a static init; empty: none is installed
-    bounds: Bounds = field(default_factory=Bounds)  # of all containers together, at this start
+    bounds: Bounds = field(default_factory=Bounds)  # the limits of all containers together, at this start
 
 
 @dataclass(frozen=True, slots=True)
 class SandboxResources:
-    """What the sandbox gives to its containers."""
+    """The resources that the sandbox provides to its containers."""
 
-    network_namespace: Path | None  # None: the host's
+    network_namespace: Path | None  # None: the host's network namespace
     hostname: str
     files: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, e.g. /etc/hosts
     environment: Mapping[str, str] = field(default_factory=dict)
-    seccomp_profile: Profile | None = None  # that of Localhost, if the container asks for one
-    volumes: Mapping[str, Path] = field(default_factory=dict)  # by name: those that the container mounts
-    users: UserNamespace | None = None  # None: the host's
+    seccomp_profile: Profile | None = None  # the Localhost profile, if the container requests one
+    volumes: Mapping[str, Path] = field(default_factory=dict)  # the volumes that the container mounts, by name
+    users: UserNamespace | None = None  # None: the host's user namespace
     image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
     shared: SharedNamespaces | None = None  # None: the container has its own IPC, host name and /dev/shm
-    mounts: Mapping[str, Path] = field(default_factory=dict)  # by `mount_target`: to mount instead of a volume's root
+    mounts: Mapping[str, Path] = field(default_factory=dict)  # by `mount_target`; replaces the volume's root
 
 
 def build(
@@ -111,7 +111,7 @@ def build(
     if container.ulimits:
         process["rlimits"] = [_rlimit(limit) for limit in container.ulimits]
     mounts = _mounts(sandbox, container, provided, privileged=privileged, host_ipc=bool(context.host_ipc))
-    if container.init and not context.host_pid:  # there, the host's init reaps orphans
+    if container.init and not context.host_pid:  # with host pids, the host's init reaps orphans
         mounts.append(_init_mount(host))
         process["args"] = [init.PATH_IN_CONTAINER, "--", *process["args"]]
     if profile := _app_armor(context, host):
@@ -141,7 +141,7 @@ def build(
         linux["readonlyPaths"] = list(_READONLY_PATHS)
         if (calls := _seccomp(context, host, capabilities.granted, provided)) is not None:
             linux["seccomp"] = calls
-    # The spec's own field for it needs runc 1.2.
+    # Set as a sysctl, because the spec's `domainname` field needs runc 1.2.
     domain = {"kernel.domainname": sandbox.spec.domainname} if sandbox.spec.domainname else {}
     if settings := _sysctls(context, provided) | domain:
         linux["sysctl"] = settings
@@ -215,8 +215,8 @@ def resources(
 def exec_process(
     own: Mapping[str, Any], *, command: Sequence[str], env: Mapping[str, str], terminal: bool
 ) -> dict[str, Any]:
-    """The process spec of an exec: the container's `own` with another command. An exec does not inherit the container's
-    restrictions otherwise. Raises InvalidArgument for an empty command."""
+    """The process spec of an exec: the container's spec (`own`) with another command. Otherwise an exec would not
+    inherit the container's restrictions. Raises InvalidArgument for an empty command."""
     if not command or not command[0]:
         raise InvalidArgument("the command is empty", reason="NoCommand")
     process = dict(own)
@@ -269,7 +269,7 @@ def _process(
         "args": _arguments(container, image_config),
         "env": [f"{name}={value}" for name, value in env.items()],
         "cwd": cwd,
-        # with the primary group, so that a set-group-id program cannot shed it (CVE-2022-36109)
+        # Include the primary group, so that a set-group-id program cannot drop it (CVE-2022-36109).
         "user": {"uid": user.uid, "gid": user.gid, "additionalGids": [user.gid, *user.groups]},
         "capabilities": {
             "bounding": granted,
@@ -282,7 +282,7 @@ def _process(
 
 
 def _arguments(container: Container, image_config: Mapping[str, Any]) -> list[str]:
-    """`command` replaces the image's entrypoint and with it the image's arguments; `args` replaces those alone."""
+    """`command` replaces the image's entrypoint and arguments; `args` replaces only the arguments."""
     if container.command:
         arguments = [*container.command, *container.args]
     else:
@@ -317,8 +317,8 @@ def _app_armor(context: SecurityContext, host: Host) -> str:
 
 
 def _selinux(context: SecurityContext, host: Host, replica_id: str) -> str:
-    """The process's label: the stated parts over those of our policy module. Without a stated level each replica gets
-    categories of its own, so that two of them cannot reach each other's files."""
+    """The process's label: our policy module's label, overridden by the stated parts. Without a stated level each
+    replica gets its own categories, so that replicas cannot reach each other's files."""
     wanted = context.se_linux_options
     if not host.selinux_label:
         if wanted is not None:
@@ -347,7 +347,7 @@ def _categories(replica_id: str) -> str:
 def _seccomp(
     context: SecurityContext, host: Host, capabilities: Sequence[str], provided: SandboxResources
 ) -> dict[str, Any] | None:
-    """The filter; None: unconfined. Not stated means RuntimeDefault, where the kernel has filters at all."""
+    """The filter; None: unconfined. The default is RuntimeDefault, if the kernel supports seccomp."""
     wanted = context.seccomp_profile
     kind = (wanted.type if wanted else "") or "RuntimeDefault"
     if kind == "Unconfined":
@@ -420,7 +420,7 @@ def _mounts(
         bind = "rbind" if privileged else "bind"
         mounts.append(mount("/sys", "none", bind, "nosuid", "noexec", "nodev", sys_mode, source="/sys"))
     mounts.append(mount("/sys/fs/cgroup", "cgroup", "nosuid", "noexec", "nodev", "relatime", sys_mode))
-    mounts += [  # before the manifest's mounts, which may be inside them but never contain them
+    mounts += [  # first, because the manifest's mounts may be inside these but never contain them
         mount(target, "bind", "bind", "rprivate", "nosuid", "nodev", "rw", source=str(source))
         for target, source in provided.image_volumes.items()
     ]

@@ -18,7 +18,7 @@ _ID_MAX = 2**31 - 1
 class User:
     uid: int
     gid: int
-    groups: tuple[int, ...] = ()  # supplementary
+    groups: tuple[int, ...] = ()  # the supplementary groups
     home: str = "/"
 
 
@@ -34,8 +34,8 @@ def resolve(
     group_name: str = "",
     additional: Sequence[str] = (),
 ) -> User:
-    """The user to run as. A security context's numbers and names win over the image's. Raises InvalidArgument for a
-    name that the image does not have, and for root where that is not allowed."""
+    """The user to run as. A security context's numbers and names override the image's. Raises InvalidArgument for a
+    name that the image does not have, and for root if root is not allowed."""
     name, _, image_group = image_user.partition(":")
     if run_as_user is not None or user_name:
         name, image_group = user_name or str(run_as_user), ""
@@ -66,8 +66,8 @@ def resolve(
 
 
 def read_from_mounts(mounts: Sequence[Any], path: str) -> str:
-    """A small text file of a root file system that is described by a snapshot's mounts, without mounting it. Empty
-    if it is not there. Symbolic links are followed inside the image."""
+    """Reads a small text file from a snapshot's root file system, without mounting it. Empty if the file is missing.
+    Symbolic links are followed inside the image."""
     try:
         entry = RootFilesystem(mounts).resolve(path)
         if entry is None or not stat.S_ISREG(entry.status.st_mode):

@@ -1,1 +1,1 @@
-"""What a replica's containers share: its network, host name and generated files."""
+"""The resources that a replica's containers share: its network, host name and generated files."""

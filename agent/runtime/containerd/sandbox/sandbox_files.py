@@ -17,11 +17,11 @@ MOUNTED_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 _LOOPBACK_RESOLVERS = ("127.", "::1")
 # The second file lists the upstream servers of systemd-resolved, which itself listens only on loopback.
 _RESOLV_CONF = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
-_SEARCHED_MAX = 6  # older resolvers read no more
+_SEARCHED_MAX = 6  # older resolvers read only this many search domains
 
 
 class Directories:
-    """Everything below one directory, which other users cannot enter."""
+    """The replicas' files, all below one directory that other users cannot enter."""
 
     def __init__(self, root: Path) -> None:
         # Mounts and URIs need the canonical path.
@@ -54,7 +54,7 @@ class Directories:
         self, replica_id: str, *, address: str, addresses: Addresses, namespace: str = "", resolver: str = ""
     ) -> tuple[str, ...]:
         """Creates the replica's directories and files, and returns its `nameservers`. Idempotent. `address` is empty on
-        the host's network. `resolver` is the address of the DNS server for the services of `namespace` and all others;
+        the host's network. `resolver` is the address of the DNS server for `namespace`'s services and all other names;
         empty: use the host's servers."""
         own = self._replicas / replica_id
         own.mkdir(parents=True, exist_ok=True, mode=0o711)
@@ -72,7 +72,7 @@ class Directories:
         return names.dns.nameservers if names.dns is not None else ()
 
     def mounted_files(self, replica_id: str) -> Mapping[str, Path]:
-        """By path in the container."""
+        """The files to mount, by path in the container."""
         own = self._replicas / replica_id
         return {path: own / os.path.basename(path) for path in MOUNTED_FILES}
 
@@ -124,8 +124,8 @@ def resolver_configuration(*, keep_loopback: bool) -> str:
 
 
 def own_configuration(host: str, *, resolver: str, namespace: str) -> str:
-    """A resolv.conf that uses `resolver`. The search list is the namespace, then the fabric's domain, then the search
-    domains in `host`, the text of the host's resolv.conf.
+    """A resolv.conf that uses `resolver`. The search list is the namespace, then the fabric's domain, then the host's
+    search domains. `host` is the text of the host's resolv.conf.
 
     With ndots:2, `web.shop` is tried as a service of another namespace before it is tried as a public name.
     """

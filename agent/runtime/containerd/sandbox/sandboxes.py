@@ -82,12 +82,12 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         )
 
     async def remove_strays(self) -> None:
-        """Removes the files that a killed agent left of sandboxes without a record."""
+        """Removes the files of sandboxes without a record, which a killed agent left behind."""
         for holder in (self.storage, self.folders):
             for replica in holder.known() - set(self._records):
                 try:
                     await asyncio.to_thread(holder.remove, replica)
-                except OSError as error:  # a process that the killed agent started still has it open
+                except OSError as error:  # a process that the killed agent started still has a file open
                     log.warning("sandbox.stray_kept", replica=replica, cause=str(error))
 
     async def close(self) -> None:
@@ -117,7 +117,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             for container in running_containers(sandbox.spec)
             for port in container.ports
         )
-        # Before the record, from which an agent that restarts now would complete the sandbox.
+        # Save before writing the record, because a restarted agent would complete the sandbox from the record.
         await asyncio.to_thread(sandbox_names.save, self.folders.names(replica), sandbox)
         if not host_network:
             await self._networks.ready()
@@ -181,8 +181,8 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             await self.repair(known)
 
     async def share(self, sandbox: Sandbox) -> shared_namespaces.SharedNamespaces | None:
-        """What the replica's containers share, created if it is missing. None: there is only one container, whose
-        shared memory is then freed whenever it exits. Raises FailedPrecondition."""
+        """The namespaces that the replica's containers share, created if missing. None: there is only one container,
+        whose shared memory is then freed whenever it exits. Raises FailedPrecondition."""
         if len(all_containers(sandbox.spec)) < 2:
             return None
         shared, users = self.folders.shared(sandbox.replica_id), self.users(sandbox.replica_id)
@@ -204,14 +204,14 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         log.info("sandbox.removed", replica=replica_id)
 
     def users(self, replica_id: str) -> UserNamespace | None:
-        """None: the host's."""
+        """The replica's user namespace; None: the host's."""
         return self._users(self._records[replica_id])
 
     def _users(self, known: labels.SandboxRecord) -> UserNamespace | None:
         return self.folders.users(known.replica_id, known.first_user) if known.first_user else None
 
     def network_namespace(self, replica_id: str) -> Path | None:
-        """None: the host's."""
+        """The replica's network namespace; None: the host's."""
         return None if self._records[replica_id].host_network else self._networks.namespace_path(replica_id)
 
     def resolves(self) -> bool:

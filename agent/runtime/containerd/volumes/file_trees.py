@@ -1,9 +1,9 @@
 """Writes the files of one mount of a file volume, and replaces them atomically while the container runs.
 
-Files that cannot change are plain files. The others have the layout of Kubernetes, which programs that reload their
-configuration watch for: each name is a link into `..data`, itself a link to the current version, which one rename
-replaces. A tree is written again at each start of its container, so nothing here needs to survive a power cut.
-Containers mount it read-only and cannot plant links in it. All functions block, and raise OSError.
+Files that cannot change are plain files. The others use the Kubernetes layout, which programs watch to reload their
+configuration. Each name is a link into `..data`. That links to the current version, and one rename replaces it. A tree
+is written again at each start of its container, so nothing here needs to survive a power cut. Containers mount it
+read-only and cannot plant links in it. All functions block, and raise OSError.
 """
 
 from __future__ import annotations
@@ -49,9 +49,9 @@ class Ownership:
 
 
 def create(folder: Path, files: Files, owner: Ownership, *, mountpoints: Mapping[Parts, bool], follows: bool) -> Path:
-    """Replaces what is in `folder` and returns what to mount: a file if `files` has one at the root, else a directory.
-    `mountpoints`: the mounts within this one, and whether each is a directory; the runtime cannot create them in a
-    read-only mount. `follows`: prepare the tree for `update`."""
+    """Replaces the contents of `folder` and returns the path to mount: a file if `files` has one at the root, else a
+    directory. `mountpoints`: the mounts within this one, and whether each is a directory; the runtime cannot create
+    them in a read-only mount. `follows`: prepare the tree for `update`."""
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(mode=0o711)
     root = folder / f"{_ROOT}{secrets.token_hex(16)}"
@@ -99,7 +99,7 @@ def _publish(root: Path, files: Files, owner: Ownership, mountpoints: Collection
 
 
 def _link(root: Path, files: Files, owner: Ownership, mountpoints: Collection[Parts]) -> None:
-    """A mount point must outlive the versions, so the directories above it are real ones, with links in them."""
+    """A mount point must outlive the versions, so its parents are real directories that contain links."""
     real = {parts[:depth] for parts in mountpoints for depth in range(len(parts))} | {()}
     wanted = set()
     for parts in files:

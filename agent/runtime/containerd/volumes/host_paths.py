@@ -49,7 +49,7 @@ def pin(sandbox: Sandbox, container: Container, access: HostAccess, pins: SubPat
 
 
 def _create(path: str, *, is_file: bool) -> None:
-    """With the modes that the kubelet uses, and without following a symbolic link."""
+    """Creates the path with the kubelet's modes, without following a symbolic link."""
     *parents, name = path.strip("/").split("/")
     with contextlib.ExitStack() as opened:
         directory = os.open("/", _DIRECTORY)
@@ -58,7 +58,7 @@ def _create(path: str, *, is_file: bool) -> None:
             is_new = not is_file and _make_directory(part, directory)
             directory = os.open(part, _DIRECTORY, dir_fd=directory)
             opened.callback(os.close, directory)
-            if is_new:  # whatever the agent's umask is
+            if is_new:  # set the mode regardless of the agent's umask
                 os.chmod(f"/proc/self/fd/{directory}", 0o755)  # noqa: S103
         if is_file:
             with contextlib.suppress(FileExistsError):

@@ -22,7 +22,7 @@ from cloudless.core.translated import image_volumes as keeping
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 IMAGE_VOLUMES_MAX: Final = 64
-_REQUESTED_MAX: Final = 8  # at a time, to bound the replica's status; its successor asks for the rest
+_REQUESTED_MAX: Final = 8  # limits the status size; the replica's successor requests the remaining volumes
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +36,8 @@ class Seed:
 
 
 def declared(image_config: Mapping[str, Any], container: Container) -> list[str]:
-    """The image's `VOLUME`s that need a volume of their own, parents first. Skips those at or below a mount of the
-    manifest, and those where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument for
+    """The image's `VOLUME`s that need a volume of their own, parents first. Skips paths at or below a mount of the
+    manifest, and paths where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument for
     too many."""
     volumes = image_config.get("Volumes")
     if not isinstance(volumes, Mapping):
@@ -59,7 +59,7 @@ def declared(image_config: Mapping[str, Any], container: Container) -> list[str]
 
 def with_kept(image_config: Mapping[str, Any], spec: WorkloadSpec, container: Container) -> Container:
     """Drops the container's mounts of earlier images' `VOLUME`s if they would hide files of this image. Raises
-    VolumesRequested if a `VOLUME` is to be kept and has no volume yet, and as `declared` does."""
+    VolumesRequested if a `VOLUME` is to be kept and has no volume yet, and the errors of `declared`."""
     added = keeping.added(spec)
     if not added and not keeping.keeps(spec):
         return container
@@ -74,9 +74,8 @@ def with_kept(image_config: Mapping[str, Any], spec: WorkloadSpec, container: Co
 
 def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:
     """Copies the directory with owners, modes and times, unless that was done before. `first_id`: the host uid of the
-    container's root. No container may have the volume mounted yet, which holds because none starts before the marker
-    exists. Blocks. Raises InvalidArgument where the image has a file at the path, FailedPrecondition
-    (StorageUnavailable)."""
+    container's root. No container may have the volume mounted yet; none starts before the marker exists. Blocks. Raises
+    InvalidArgument if the image has a file at the path, FailedPrecondition (StorageUnavailable)."""
     if seed.marker.exists():
         return
     try:
@@ -105,7 +104,7 @@ def copy_tree(image: RootFilesystem, source: Entry, target: Path, first_id: int)
     """Symbolic links are copied as links, never followed. Devices and sockets are left out."""
     directories = [(source, target)]
     copies: dict[tuple[int, int], Path] = {}  # by device and inode, so that hard links stay links
-    for directory, destination in directories:  # grows while it is read: recursion would limit the depth
+    for directory, destination in directories:  # the list grows in the loop; recursion would limit the depth
         for name, entry in image.children(directory).items():
             path, mode = destination / name, entry.status.st_mode
             if entry.is_directory:

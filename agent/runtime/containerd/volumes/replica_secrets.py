@@ -15,7 +15,7 @@ from cloudless.core.references import environment_secrets, secret_sources
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition
 
-# By VOLUMES and the name of a volume, or VARIABLES and that of a container.
+# Keyed by (VOLUMES, volume name) or (VARIABLES, container name).
 Fetched: TypeAlias = Mapping[tuple[str, str], Mapping[str, bytes]]
 
 
@@ -25,8 +25,8 @@ class ReplicaSecrets:
         self._read_secret = read_secret
 
     async def fetch(self, sandbox: Sandbox, container: Container) -> Fetched:
-        """What the container needs and the replica does not have yet. A replica keeps the values that it started with,
-        so it needs no coordinator for a restart. Raises as `ReadSecret` and `environment.secret_values` do."""
+        """Fetches the container's secrets that the replica lacks. A replica keeps the values that it started with, so
+        it needs no coordinator for a restart. Raises as `ReadSecret` and `environment.secret_values` do."""
         replica, namespace = sandbox.replica_id, sandbox.namespace
         fetched = {}
         for volume in sources.file_volumes(sandbox, container):
@@ -48,7 +48,7 @@ class ReplicaSecrets:
             await asyncio.to_thread(self._storage.keep_secret, replica_id, name, values, kind=kind)
 
     async def variables(self, replica_id: str, container: Container) -> Mapping[str, bytes]:
-        """For `environment.resolve`. Raises FailedPrecondition (SecretUnavailable: `fetch` and `keep` come first)."""
+        """The secret values for `environment.resolve`. Raises FailedPrecondition (SecretUnavailable) before `keep`."""
         if not any(environment_secrets(container)):
             return {}
         values = await asyncio.to_thread(self._storage.secret_values, replica_id, container.name, kind=VARIABLES)

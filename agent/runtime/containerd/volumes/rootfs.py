@@ -14,15 +14,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-_SYMLINKS_MAX: Final = 40  # in one path, as in the kernel
+_SYMLINKS_MAX: Final = 40  # the most links in one path, as in the kernel
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A file of the image. `paths`: where it is on the host, the highest layer first; only a directory has several."""
+    """A file of the image. `paths`: its host paths, highest layer first; only a directory has several."""
 
     paths: tuple[Path, ...]
-    status: os.stat_result  # of the first path; a symbolic link is not followed
+    status: os.stat_result  # the status of the first path; a symbolic link is not followed
 
     @property
     def is_directory(self) -> bool:

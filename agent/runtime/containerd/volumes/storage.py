@@ -75,7 +75,7 @@ class Storage:
         self._folder(folder, 0 if memory else size_bytes)
         if memory and new:
             try:
-                marker.unlink(missing_ok=True)  # a reboot has emptied it
+                marker.unlink(missing_ok=True)  # a reboot has emptied the volume
                 size = f",size={size_bytes}" if size_bytes else ""
                 _run("mount", "-t", "tmpfs", "-o", f"nosuid,nodev,mode={mode or 0o1777:o}{size}", "tmpfs", str(folder))
             except OSError as error:
@@ -87,8 +87,8 @@ class Storage:
         return folder
 
     def image_volume(self, replica_id: str, container: str, path: str, *, owner: int) -> tuple[Path, Path]:
-        """The directory for the image's VOLUME at `path`, and its seed marker. It is inside the container's `layer`,
-        which comes first, so that one limit covers both. Idempotent. Raises as `volume` does."""
+        """The directory for the image's VOLUME at `path`, and its seed marker. It is inside the container's `layer`, so
+        that one limit covers both; call `layer` first. Idempotent. Raises as `volume` does."""
         name = hashlib.sha256(path.encode(errors="surrogatepass")).hexdigest()[:32]
         folder = self._root / replica_id / "layers" / container / "volumes" / name
         marker = self.seed_marker(replica_id, f"{container}.{name}")
@@ -123,7 +123,7 @@ class Storage:
         return _content(self._named(replica_id, kind, name))
 
     def secret_values(self, replica_id: str, name: str, *, kind: str = VOLUMES) -> dict[str, bytes] | None:
-        """What `keep_secret` was given; None as for `secret`."""
+        """The values given to `keep_secret`; None if they are not stored."""
         content = self.secret(replica_id, name, kind=kind)
         return None if content is None else _read(content)
 
@@ -162,8 +162,8 @@ class Storage:
             self._redacted[replica_id] = SecretValues(values, replica=replica_id)
 
     def layer(self, replica_id: str, container: str, *, size_bytes: int) -> Path:
-        """The directory for all that a container's next attempt writes: empty, except for the volumes of its image.
-        The attempt before it must have ended. Raises FailedPrecondition(reason="StorageUnavailable")."""
+        """The writable directory of a container's next attempt. It is empty, except for the image's volumes. The
+        previous attempt must have ended. Raises FailedPrecondition(reason="StorageUnavailable")."""
         folder = self._root / replica_id / "layers" / container
         markers = self.seed_marker(replica_id, f"{container}.*")
         if not any(markers.parent.glob(markers.name)):
@@ -177,8 +177,8 @@ class Storage:
         return folder
 
     def over_limit(self, replica_id: str, *, layers: Mapping[str, int], volumes: Mapping[str, int]) -> str:
-        """Describes the storage that exceeds its limit in bytes; empty if none does. Measures only what the kernel does
-        not limit, in time proportional to the number of files. Deleted files that are still open do not count."""
+        """Describes the storage that exceeds its limit in bytes; empty if none does. Measures only storage without a
+        kernel limit, in time proportional to the number of files. Deleted files that are still open do not count."""
         for kind, limits, what in (
             ("layers", layers, "the root file system of container"),
             ("volumes", volumes, "the volume"),
@@ -192,11 +192,11 @@ class Storage:
         return ""
 
     def known(self) -> set[str]:
-        """Replicas that have anything here."""
+        """The replicas that have any storage here."""
         return set(os.listdir(self._root)) if self._root.is_dir() else set()
 
     def remove(self, replica_id: str) -> None:
-        """Wipes what a replica wrote. Idempotent."""
+        """Deletes the replica's storage. Idempotent."""
         own = self._root / replica_id
         for kind in ("layers", "volumes", "configs", VOLUMES, VARIABLES, _ACCOUNT):
             if (own / kind).is_dir():
@@ -230,13 +230,13 @@ _SUFFIX: Final = ".img"
 # The prefix of a volume's content directory, which exists only once it is complete. For user namespaces, its parents
 # must be traversable by all users (but not listable), so a random suffix protects it.
 _CONTENT: Final = "files-"
-# A cap, not an allocation. The largest environment is stored as files, and as JSON for the container and for each exec
-# that is starting; JSON takes up to six bytes for one.
+# A cap, not an allocation. It must fit the largest environment as files, and as JSON for the container and each
+# starting exec. JSON escapes one byte as up to six.
 _SECRET_BYTES_MAX: Final = 32 * 2**20
 
 
 def empty(folder: Path) -> None:
-    """Deletes what is in a directory, at any depth, without following links. Raises OSError."""
+    """Deletes a directory's contents recursively, without following links. Raises OSError."""
     if any(folder.iterdir()):
         _run("find", str(folder), "-mindepth", "1", "-delete")
 
@@ -306,8 +306,8 @@ def _mount(folder: Path, size_bytes: int) -> None:
 
 
 def _used_bytes(folder: Path) -> int:
-    """A directory's disk usage; 0 if unknown. Uses du, which no content created by a container can confuse or lead
-    outside the directory."""
+    """A directory's disk usage; 0 if unknown. Uses du, because a container's files cannot confuse it or lead it outside
+    the directory."""
     command = ("du", "-skx", "--", str(folder))
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)

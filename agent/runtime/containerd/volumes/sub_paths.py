@@ -4,7 +4,7 @@ A container can replace any part of the path with a symbolic link at any moment,
 The agent opens one name after the other without following links, and bind-mounts the open file at a private path. The
 runtime mounts that, and the bind is released once the container has started.
 
-The binds lead into users' data, so nothing here deletes recursively, and they are outside every directory that is.
+The binds lead into users' data, so neither they nor any of their parent directories are ever deleted recursively.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class SubPaths:
             raise FailedPrecondition(f"{what}: {error.strerror}", reason="BadSubPath") from None
 
     def release(self, replica_id: str) -> None:
-        """Idempotent. Containers keep what they have mounted. Raises OSError."""
+        """Idempotent. Containers keep their existing mounts. Raises OSError."""
         own = self._folder / replica_id
         if not own.is_dir():
             return
@@ -62,7 +62,7 @@ class SubPaths:
         own.rmdir()
 
     def release_all(self) -> None:
-        """Releases all binds, including those of an agent that was killed during a start. Raises OSError."""
+        """Releases all binds, including binds left by an agent killed during a start. Raises OSError."""
         if self._folder.is_dir():
             for replica_id in os.listdir(self._folder):
                 self.release(replica_id)
@@ -72,7 +72,7 @@ class SubPaths:
         own = self._folder / replica_id
         for folder in (self._folder, own):
             folder.mkdir(mode=0o711, exist_ok=True)
-        target = own / secrets.token_hex(16)  # which other users of the node cannot guess
+        target = own / secrets.token_hex(16)  # a name that other users of the node cannot guess
         (target.mkdir if stat.S_ISDIR(os.fstat(descriptor).st_mode) else target.touch)()
         source = f"/proc/self/fd/{descriptor}".encode()
         linux.checked(linux.libc.mount(source, os.fsencode(target), None, ctypes.c_ulong(_MS_BIND), None))
@@ -80,7 +80,7 @@ class SubPaths:
 
 
 def _open(parent: int, name: str, *, like: os.stat_result | None) -> int:
-    """A symbolic link is opened itself. With `like`, a missing name becomes a directory."""
+    """Opens a symbolic link itself, not its target. With `like`, a missing name is created as a directory."""
     try:
         return os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
     except FileNotFoundError:

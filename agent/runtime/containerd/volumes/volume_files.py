@@ -16,7 +16,7 @@ from cloudless.core.spec import ConfigMapVolume, SecretVolume, Volume
 from cloudless.errors import FailedPrecondition
 
 DEFAULT_MODE: Final = 0o444
-Parts: TypeAlias = tuple[str, ...]  # of a path within a volume; (): its root
+Parts: TypeAlias = tuple[str, ...]  # the components of a path within a volume; (): the volume's root
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +29,8 @@ Files: TypeAlias = Mapping[Parts, File]
 
 
 def secret_values(namespace: str, volume: Volume, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:
-    """The values that the volume takes from secrets, by a relative path under which they can be stored for `files_of`.
-    `data` has each of its secrets; a missing optional one is empty. Raises FailedPrecondition (SecretKeyMissing)."""
+    """The values that the volume takes from secrets, keyed by a relative storage path for `files_of`. `data` has each
+    of the volume's secrets; a missing optional secret is empty. Raises FailedPrecondition (SecretKeyMissing)."""
     stored: dict[str, bytes] = {}
     for index, source in enumerate(secret_sources(volume)):
         values, name = data[source.name], f"secret {namespace}/{source.name}"
@@ -65,7 +65,7 @@ def below(files: Files, volume: Volume, sub_path: str) -> Files:
 
 
 def may_change(volume: Volume, sandbox: Sandbox) -> bool:
-    """Whether the files can change while a container runs. A replica keeps its secrets, so these do not count."""
+    """Whether the files can change while a container runs. A replica's secrets never change."""
     fixed = {each.name for each in sandbox.config_maps if each.immutable}
     return shows_labels(volume) or any(source.name not in fixed for source in config_map_sources(volume))
 
@@ -77,7 +77,7 @@ def _prefix(volume: Volume, index: int) -> str:
 def _files(
     volume: Volume, sandbox: Sandbox, facts: ReplicaFacts, secrets: Mapping[str, bytes]
 ) -> Iterator[tuple[str, File]]:
-    """Of two files with one path, the later one counts."""
+    """If two files have the same path, the later file wins."""
     if volume.config is not None:
         mode = volume.config.default_mode or DEFAULT_MODE
         yield from ((name, File(text.encode(), mode)) for name, text in volume.config.files.items())
