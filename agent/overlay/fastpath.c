@@ -1,12 +1,12 @@
-/* The fast path: packets of established sessions, between the TUN device and the UDP socket without a detour through
- * Python. The wire format is that of aioquic: a QUIC packet with a short header (RFC 9000, 17.3.1), ChaCha20-Poly1305
- * (RFC 9001, 5), and nothing but DATAGRAM frames (RFC 9221).
+/* The fast path: moves the packets of established sessions between the TUN device and the UDP socket, bypassing Python.
+ * The wire format is aioquic's: a QUIC packet with a short header (RFC 9000, 17.3.1), ChaCha20-Poly1305 (RFC 9001, 5),
+ * and only DATAGRAM frames (RFC 9221).
  *
- * Whatever is anything else is handed to Python as it came: packets that there is no session for, other frames, other
- * keys, a peer at another address. Python owns sessions, keys, addresses and policy, and tells them here. One thread
- * calls; nothing here blocks, and no length that comes from outside is believed.
+ * All other input goes to Python unchanged: packets without a session, other frames, other keys, or a peer at a new
+ * address. Python owns sessions, keys, addresses and policy, and passes them to this library. Only one thread may call
+ * it. No function blocks, and every length from the network is checked.
  *
- * A plain shared library, called through ctypes (fastpath.py): no header of Python or OpenSSL is needed to build it.
+ * This is a plain shared library, called through ctypes (fastpath.py). It builds without Python or OpenSSL headers.
  */
 #define _GNU_SOURCE
 #include "segments.h"
@@ -26,27 +26,27 @@
 
 enum {
     SOL_UDP_ = 17, UDP_SEGMENT_ = 103, UDP_GRO_ = 104, /* udp(7) */
-    ID_BYTES = 8,            /* of the ids that this node chooses */
+    ID_BYTES = 8,            /* the length of this node's connection ids */
     PEER_ID_BYTES_MAX = 20,
     NUMBER_BYTES = 4,
     TAG_BYTES = 16,
     SAMPLE_BYTES = 16,
     KEY_BYTES = 32 + 12 + 32,
     HEADER_BYTES_MAX = 1 + PEER_ID_BYTES_MAX + NUMBER_BYTES,
-    JOINED_BYTES_MAX = 64000, /* datagrams that cross a system call as one */
+    JOINED_BYTES_MAX = 64000, /* the total size of the datagrams in one system call */
     JOINED_MAX = 64,
     OUT_BYTES = JOINED_BYTES_MAX + HEADER_BYTES_MAX + 1 + PACKET_BYTES_MAX + TAG_BYTES,
-    READS_MAX = 64,          /* a call */
-    WINDOW = 4096,           /* packet numbers that duplicates are looked for in */
+    READS_MAX = 64,          /* per call */
+    WINDOW = 4096,           /* the packet number window for duplicate detection */
     RANGES_MAX = 64,
     BUCKETS = 4096,
 };
 enum { HERE = 0 }; /* this node; the others have numbers from 1 */
-enum { PREFIX_BYTES = 12 }; /* of an IPv6 address that carries one of IPv4 (RFC 6052, 2.2) */
+enum { PREFIX_BYTES = 12 }; /* the IPv6 prefix before an embedded IPv4 address (RFC 6052, 2.2) */
 #define NOBODY UINT32_MAX
-#define GONE UINT32_MAX /* in place of a packet's length */
+#define GONE UINT32_MAX /* returned in place of a length if the device was deleted */
 
-/* libcrypto of the system, found when it is needed. Its part that is used has been the same since version 1.1.0. */
+/* The system's libcrypto, loaded on demand. The functions used here are unchanged since version 1.1.0. */
 typedef struct evp_cipher_ctx_st EVP_CIPHER_CTX;
 typedef struct evp_cipher_st EVP_CIPHER;
 enum { AEAD_GET_TAG = 0x10, AEAD_SET_TAG = 0x11 };
@@ -72,11 +72,11 @@ struct range {
 
 /* A session. Python reads and writes the first part; times are monotonic seconds. */
 struct channel {
-    uint64_t next_number;   /* of the next packet that is sent, by whomever */
-    int64_t largest;        /* highest number that was taken here; -1: none */
-    double carried_at;      /* the last packet of a replica, either way */
+    uint64_t next_number;   /* the next packet number to send, shared with Python */
+    int64_t largest;        /* the highest packet number received here; -1: none */
+    double carried_at;      /* the time of the last replica packet, in either direction */
     double sent_at;
-    double asked_at;        /* when something was first sent that nothing has answered yet; 0: all is answered */
+    double asked_at;        /* when the oldest unanswered packet was sent; 0: none */
     uint64_t sent_packets, sent_bytes, received_bytes;
 
     struct fastpath *owner;
@@ -85,12 +85,12 @@ struct channel {
     uint8_t phase;
     uint8_t peer_id[PEER_ID_BYTES_MAX];
     uint8_t peer_id_length;
-    struct sockaddr_in6 address; /* or sockaddr_in, as the socket has it */
-    socklen_t address_length;    /* 0: only Python reaches it */
-    uint64_t first;              /* lower numbers are Python's */
-    uint64_t expected;           /* one more than the highest number that came */
+    struct sockaddr_in6 address; /* or sockaddr_in, for an IPv4 socket */
+    socklen_t address_length;    /* 0: only Python can reach the peer */
+    uint64_t first;              /* Python handles lower packet numbers */
+    uint64_t expected;           /* the highest received packet number plus one */
     uint64_t seen[WINDOW / 64];
-    struct range ranges[RANGES_MAX]; /* taken, and not acknowledged yet */
+    struct range ranges[RANGES_MAX]; /* received, and not acknowledged yet */
     unsigned range_count;
     int is_due;
     struct channel *next_due;
@@ -103,7 +103,7 @@ struct name {
 };
 
 struct route {
-    uint32_t block, node; /* NOBODY: the place is free */
+    uint32_t block, node; /* node NOBODY marks a free slot */
 };
 
 struct fastpath {
@@ -115,23 +115,23 @@ struct fastpath {
     struct channel *due;
     struct route *routes; /* by block, with open addressing */
     uint32_t route_mask;
-    struct channel **current; /* by node: what its packets go on */
+    struct channel **current; /* by node: the channel that carries its packets */
     uint32_t node_count;
 
     struct burst burst;
     struct run run;
 
-    /* To the network: datagrams of one size, but for a shorter last one. */
+    /* Outgoing datagrams. All have one size, except that the last may be shorter. */
     uint8_t *out; /* OUT_BYTES */
     size_t out_length, out_size, out_last;
     unsigned out_count;
     struct channel *out_channel;
 
-    /* From the network. */
+    /* Incoming datagrams. */
     uint8_t *in; /* PACKET_BYTES_MAX */
     size_t in_length, in_size, in_at;
     struct sockaddr_in6 source;
-    uint8_t *plain; /* DEVICE_BYTES_MAX: the frames of a packet, with room for what the device wants before them */
+    uint8_t *plain; /* DEVICE_BYTES_MAX: a packet's frames, after space for the device's header */
 };
 
 static double monotonic(void) {
@@ -171,7 +171,7 @@ static void drop_keys(struct keys *keys) {
     memset(keys, 0, sizeof *keys);
 }
 
-/* `key`: the packets' key (32 bytes), the IV (12), and the header's key (32), which stays what it was first. */
+/* `key`: the packet key (32 bytes), the IV (12), and the header key (32). The header key is set only once. */
 static int set_keys(struct keys *keys, const uint8_t key[KEY_BYTES], int encrypt) {
     if (!keys->mask) {
         keys->aead = crypto.create();
@@ -182,7 +182,7 @@ static int set_keys(struct keys *keys, const uint8_t key[KEY_BYTES], int encrypt
     return crypto.init(keys->aead, crypto.chacha20_poly1305(), NULL, key, keys->iv, encrypt) == 1;
 }
 
-/* Has the cipher ready for the packet of this number, with its header as associated data. */
+/* Prepares the cipher for this packet number, with the header as associated data. */
 static int begin_packet(struct keys *keys, uint64_t number, const uint8_t *header, size_t length, int encrypt) {
     uint8_t nonce[12];
     int ignored;
@@ -200,7 +200,7 @@ static int header_mask(struct keys *keys, const uint8_t sample[SAMPLE_BYTES], ui
            crypto.update(keys->mask, mask, &length, zeros, sizeof zeros) == 1 && length == 5;
 }
 
-/* ---- whose an address is ---- */
+/* ---- routing ---- */
 
 static uint32_t place_of(uint32_t block, uint32_t mask) { return (block * 2654435761u >> 7) & mask; }
 
@@ -212,7 +212,7 @@ static uint32_t node_at(const struct fastpath *path, const uint8_t *address) {
     return NOBODY;
 }
 
-/* The addresses of IPv4 that a packet goes from and to, or that its own carry. 0: it has none. */
+/* Finds a packet's IPv4 source and destination, which an IPv6 packet embeds. Returns 0 if it has none. */
 static int find_ends(const struct fastpath *path, const uint8_t *packet, size_t length, const uint8_t **from, const uint8_t **to) {
     if (is_ipv4(packet, length)) {
         *from = packet + 12;
@@ -233,7 +233,7 @@ static struct name **name_at(struct fastpath *path, const uint8_t *id) {
 
 /* ---- packet numbers ---- */
 
-/* The full number of a packet that shows its last bits (RFC 9000, A.3). */
+/* Recovers the full packet number from its truncated form (RFC 9000, A.3). */
 static uint64_t full_number(uint64_t shown, int bytes, uint64_t expected) {
     uint64_t window = (uint64_t)1 << 8 * bytes, half = window / 2;
     uint64_t candidate = (expected & ~(window - 1)) | shown;
@@ -257,13 +257,13 @@ static void mark_seen(struct channel *channel, uint64_t number) {
     channel->seen[number % WINDOW / 64] |= (uint64_t)1 << number % 64;
 }
 
-/* The peer is to be told that the packet came; Python does, some milliseconds later. */
+/* Records a packet for acknowledgement, which Python sends a few milliseconds later. */
 static void acknowledge(struct channel *channel, uint64_t number) {
     struct range *last = channel->range_count ? &channel->ranges[channel->range_count - 1] : NULL;
     if (last && last->stop == number) {
         last->stop++;
     } else {
-        if (channel->range_count == RANGES_MAX) /* the oldest counts as lost: nothing is sent again for it */
+        if (channel->range_count == RANGES_MAX) /* the oldest range counts as lost, and is not retransmitted */
             memmove(channel->ranges, channel->ranges + 1, --channel->range_count * sizeof *last);
         channel->ranges[channel->range_count++] = (struct range){number, number + 1};
     }
@@ -298,19 +298,19 @@ static int send_out(struct fastpath *path, const uint8_t *data, size_t length, s
     return sendmsg(path->udp, &message, MSG_DONTWAIT) >= 0;
 }
 
-/* Sends what is ready. What cannot be sent is lost, as on any network. */
+/* Sends the buffered datagrams. Unsendable datagrams are dropped. */
 static void flush(struct fastpath *path) {
     size_t length = path->out_length, size = path->out_size;
     if (!length) return;
     path->out_length = path->out_count = 0;
     if (send_out(path, path->out, length, size) || length <= size) return;
-    int too_large = errno == EINVAL || errno == EMSGSIZE; /* for this line, where one by one they go in parts */
+    int too_large = errno == EINVAL || errno == EMSGSIZE; /* above the MTU; sent singly, they can be fragmented */
     if (!too_large && errno != EIO && errno != EOPNOTSUPP) return;
-    if (!too_large) path->joins = 0; /* this device's driver cannot */
+    if (!too_large) path->joins = 0; /* the driver does not support UDP_SEGMENT */
     for (size_t at = 0; at < length; at += size) send_out(path, path->out + at, length - at < size ? length - at : size, size);
 }
 
-/* Encrypts a packet, and sends it with those before it. The byte before the packet is overwritten. */
+/* Encrypts a packet, and adds it to the outgoing batch. The byte before the packet is overwritten. */
 static void send_packet(struct fastpath *path, struct channel *channel, uint8_t *packet, size_t length) {
     size_t header = 1 + channel->peer_id_length + NUMBER_BYTES, size = header + 1 + length + TAG_BYTES;
     int done, rest;
@@ -323,7 +323,7 @@ static void send_packet(struct fastpath *path, struct channel *channel, uint8_t 
     out[0] = (uint8_t)(0x40 | channel->phase << 2 | (NUMBER_BYTES - 1));
     memcpy(out + 1, channel->peer_id, channel->peer_id_length);
     put32(out + header - NUMBER_BYTES, (uint32_t)number);
-    packet[-1] = 0x30; /* a DATAGRAM frame up to the end */
+    packet[-1] = 0x30; /* a DATAGRAM frame without a length field */
     if (!begin_packet(&channel->send, number, out, header, 1) ||
         crypto.update(channel->send.aead, out + header, &done, packet - 1, (int)length + 1) != 1 ||
         crypto.final(channel->send.aead, out + header + done, &rest) != 1 ||
@@ -351,8 +351,8 @@ static struct channel *channel_for(const struct fastpath *path, const uint8_t *p
     return channel && channel->address_length ? channel : NULL;
 }
 
-/* Sends packets of this node's replicas on. Returns the length of one that Python has to see to, which is in `packet`
- * (64 KiB); call again then. 0: nothing more is there, or the others have their turn. GONE: the device is. */
+/* Forwards local replicas' packets. If Python must handle a packet, copies it to `packet` (64 KiB) and returns its
+ * length; call again then. 0: no more packets, or READS_MAX was reached. GONE: the device was deleted. */
 EXPORT size_t fastpath_carry(struct fastpath *path, uint8_t *packet) {
     int gone = 0;
     path->now = monotonic();
@@ -388,7 +388,7 @@ static int is_same_address(const struct sockaddr_in6 *one, const struct sockaddr
     return ((const struct sockaddr_in *)one)->sin_addr.s_addr == ((const struct sockaddr_in *)other)->sin_addr.s_addr;
 }
 
-/* The next datagram in the frames of a packet. 1: there is one; 0: that was all; -1: there is another frame. */
+/* Finds the next datagram in a packet's frames. 1: found; 0: no frames are left; -1: a frame of another type. */
 static int next_datagram(const uint8_t *frames, size_t length, size_t *at, size_t *start, size_t *size) {
     while (*at < length && frames[*at] == 0) ++*at; /* PADDING */
     if (*at == length) return 0;
@@ -410,7 +410,7 @@ static int next_datagram(const uint8_t *frames, size_t length, size_t *at, size_
     return 1;
 }
 
-/* Whether the packet carries nothing but packets that the peer may send to this node's replicas. */
+/* Whether the packet carries only inner packets that the peer may send to this node's replicas. */
 static int is_plain_traffic(const struct channel *channel, const uint8_t *frames, size_t length) {
     size_t at = 0, start, size, count = 0;
     int found;
@@ -432,7 +432,7 @@ static void deliver_all(struct channel *channel, uint8_t *frames, size_t length)
     }
 }
 
-/* Takes a datagram. 1: Python has to see to it. `source` is NULL where it did not come directly. */
+/* Processes a datagram. Returns 1 if Python must handle it. `source` is NULL for a relayed datagram. */
 static int take(struct fastpath *path, const uint8_t *data, size_t length, const struct sockaddr_in6 *source) {
     uint8_t header[1 + ID_BYTES + NUMBER_BYTES], mask[5], *plain = path->plain + OFFLOAD_BYTES;
     const size_t number_at = 1 + ID_BYTES;
@@ -447,7 +447,7 @@ static int take(struct fastpath *path, const uint8_t *data, size_t length, const
     header[0] ^= mask[0] & 0x1f;
     int bytes = (header[0] & 3) + 1;
     for (int i = 0; i < bytes; i++) shown = shown << 8 | (header[number_at + i] ^= mask[1 + i]);
-    if ((header[0] >> 2 & 1) != channel->phase) return 1; /* other keys */
+    if ((header[0] >> 2 & 1) != channel->phase) return 1; /* another key phase */
     uint64_t number = full_number(shown, bytes, channel->expected);
     if (number < channel->first) return 1;
     size_t start = number_at + (size_t)bytes, size = length - start - TAG_BYTES;
@@ -455,7 +455,7 @@ static int take(struct fastpath *path, const uint8_t *data, size_t length, const
         crypto.update(channel->receive.aead, plain, &done, data + start, (int)size) != 1 ||
         crypto.control(channel->receive.aead, AEAD_SET_TAG, TAG_BYTES, (void *)(data + start + size)) != 1 ||
         crypto.final(channel->receive.aead, plain + done, &rest) != 1)
-        return 0; /* it is forged, or came before */
+        return 0; /* forged or replayed */
     if (number >= channel->expected) channel->asked_at = 0;
     mark_seen(channel, number);
     if (!source || !channel->address_length || !is_same_address(source, &channel->address) || header[0] & 0x18 ||
@@ -489,8 +489,8 @@ static int receive_more(struct fastpath *path) {
     return 1;
 }
 
-/* Delivers what came to this node's replicas. Returns the length of a datagram that Python has to see to, which is in
- * `datagram` (64 KiB), and its `source`; call again then. 0: nothing more is there, or the others have their turn. */
+/* Delivers packets to local replicas. If Python must handle a datagram, fills `datagram` (64 KiB) and `source`, and
+ * returns its length; call again then. 0: no more datagrams, or READS_MAX was reached. */
 EXPORT size_t fastpath_receive(struct fastpath *path, uint8_t *datagram, struct sockaddr_in6 *source) {
     path->now = monotonic();
     for (int reads = 0;; reads++) {
@@ -510,17 +510,17 @@ EXPORT size_t fastpath_receive(struct fastpath *path, uint8_t *datagram, struct 
     return 0;
 }
 
-/* Whether Python is to see to a datagram that came through a relay; else it is forged, or came before. */
+/* Whether Python should process a relayed datagram; 0 if it is forged or replayed. */
 EXPORT int fastpath_admits(struct fastpath *path, const uint8_t *datagram, size_t length) {
     return take(path, datagram, length, NULL);
 }
 
-/* ---- what Python tells ---- */
+/* ---- configuration from Python ---- */
 
-/* Why there can be no fast path; NULL: there can. */
+/* Why the fast path is unavailable; NULL if it is available. */
 EXPORT const char *fastpath_why_not(void) { return load_crypto(); }
 
-/* All channels have to be removed before. */
+/* Remove all channels first. */
 EXPORT void fastpath_close(struct fastpath *path) {
     uint8_t *const buffers[] = {path->burst.data, path->burst.segment, path->run.data, path->out, path->in, path->plain};
     for (size_t i = 0; i < sizeof buffers / sizeof *buffers; i++) free(buffers[i]);
@@ -529,8 +529,8 @@ EXPORT void fastpath_close(struct fastpath *path) {
     free(path);
 }
 
-/* `joins`: whether the socket takes runs of datagrams as one. `prefix`: of the fabric's IPv6 addresses, 12 bytes; NULL:
- * there are none. Returns NULL where there is no memory. */
+/* `joins`: whether the socket supports UDP_SEGMENT. `prefix`: the fabric's IPv6 prefix (12 bytes), or NULL without
+ * IPv6. Returns NULL if out of memory. */
 EXPORT struct fastpath *fastpath_open(int tun, int udp, int joins, const uint8_t *prefix) {
     struct fastpath *path = calloc(1, sizeof *path);
     if (!path) return NULL;
@@ -541,7 +541,7 @@ EXPORT struct fastpath *fastpath_open(int tun, int udp, int joins, const uint8_t
         path->has_ipv6 = 1;
         memcpy(path->prefix, prefix, sizeof path->prefix);
     }
-    path->burst.data = calloc(1, DEVICE_BYTES_MAX); /* each apart: a sanitizer sees where it ends */
+    path->burst.data = calloc(1, DEVICE_BYTES_MAX); /* separate allocations, so that a sanitizer detects overruns */
     path->burst.segment = calloc(1, 1 + PACKET_BYTES_MAX);
     path->run.data = calloc(1, DEVICE_BYTES_MAX);
     path->out = calloc(1, OUT_BYTES);
@@ -552,7 +552,7 @@ EXPORT struct fastpath *fastpath_open(int tun, int udp, int joins, const uint8_t
     return NULL;
 }
 
-/* Whose each block of 256 addresses is: `nodes[i]` has `blocks[i]`. 0: there is no memory, and all is as before. */
+/* Routes each block of 256 addresses: `nodes[i]` owns `blocks[i]`. Returns 0, changing nothing, if out of memory. */
 EXPORT int fastpath_route(struct fastpath *path, const uint32_t *blocks, const uint32_t *nodes, uint32_t count) {
     uint32_t size = 16, last = 0;
     if (count > 1u << 24) return 0;
@@ -583,7 +583,7 @@ EXPORT int fastpath_route(struct fastpath *path, const uint32_t *blocks, const u
     return 1;
 }
 
-/* A session with a node, whose packets from the number `first` on are taken here. NULL: there is no memory. */
+/* Adds a session with a node, and handles its packets from number `first` on. Returns NULL if out of memory. */
 EXPORT struct channel *fastpath_add(struct fastpath *path, uint32_t node, uint64_t first) {
     struct channel *channel = calloc(1, sizeof *channel);
     if (channel) {
@@ -595,14 +595,14 @@ EXPORT struct channel *fastpath_add(struct fastpath *path, uint32_t node, uint64
     return channel;
 }
 
-/* Keys for sending, then those for receiving (`set_keys`), of this phase. 0: libcrypto does not take them, and all that is
- * left to do with the channel is to remove it. */
+/* Sets the send keys, then the receive keys (`set_keys`), of this phase. Returns 0 if libcrypto rejects them; the
+ * channel must then be removed. */
 EXPORT int fastpath_key(struct channel *channel, const uint8_t keys[2 * KEY_BYTES], int phase) {
     channel->phase = phase & 1;
     return set_keys(&channel->send, keys, 1) && set_keys(&channel->receive, keys + KEY_BYTES, 0);
 }
 
-/* Where the peer is, and the id that it has chosen. `address_length` 0: only Python reaches it. 0: they are none. */
+/* Sets the peer's address and connection id. `address_length` 0: only Python can reach it. Returns 0 if too long. */
 EXPORT int fastpath_at(struct channel *channel, const void *address, uint32_t address_length, const uint8_t *id, uint32_t id_length) {
     if (address_length > sizeof channel->address || id_length > PEER_ID_BYTES_MAX) return 0;
     memset(&channel->address, 0, sizeof channel->address);
@@ -613,7 +613,7 @@ EXPORT int fastpath_at(struct channel *channel, const void *address, uint32_t ad
     return 1;
 }
 
-/* The peer calls the session by this id (8 bytes) from now on; or, with `channel` NULL, nobody does any more. */
+/* Maps this connection id (8 bytes) to the session, or retires the id if `channel` is NULL. */
 EXPORT int fastpath_name(struct fastpath *path, const uint8_t *id, struct channel *channel) {
     struct name **at = name_at(path, id), *name = *at;
     if (!channel) {
@@ -630,7 +630,7 @@ EXPORT int fastpath_name(struct fastpath *path, const uint8_t *id, struct channe
     return 1;
 }
 
-/* Packets for its node go on this channel, or on this one no more. */
+/* Sets whether this channel carries the packets for its node. */
 EXPORT void fastpath_choose(struct channel *channel, int chosen) {
     struct fastpath *path = channel->owner;
     if (channel->node >= path->node_count) return;
@@ -638,7 +638,7 @@ EXPORT void fastpath_choose(struct channel *channel, int chosen) {
     else if (path->current[channel->node] == channel) path->current[channel->node] = NULL;
 }
 
-/* The next session that has something to acknowledge; NULL: there is none. Each is given once until it is `taken`. */
+/* The next session with packets to acknowledge, or NULL. A session is not returned again before `fastpath_taken`. */
 EXPORT struct channel *fastpath_due(struct fastpath *path) {
     struct channel *channel = path->due;
     if (channel) path->due = channel->next_due;
@@ -652,7 +652,7 @@ static void leave_due(struct channel *channel) {
     if (*at) *at = channel->next_due;
 }
 
-/* What is to be acknowledged, each once: pairs of a first number and the one after the last. Returns how many pairs. */
+/* Moves the ranges to acknowledge into `ranges`, as half-open intervals of packet numbers. Returns their count. */
 EXPORT unsigned fastpath_taken(struct channel *channel, struct range ranges[RANGES_MAX]) {
     unsigned count = channel->range_count;
     memcpy(ranges, channel->ranges, count * sizeof *ranges);
@@ -661,7 +661,7 @@ EXPORT unsigned fastpath_taken(struct channel *channel, struct range ranges[RANG
     return count;
 }
 
-/* The session is over. */
+/* Removes the session. */
 EXPORT void fastpath_remove(struct channel *channel) {
     struct fastpath *path = channel->owner;
     fastpath_choose(channel, 0);

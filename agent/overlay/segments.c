@@ -8,7 +8,7 @@ enum { NEEDS_CHECKSUM = 1, CUT_IPV4 = 1, CUT_IPV6 = 4 }; /* flags and kinds of a
 
 static int is_of_ipv6(const uint8_t *packet) { return packet[0] >> 4 == 6; }
 
-/* Without options or extensions. */
+/* The length of the IP header, without options or extensions. */
 static size_t ip_bytes(const uint8_t *packet) { return is_of_ipv6(packet) ? 40 : 20; }
 
 static uint8_t protocol_of(const uint8_t *packet) { return packet[is_of_ipv6(packet) ? 6 : 9]; }
@@ -35,14 +35,14 @@ static void put_checksum(uint8_t *at, uint64_t sum) {
     memcpy(at, &value, sizeof value);
 }
 
-/* The sum of what TCP's checksum covers beside the segment itself (RFC 9293, 3.1; RFC 8200, 8.1). */
+/* The sum of TCP's pseudo-header (RFC 9293, 3.1; RFC 8200, 8.1). */
 static uint64_t sum_pseudo_header(const uint8_t *packet, size_t segment_length) {
     uint8_t rest[4] = {0, TCP};
     put16(rest + 2, (uint32_t)segment_length);
     return sum_words(rest, 4, is_of_ipv6(packet) ? sum_words(packet + 8, 32, 0) : sum_words(packet + 12, 8, 0));
 }
 
-/* What is in an IP header of the packet's length. */
+/* Sets the IP header fields that depend on the packet's length. */
 static void put_length(uint8_t *packet, size_t length) {
     if (is_of_ipv6(packet)) {
         put16(packet + 4, (uint32_t)length - 40);
@@ -55,7 +55,7 @@ static void put_length(uint8_t *packet, size_t length) {
 
 void begin_burst(struct burst *burst, size_t length) {
     uint8_t *packet = burst->data + OFFLOAD_BYTES;
-    uint16_t offload[5]; /* flags and kind, length of headers, size of segments, checksum from, and its place there */
+    uint16_t offload[5]; /* flags and kind, header length, segment size, checksum start, checksum offset */
     burst->length = burst->at = burst->segment_bytes = 0;
     if (length <= OFFLOAD_BYTES) return;
     length -= OFFLOAD_BYTES;
@@ -97,8 +97,8 @@ size_t next_packet(struct burst *burst, uint8_t **packet) {
     if (!is_of_ipv6(cut)) put16(cut + 4, get16(whole + 4) + burst->count);
     put_length(cut, headers + payload);
     put32(cut + ip + 4, get32(whole + ip + 4) + (uint32_t)(burst->at - headers));
-    if (payload < left) cut[ip + 13] &= (uint8_t)~(FIN | PSH);     /* FIN and PSH are the last one's */
-    if (burst->count++) cut[ip + 13] &= (uint8_t)~CWR; /* CWR is the first one's */
+    if (payload < left) cut[ip + 13] &= (uint8_t)~(FIN | PSH);     /* only the last segment keeps FIN and PSH */
+    if (burst->count++) cut[ip + 13] &= (uint8_t)~CWR; /* only the first segment keeps CWR */
     burst->at += payload;
     memset(cut + ip + 16, 0, 2);
     put_checksum(cut + ip + 16, sum_words(cut + ip, headers + payload - ip, sum_pseudo_header(cut, headers + payload - ip)));
@@ -106,8 +106,8 @@ size_t next_packet(struct burst *burst, uint8_t **packet) {
     return headers + payload;
 }
 
-/* The length of the headers, if the packet is a TCP segment that others may follow in one; 0: it is not. The kernel does
- * not look at the checksum of a joined one: it has to be right here. */
+/* The header length of a TCP segment that can be coalesced; 0 for any other packet. The kernel does not verify the
+ * checksum of a coalesced packet, so it is verified here. */
 static size_t joinable(const uint8_t *packet, size_t length) {
     const size_t ip = ip_bytes(packet);
     const uint8_t *tcp = packet + ip;
@@ -118,7 +118,7 @@ static size_t joinable(const uint8_t *packet, size_t length) {
     return fold(sum_words(tcp, length - ip, sum_pseudo_header(packet, length - ip))) == 0xffff ? headers : 0;
 }
 
-/* Whether two packets are of one sender and one receiver, and treated alike on the way. */
+/* Whether two packets have the same source, destination and forwarding fields. */
 static int is_alike(const uint8_t *one, const uint8_t *other) {
     if (is_of_ipv6(one)) return !memcmp(one, other, 4) && !memcmp(one + 6, other + 6, 34);
     return one[0] == other[0] && one[1] == other[1] && one[6] == other[6] && one[8] == other[8] &&
@@ -137,7 +137,7 @@ static int continues(const struct run *run, const uint8_t *packet, size_t header
 }
 
 static void write_packet(struct run *run, uint8_t *with_offload, size_t length) {
-    ssize_t ignored = write(run->device, with_offload, OFFLOAD_BYTES + length); /* what the kernel does not take is lost */
+    ssize_t ignored = write(run->device, with_offload, OFFLOAD_BYTES + length); /* a packet that the kernel rejects is lost */
     (void)ignored;
 }
 

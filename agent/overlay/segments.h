@@ -1,5 +1,5 @@
-/* Packets as the kernel gives and takes them on a TUN device with offloads: a `struct virtio_net_hdr` before each, and
- * TCP in pieces that are larger than the line carries. They are cut on the way out, and joined on the way in. */
+/* The packet format of a TUN device with offloads. Each packet follows a `struct virtio_net_hdr`, and TCP packets
+ * may exceed the link's MTU. They are segmented on the way out, and coalesced on the way in. */
 #ifndef CLOUDLESS_SEGMENTS_H
 #define CLOUDLESS_SEGMENTS_H
 
@@ -9,20 +9,20 @@
 enum {
     OFFLOAD_BYTES = 10, /* struct virtio_net_hdr */
     PACKET_BYTES_MAX = 65535,
-    DEVICE_BYTES_MAX = OFFLOAD_BYTES + PACKET_BYTES_MAX, /* that are read or written at a time */
+    DEVICE_BYTES_MAX = OFFLOAD_BYTES + PACKET_BYTES_MAX, /* the maximum size of one read or write */
 };
 
-/* What was read from the device: one packet, or one that is to be cut into segments. */
+/* One read from the device: a single packet, which may need segmenting. */
 struct burst {
     uint8_t *data;     /* DEVICE_BYTES_MAX */
-    uint8_t *segment;  /* the last one that was cut: 1 + PACKET_BYTES_MAX */
-    size_t length, at; /* of the packet; up to where it was given */
+    uint8_t *segment;  /* the latest segment: 1 + PACKET_BYTES_MAX */
+    size_t length, at; /* the packet's length, and the offset of its next segment */
     size_t ip_header, headers;
-    size_t segment_bytes; /* of TCP's payload; 0: it is not to be cut */
+    size_t segment_bytes; /* TCP payload bytes per segment; 0: no segmenting */
     uint16_t count;
 };
 
-/* What is to be written to the device: TCP segments that follow each other, as one packet. */
+/* One write to the device: consecutive TCP segments, coalesced into one packet. */
 struct run {
     int device;
     uint8_t *data; /* DEVICE_BYTES_MAX */
@@ -30,13 +30,13 @@ struct run {
     uint32_t next; /* sequence number */
 };
 
-/* Looks at what was read, `length` bytes of `data`. What makes no sense is dropped. */
+/* Parses the `length` bytes that were read into `data`. Malformed input is dropped. */
 void begin_burst(struct burst *burst, size_t length);
 
-/* The next packet of the burst, with a byte before it that may be overwritten, and its length; 0: there is none. */
+/* Finds the burst's next packet and returns its length, or 0 at the end. The byte before it may be overwritten. */
 size_t next_packet(struct burst *burst, uint8_t **packet);
 
-/* Gives the kernel a packet, or keeps it for others to join it until `end_run`. OFFLOAD_BYTES before it are overwritten. */
+/* Writes a packet to the kernel, or holds it for coalescing until `end_run`. Overwrites OFFLOAD_BYTES before it. */
 void deliver(struct run *run, uint8_t *packet, size_t length);
 void end_run(struct run *run);
 

@@ -1,7 +1,7 @@
 """Secrets as immutable domain objects: their visible metadata and their stored, encrypted data.
 
-The classes mirror `proto/cloudless/api/v1/secret.proto` and `log.proto` field for field. None of them holds plaintext,
-which exists as a `Mapping[str, bytes]` only between the writer and the coordinator's encryption, and where it is used.
+The classes mirror `proto/cloudless/api/v1/secret.proto` and `log.proto` field for field. They hold no plaintext.
+Plaintext is a `Mapping[str, bytes]`, and exists only before the coordinator encrypts it and where it is used.
 """
 
 from __future__ import annotations
