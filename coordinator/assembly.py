@@ -380,11 +380,13 @@ class Coordinator:
             stopping.cancel()
         self._raise_ended(done - {stopping})
 
-    @staticmethod
-    def _raise_ended(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    def _raise_ended(self, tasks: Iterable[asyncio.Task[Any]]) -> None:
         for task in tasks:
             error = task.exception()
             if isinstance(error, CloudlessError):
+                # A failed store also ends the loops that watch it. Its own error decides the exit status.
+                if error.reason == "StoreClosed" and self.store.failure is not None:
+                    raise self.store.failure
                 raise error
             raise Internal(f"{task.get_name()} ended: {error!r}") from error
 

@@ -19,7 +19,7 @@ from cloudless.coordinator.cluster import join, membership
 from cloudless.coordinator.main import EXIT_DAMAGED, EXIT_DIRECTORY_IN_USE, EXIT_REMOVED, exit_code
 from cloudless.core.model import DeviceInfo
 from cloudless.core.spec import ResourceAmounts
-from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
 from cloudless.testing.coordinator import Cluster, eventually, running_coordinator, running_coordinators
 
 
@@ -178,3 +178,18 @@ def test_quorum_recovery_needs_a_coordinators_data_directory(tmp_path: Path) -> 
         recovery.ask(tmp_path)
     assert caught.value.reason == "LogMissing"
     assert not list(tmp_path.iterdir())
+
+
+async def test_the_exit_status_names_the_stores_failure_and_not_its_effect_on_a_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def loop() -> None:
+        raise Unavailable("the store is closed", reason="StoreClosed")
+
+    async with running_coordinator(tmp_path) as running:
+        with monkeypatch.context() as patch:
+            patch.setattr(type(running.store), "failure", Unavailable("it was removed", reason="MemberRemoved"))
+            patch.setattr(running.coordinator, "_tasks", [asyncio.create_task(loop())])
+            with pytest.raises(CloudlessError) as caught:
+                await running.coordinator.wait(asyncio.Event())
+    assert exit_code(caught.value) == EXIT_REMOVED
