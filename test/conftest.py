@@ -160,6 +160,7 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(10_000)  # with the default of 700, collections take a seventh of a simulation
         gc.enable()
 
 

@@ -167,7 +167,10 @@ def test_cluster_grows_to_five_members_and_shrinks_to_three(operator):
             operator.add()
         assert len(operator.ids()) == 5
         successor = operator.follower()
-        assert f"coordinator/{successor} leads" in operator.fabric.ctl("cluster", "transfer-leader", successor).stdout
+        assert (
+            f"coordinator/{successor} is the leader"
+            in operator.fabric.ctl("cluster", "transfer-leader", successor).stdout
+        )
         operator.fabric.wait_for(
             lambda new=successor: operator.leader() == new, what=f"{successor} to be known to lead"
         )

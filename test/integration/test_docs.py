@@ -16,6 +16,7 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image
+from cloudless.testing import fork_server
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.postgres_image import build_postgres_image
 
@@ -46,7 +47,10 @@ def checkout(tmp_path_factory):
     folder = tmp_path_factory.mktemp("docs")
     (folder / "config").symlink_to(ROOT / "config")
     (folder / ".venv").symlink_to(Path(sys.executable).parents[1])
-    with running_fabric(folder / ".demo", tag="cldocs", agents=AGENTS, subnet_prefix="10.206") as fabric:
+    with (
+        fork_server.enabled(False),  # the tutorial reads an agent's command line
+        running_fabric(folder / ".demo", tag="cldocs", agents=AGENTS, subnet_prefix="10.206") as fabric,
+    ):
         archive = folder / "web.tar"
         build_web_image(archive, "cloudless.local/web:demo", www={"index.html": b"It runs.\n"})
         fabric.ctl("image", "import", str(archive))

@@ -61,8 +61,13 @@ def user(provider, monkeypatch):
                 assert (await browser.get(redirect)).status_code == 200
 
     async def run(config, *arguments):
-        links = []
-        monkeypatch.setattr(App, "note", lambda app, text: links.extend(re.findall(r"Open (\S+)", text)))
+        links, note = [], App.note
+
+        def watched(app, text):
+            note(app, text)
+            links.extend(re.findall(r"Open (\S+)", text))
+
+        monkeypatch.setattr(App, "note", watched)
         command = asyncio.create_task(in_thread(config, "login", *arguments))
         await eventually(lambda: links or command.done() or None, what="a link", timeout_s=60)
         monkeypatch.undo()

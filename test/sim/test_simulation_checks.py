@@ -30,7 +30,7 @@ TWINS = Profile(
 
 def test_admitted_duplicate_device_is_detected(monkeypatch):
     run_seed(0, profile=TWINS)
-    monkeypatch.setattr(duplicate_identity, "ask", lambda *_, **__: Resolution.ADMITTED)
+    monkeypatch.setattr(duplicate_identity, "resolve", lambda *_, **__: Resolution.ADMITTED)
     with pytest.raises(SimulationFailed, match="took the identity of"):
         run_seed(0, profile=TWINS)
 

@@ -124,19 +124,21 @@ MUTANTS: Final = (
         ((_OBJECT + "apply:change_objects", "changed.intersection(digests)", "False"),),
         _LEADERS,
         "not linearizable",
-        first=6,
+        first=8,
     ),
     Mutant(
         "a retried write runs again",
         ((_OBJECT + "committer:_decide_all", "receipts.get(item.write.request)", "None"),),
         replace(_RACES, keys=1, stalls=0.2, stall_s=40.0, fault_phase_s=120.0),
         "not linearizable",
+        first=2,
     ),
     Mutant(
         "a read skips the barrier",
         ((_OBJECT + "service:ObjectStore._read", "await self._store.read_barrier()", "pass"),),
         _LEADERS,
         "not linearizable",
+        first=2,
     ),
 )
 
