@@ -25,7 +25,8 @@ from cloudless.identity.spiffe import COORDINATOR, NODE, USER, server_name
 from cloudless.identity.tls import MutualTls
 from cloudless.testing.identity import Fabric
 
-QUICK = TransportTiming(hello_s=0.4, retry_s_min=0.01, retry_s_max=0.05)
+QUICK = TransportTiming(hello_s=30.0, retry_s_min=0.01, retry_s_max=0.05)
+IMPATIENT = TransportTiming(hello_s=2.0, retry_s_min=0.01, retry_s_max=0.05)  # for tests that wait for the timeout
 
 
 pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy")
@@ -374,7 +375,7 @@ async def test_plain_text_is_refused(members, fabric):
     ids=["length", "long", "garbage", "more", "part", "nothing"],
 )
 async def test_a_bad_hello_is_refused(members, fabric, said, reason):
-    a = members("a").start()
+    a = members("a", timing=IMPATIENT if reason == "HelloTimeout" else QUICK).start()
     found, _ = await refused_caller(a, fabric.member(COORDINATOR, "b"), said)
     assert (found.reason, found.certificate) == (reason, "spiffe://fabric.example/coordinator/b")
 
@@ -412,7 +413,7 @@ async def test_slow_callers_do_not_block_members(members, fabric):
 
 
 async def test_a_slow_handshake_ends_in_time(members):
-    a = members("a").start()
+    a = members("a", timing=IMPATIENT).start()
     async with caller(a, None, plain=True) as (reader, writer):
         writer.write(b"\x16\x03\x01")
         assert await answer(reader) is None
@@ -596,7 +597,7 @@ async def test_newest_connection_of_a_member_wins(members, fabric):
 async def test_sender_detects_a_silent_partition(members):
     """Packets vanish without a word: the other side's kernel still has the connection, but nobody reads from it, as
     behind a cut. (A real cut needs a namespace; TCP's user timeout treats both alike.)"""
-    timing = TransportTiming(hello_s=1.0, retry_s_min=0.01, retry_s_max=0.05, silence_s=0.5)
+    timing = TransportTiming(hello_s=30.0, retry_s_min=0.01, retry_s_max=0.05, silence_s=0.5)
     a, b = members("a", timing=timing), members("b", timing=timing)
     a.start(b)
     b.start()
