@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,3 +14,6 @@ class ComposeSettings:
     env_files: tuple[str, ...] = ()
     project_name: str = ""
     project_directory: str = ""
+    app: bool = False  # the project becomes an app, whose workloads and Services are named APP-SERVICE
+    # For an app: the name that each deployed service has as a resource, by its label com.docker.compose.service.
+    adopted: Mapping[str, str] = field(default_factory=dict, hash=False)

@@ -22,7 +22,7 @@ from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of
 from cloudless.manifest.foreign.compose.networks import Attachment, Member, connected, isolate, networks_of, resolver
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
-from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value
+from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
 from cloudless.manifest.foreign.compose.routes import routed
 from cloudless.manifest.foreign.compose.security import privileges
 from cloudless.manifest.foreign.compose.traefik_routers import Labelled
@@ -52,10 +52,11 @@ _STRICTNESS: Final = ("Started", "Ready", "Completed")
 
 @dataclass(slots=True)
 class _Service:
-    """`label` is its name as a resource, and `aliases` are all its DNS names."""
+    """`label` is its name as a resource, `short` that name without the app's, and `aliases` are all its DNS names."""
 
     name: str
     label: str
+    short: str
     source: Reader
     workload: Writer
     attachment: Attachment
@@ -91,12 +92,13 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, external)
     root.close()
     services: dict[str, _Service] = {}
-    for name, label in _labels(list(enabled)).items():
+    short = short_names(list(enabled))
+    for name, label in project.resource_names(list(enabled)).items():
         source, ports = enabled[name], ports_of(enabled[name])
         workload = document("Workload", label, source.at)
         attachment = connected(source, workload, networks, ports, external)
         mounts = {target: replace(mount, owner=name) for target, mount in mounts_of(source).items()}
-        services[name] = _Service(name, label, source, workload, attachment, ports, mounts)
+        services[name] = _Service(name, label, short[name], source, workload, attachment, ports, mounts)
     if not _relate(project, services, defined):
         return []
     _check_aliases(project, services)
@@ -153,17 +155,6 @@ def _networks(source: Reader) -> list[str]:
     return list(listed.items) if isinstance(listed, Mapping) else []
 
 
-def _labels(names: list[str]) -> dict[str, str]:
-    """Resource names. A service whose name is valid keeps it."""
-    taken = {name for name in names if dns_label(name) == name}
-    labels = {}
-    for name in names:
-        label = dns_label(name)
-        labels[name] = dns_label(name, unique_by=name) if label != name and label in taken else label
-        taken.add(labels[name])
-    return labels
-
-
 def _relate(project: Project, services: dict[str, _Service], defined: Reader) -> bool:
     """Resolves references between services. Returns False if that reported a problem."""
     lenders, before = {}, len(project.translation.problems)
@@ -211,7 +202,7 @@ def _check_aliases(project: Project, services: dict[str, _Service]) -> None:
 def _workload(project: Project, service: _Service) -> None:
     source, target, at = service.source, service.workload, service.source.at
     container = Writer(at)
-    container.text("name", dns_label(f"with-{service.label}") if service.attachment.guest_of else "main", at)
+    container.text("name", dns_label(f"with-{service.short}") if service.attachment.guest_of else "main", at)
     built(source, service.name, container, project)
     program(source, target, container, project)
     privileges(source, target, container)

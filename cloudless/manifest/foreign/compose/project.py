@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final
 
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, is_label_value
 from cloudless.core.translated.compose_names import digest as digest
@@ -16,9 +17,22 @@ from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.manifest.workstation import Workstation
 from cloudless.yamlfile.loader import Mapping, Node
 
+_WORKLOAD_LENGTH_MAX: Final = 50  # leaves room for the names of its replicas' volumes
+
 
 def label_value(text: str) -> str:
     return text if is_label_value(text) else dns_label(text, unique_by=text)
+
+
+def short_names(services: list[str]) -> dict[str, str]:
+    """A distinct DNS label for each service. A service whose name is valid keeps it."""
+    taken = {name for name in services if dns_label(name) == name}
+    labels = {}
+    for name in services:
+        label = dns_label(name)
+        labels[name] = dns_label(name, unique_by=name) if label != name and label in taken else label
+        taken.add(labels[name])
+    return labels
 
 
 @dataclass(slots=True)
@@ -40,6 +54,26 @@ class Project:
     from_home: set[Path] = field(default_factory=set)  # local paths that are written with ~
     builds: list[ImageBuild] = field(default_factory=list)
     uploads: list[VolumeUpload] = field(default_factory=list)  # without their namespace
+
+    @property
+    def app(self) -> str:
+        """The name of the app that the project becomes; empty if it becomes none."""
+        return dns_label(self.name) if self.workstation is not None and self.workstation.settings.app else ""
+
+    def resource_names(self, services: list[str]) -> dict[str, str]:
+        """The name of each service's workload and Service. A deployed service of an app keeps the one that it has."""
+        own = short_names(services)
+        if not self.app or self.workstation is None:
+            return own
+        adopted = self.workstation.settings.adopted
+        names, taken = {}, set(adopted.values())
+        for service, short in own.items():
+            name = dns_label(f"{self.app}-{short}", length_max=_WORKLOAD_LENGTH_MAX)
+            if name in taken:
+                name = dns_label(name, unique_by=f"{self.app} {service}", length_max=_WORKLOAD_LENGTH_MAX)
+            names[service] = adopted.get(label_value(service), name)
+            taken.add(names[service])
+        return names
 
     def scoped(self, name: str) -> str:
         return f"{self.name}_{name}" if self.name else name
