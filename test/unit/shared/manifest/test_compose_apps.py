@@ -37,6 +37,10 @@ def read(tmp_path, text, project="shop", **settings):
     return parsed
 
 
+def of(parsed, kind):
+    return [each for each in parsed.documents if each.kind.name == kind]
+
+
 def by_name(documents):
     return {each.metadata.name: each for each in documents}
 
@@ -46,7 +50,7 @@ def test_two_apps_of_one_file_share_no_resource_name(tmp_path):
     assert set(by_name(one.manifests)) == {"shop-web", "shop-cache", "shop-db"}
     assert by_name(other.services)["my-blog-sidecar"].spec.workload == "my-blog-web"
     assert [each.workload for each in by_name(one.manifests)["shop-web"].spec.depends_on] == ["shop-db"]
-    assert [rule.service for each in one.ingresses for rule in each.spec.rules] == ["shop-web"]
+    assert [rule.service for each in of(one, "Ingress") for rule in each.spec.rules] == ["shop-web"]
     assert not by_name(one.documents).keys() & by_name(other.documents).keys()
 
 
@@ -56,7 +60,7 @@ def test_adoption_changes_no_workload_and_no_volume(tmp_path):
     assert {name: each.spec for name, each in by_name(adopted.manifests).items()} == {
         name: each.spec for name, each in by_name(applied.manifests).items()
     }
-    assert adopted.volumes == applied.volumes == read(tmp_path, SHOP, app=True).volumes
+    assert of(adopted, "Volume") == of(applied, "Volume") == of(read(tmp_path, SHOP, app=True), "Volume") != []
     assert by_name(adopted.services).keys() == by_name(applied.services).keys()
 
 
