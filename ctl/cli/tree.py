@@ -22,6 +22,7 @@ PROGRAM: Final = "cloudlessctl"
 # Name, location and one line of help, so that `--help` imports nothing.
 TOP: Final[Mapping[str, tuple[str, str]]] = {
     "apply": ("apply:apply", "Create or update resources from manifests."),
+    "compose": ("compose:compose", "Run a Compose project, with Docker Compose's commands."),
     "get": ("get:get", "List resources, or show them by name."),
     "describe": ("describe:describe", "Show the details and status of resources."),
     "edit": ("edit:edit", "Edit a resource in your editor."),

@@ -23,6 +23,13 @@ def listed_files(variables: Mapping[str, str], directory: Path) -> list[str]:
     return [str(directory / name) for name in names if name]
 
 
+def nearest_project(environment: Mapping[str, str], directory: Path) -> list[str]:
+    """The files of the project in an absolute directory, or else in the nearest parent that has one."""
+    directory = Path(os.path.normpath(directory))
+    found = (_project_files(environment, home) for home in (directory, *directory.parents))
+    return listed_files(environment, Path()) or [os.path.relpath(each) for each in next(filter(None, found), [])]
+
+
 def divide(app: App, directory: Path, entries: list[Path]) -> tuple[dict[Path, list[Path]], list[Path]]:
     """The files of each project among a directory's sorted `entries`, and the entries that are to be read besides.
 

@@ -16,7 +16,8 @@ from cloudless.errors import InvalidArgument, NotFound
 from cloudless.wording import counted
 
 if TYPE_CHECKING:
-    from cloudless.manifest import Parsed, Source
+    from cloudless.manifest import Parsed, Problem, Source
+    from cloudless.manifest.workstation import Workstation
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
@@ -28,15 +29,24 @@ def read_all(
     app: App, files: Sequence[str], *, recursive: bool, consequence: str = "", compose: ComposeSettings | None = None
 ) -> Parsed:
     """Parses all files. If there are problems, prints them and raises InvalidArgument with `consequence` appended."""
-    from cloudless.manifest import parse
-    from cloudless.manifest.workstation import Workstation
-
-    workstation = Workstation(_working_directory(), app.environment, compose or ComposeSettings())
     files = files or compose_directories.listed_files(app.environment, Path())
     if not files:
         raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
-    sources = list(_sources(app, files, recursive))
+    sources = list(sources_of(app, files, recursive=recursive))
     compose_directories.note_overrides(app, files)
+    return read_sources(app, sources, workstation(app, compose or ComposeSettings()), consequence=consequence)
+
+
+def workstation(app: App, compose: ComposeSettings) -> Workstation:
+    from cloudless.manifest.workstation import Workstation
+
+    return Workstation(working_directory(), app.environment, compose)
+
+
+def read_sources(app: App, sources: Sequence[Source], workstation: Workstation, *, consequence: str = "") -> Parsed:
+    """Like `read_all`, for files that have been read."""
+    from cloudless.manifest import parse
+
     # If every manifest specifies its namespace, no context is needed to read them.
     namespace = app.settings.text("namespace", "CLOUDLESS_NAMESPACE") or _namespace(app)
     parsed = parse(sources, namespace=namespace, workstation=workstation)
@@ -52,6 +62,19 @@ def read_all(
                     if manifest.metadata.namespace
                     else f"leave out -n for a fabric-wide {manifest.kind.singular}, or give it the namespace",
                 )
+    refuse_problems(app, problems, consequence)
+    for warning in parsed.warnings:
+        app.note(f"warning: {warning}")
+    if not parsed.every and not parsed.warnings:
+        raise InvalidArgument(
+            f"there is no manifest in {', '.join('-' if each.name == 'stdin' else each.name for each in sources)}",
+            reason="BadManifest",
+            remedy="`cloudlessctl explain` lists the fields of a manifest",
+        )
+    return parsed
+
+
+def refuse_problems(app: App, problems: Sequence[Problem], consequence: str = "") -> None:
     if problems:
         for problem in problems[:PROBLEMS_SHOWN]:
             app.note(str(problem))
@@ -59,18 +82,9 @@ def read_all(
             app.note(f"... and {len(problems) - PROBLEMS_SHOWN} more")
         count = counted(len(problems), "problem")
         raise InvalidArgument(f"{count} in the manifests{consequence}", reason="BadManifest")
-    for warning in parsed.warnings:
-        app.note(f"warning: {warning}")
-    if not parsed.every and not parsed.warnings:
-        raise InvalidArgument(
-            f"there is no manifest in {', '.join(files)}",
-            reason="BadManifest",
-            remedy="`cloudlessctl explain` lists the fields of a manifest",
-        )
-    return parsed
 
 
-def _working_directory() -> Path:
+def working_directory() -> Path:
     try:
         return Path.cwd()
     except FileNotFoundError:  # it was deleted, which matters only to relative paths
@@ -92,7 +106,7 @@ def _kustomized(command: str, folder: Path) -> InvalidArgument:
     )
 
 
-def _sources(app: App, files: Sequence[str], recursive: bool) -> Iterator[Source]:
+def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> Iterator[Source]:
     from cloudless.manifest import Source
 
     command = app.command

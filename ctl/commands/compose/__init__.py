@@ -1,0 +1,53 @@
+"""`compose`: Docker Compose's commands, on the app of the project in the working directory.
+
+project     finds the project's files and name, and its deployed services; every command starts with `Project.of`
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import typer
+
+from cloudless.compose_settings import ComposeSettings
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import Group, command
+
+_COMMANDS: Final = {
+    "ps": ("compose.listing:ps", "List the project's replicas."),
+}
+
+Services = Annotated[tuple[str, ...], typer.Argument(metavar="[SERVICE...]")]
+
+
+@command("compose")
+def _flags(
+    app: App,
+    *,
+    files: Annotated[
+        tuple[str, ...], options.path("-f", "--file", allow_dash=True, help="Compose file, or - for stdin; repeatable.")
+    ] = (),
+    project_name: Annotated[
+        str, typer.Option("-p", "--project-name", metavar="NAME", help="Project name; its directory's by default.")
+    ] = "",
+    profiles: options.Profiles = (),
+    env_files: options.EnvFiles = (),
+    project_directory: options.ProjectDirectory = "",
+) -> None:
+    """Run a Compose project as an app, with Docker Compose's commands.
+
+    The project is compose.yaml or docker-compose.yml in the working directory or a parent, with its override file and
+    .env. These options go before the command. Commands that need no file also work with -p alone.
+
+    \b
+    cloudlessctl compose up -d
+    cloudlessctl compose logs -f web
+    cloudlessctl compose -p shop down
+    """
+    settings = ComposeSettings(profiles, env_files, project_name, project_directory)
+    app.settings.update({"compose_files": files, "compose_settings": settings})
+
+
+compose = Group(name="compose", lazy=_COMMANDS, help=_flags.help, callback=_flags.callback)
+compose.params = list(_flags.params)

@@ -1,0 +1,121 @@
+"""`compose ps`: lists replicas, with the columns and JSON keys of Docker Compose."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Annotated, Any, Final, Literal
+
+import typer
+
+from cloudless.api.v1 import types_pb2
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose import Services
+from cloudless.ctl.commands.compose.project import Project, Service
+from cloudless.ctl.output import table
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.replica.calls import unready_nodes
+from cloudless.ctl.resources.replica.status import ENDED, replica_status
+from cloudless.ctl.resources.service.published import PublishedPort, host_port, published_ports
+
+Format = Annotated[Literal["table", "json"], typer.Option("--format", "-o", help="Output format.")]
+_PORTS_SHOWN: Final = 6
+_STATES: Final = ("created", "running", "restarting", "removing", "exited", "paused", "dead")
+
+
+@command("ps")
+def ps(
+    app: App,
+    *,
+    names: Services = (),
+    every: Annotated[bool, typer.Option("-a", "--all", help="Also replicas that have exited.")] = False,
+    quiet: Annotated[bool, typer.Option("-q", "--quiet", help="Only the replicas' names.")] = False,
+    only_services: Annotated[bool, typer.Option("--services", help="Only the services' names.")] = False,
+    states: Annotated[
+        tuple[str, ...], typer.Option("--status", metavar="STATE", help="Only in this state; repeatable.")
+    ] = (),
+    filter: Annotated[str, typer.Option("--filter", metavar="status=STATE", help="The same as --status.")] = "",
+    format: Format = "table",
+) -> None:
+    """List the project's replicas, also those of services that are no longer in the file.
+
+    Unlike Docker, it lists replicas that have not started yet, with the reason. JSON has one object per line.
+
+    \b
+    cloudlessctl compose ps -a
+    cloudlessctl compose ps --services --status running
+    """
+    states += (filter.removeprefix("status="),) if filter else ()
+    if unknown := [each for each in states if each not in _STATES]:
+        raise usage(f"{unknown[0]!r} is not a state", f"use {', '.join(_STATES)}")
+    project = Project.of(app)
+    services = project.services(names) if names else project.deployed()
+    rows = [
+        row
+        for row in _rows(app, project, sorted(services, key=lambda each: each.name))
+        if (row["State"] in states if states else every or row["State"] != "exited")
+    ]
+    if quiet or only_services:
+        app.print_lines(dict.fromkeys(row["ID" if quiet else "Service"] for row in rows))
+    elif format == "json":
+        app.print_lines(json.dumps(row, sort_keys=True) for row in rows)
+    else:
+        keys = ("Name", "Image", "Service", "Node", "RunningFor", "Status", "Ports")
+        header = ("NAME", "IMAGE", "SERVICE", "NODE", "CREATED", "STATUS", "PORTS")
+        table.show(app, header, [[row[key] for key in keys] for row in rows])
+
+
+def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[dict[str, Any]]:
+    records = project.listed("Service")
+    ports = [each for each in published_ports(app, records) if not each.problem]
+    replicas = [(service, each) for service in services for each in project.replicas(service)]
+    away = unready_nodes(app, {each.node_id for _, each in replicas})
+    for service, replica in replicas:
+        spec = next(each for each in service.workload.spec.containers if each.name == service.container)
+        found = (each for each in replica.status.containers if each.name == service.container)
+        container = next(found, types_pb2.ContainerStatus())
+        own = {each.metadata.name for each in records if each.metadata.labels.get(COMPOSE_SERVICE) == service.name}
+        published = [each for each in ports if each.service in own]
+        state = _state(replica, container)
+        is_probed = state == "running" and spec.HasField("readiness_probe")
+        status = replica_status(replica, away)
+        yield {
+            "ID": replica.id,
+            "Name": replica.id,
+            "Project": project.name,
+            "Service": service.name,
+            "Image": spec.image.partition("@")[0],
+            "Node": replica.node_id,
+            "RunningFor": f"{age(replica.created_at_ms, app.clock.now_ms())} ago",
+            "State": state,
+            "Health": ("healthy" if container.ready else "starting") if is_probed else "",
+            "ExitCode": container.exit_code,
+            "Status": f"Exited ({container.exit_code})" if state == "exited" else status,
+            "Ports": ", ".join(map(_port, published[:_PORTS_SHOWN])),
+            "Publishers": [
+                {"URL": p.address, "TargetPort": _number(p), "PublishedPort": p.port, "Protocol": p.protocol.lower()}
+                for p in published
+            ],
+        }
+
+
+def _state(replica: Any, container: Any) -> str:
+    if replica.stopping:
+        return "removing"
+    if container.state == "running":
+        return "running"
+    if replica.finished or field_word(replica.status, "phase") in ENDED:
+        return "exited"
+    return "restarting" if container.restart_count or container.retry_at_ms else "created"
+
+
+def _port(port: PublishedPort) -> str:
+    return f"{host_port(port.address, port.port)}->{port.target_port}/{port.protocol.lower()}"
+
+
+def _number(port: PublishedPort) -> int:
+    return int(port.target_port) if port.target_port.isdecimal() else 0
