@@ -103,9 +103,10 @@ class Project:
         if any(len(each.spec.containers) > 1 for each in workloads.values()):
             for each in self.listed("Service"):
                 name, host = each.metadata.labels.get(COMPOSE_SERVICE, ""), workloads.get(each.spec.workload)
-                joined = {dns_label(f"with-{label}") for label in (dns_label(name), each.metadata.name)}
-                for container in host.spec.containers[1:] if host is not None else ():
-                    found[each.spec.workload] += [Service(name, host, container.name)] * (container.name in joined)
+                joined = {dns_label(f"with-{dns_label(name, unique_by=unique)}") for unique in ("", name)}
+                containers = host.spec.containers[1:] if host is not None else ()
+                for container in (each.name for each in containers if each.name in joined):
+                    found[each.spec.workload].append(Service(name, host, container))
         needs = {name: [need.workload for need in workloads[name].spec.depends_on] for name in sorted(workloads)}
         return [each for name in TopologicalSorter(needs).static_order() for each in found.get(name, ())]
 
