@@ -279,6 +279,7 @@ class ContainerStatus:
     message: str = ""  # details of `reason`
     retry_at_ms: int = 0  # waiting: the next start, by the node's clock; 0: unknown, or immediately
     requested_volumes: Annotated[tuple[str, ...], Since(17)] = ()  # waiting: see `image_volumes`
+    tag_digest: Annotated[str, Since(17)] = ""  # what its tag resolved to, for all platforms; empty if imported
 
 
 @quick_frozen
@@ -412,6 +413,7 @@ class WorkloadRevision:
     created_at_ms: int = 0
     change_cause: str = ""
     completed_at_ms: int = 0  # when its rollout first completed; 0: never, or before this was recorded
+    image_digests: Annotated[Mapping[str, str], Since(17)] = dataclasses.field(default_factory=dict)  # by tag
 
 
 @quick_frozen
@@ -567,3 +569,4 @@ class Assignment:
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # set only if the downward API reads them
     volumes: tuple[VolumeAttachment, ...] = ()  # one for each persistent volume of the spec
     config_maps: tuple[ConfigMapData, ...] = ()  # the spec's config maps that exist
+    image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the generation's, by tag

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.model import (
     DeviceInfo,
@@ -28,6 +28,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.policy import Admission
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata, WorkloadSpec
 
 EXISTS: Final = -1  # the expected revision that accepts any existing resource
@@ -130,6 +131,8 @@ class PutWorkload(Command):
     spec: WorkloadSpec = WorkloadSpec()
     expected_revision: int | None = None
     admission: Admission | None = None
+    # By reference as written in the spec; see `image_digests.set_digests`.
+    image_digests: Annotated[Mapping[str, str], Since(17)] = dataclasses.field(default_factory=dict)
 
 
 @quick_frozen

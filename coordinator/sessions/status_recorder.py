@@ -382,9 +382,9 @@ class StatusRecorder:
 def _storable(report: ReportedReplica, state: State) -> ReportedReplica:
     """Omits fields that an older coordinator would drop: one refused report would block the node's others."""
     containers = report.status.containers
-    if not any(each.requested_volumes for each in containers) or schema_of_all(state) >= image_volumes.SCHEMA:
+    if schema_of_all(state) >= image_volumes.SCHEMA or not any(c.requested_volumes or c.tag_digest for c in containers):
         return report
-    containers = tuple(replace(each, requested_volumes=()) for each in containers)
+    containers = tuple(replace(each, requested_volumes=(), tag_digest="") for each in containers)
     return replace(report, status=replace(report.status, containers=containers))
 
 

@@ -379,16 +379,25 @@ class ReportNetwork(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., replicas: _Optional[str] = ..., subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., relays: bool = ..., subnet_refused: _Optional[str] = ...) -> None: ...
 
 class PutWorkload(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "admission")
+    __slots__ = ("metadata", "spec", "expected_revision", "admission", "image_digests")
+    class ImageDigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     ADMISSION_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _spec_pb2.WorkloadSpec
     expected_revision: int
     admission: _policy_pb2.Admission
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., admission: _Optional[_Union[_policy_pb2.Admission, _Mapping]] = ...) -> None: ...
+    image_digests: _containers.ScalarMap[str, str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., admission: _Optional[_Union[_policy_pb2.Admission, _Mapping]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ScaleWorkload(_message.Message):
     __slots__ = ("namespace", "name", "replicas", "admission")

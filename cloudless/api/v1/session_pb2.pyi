@@ -431,8 +431,15 @@ class ConfigMapData(_message.Message):
     def __init__(self, name: _Optional[str] = ..., data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: bool = ...) -> None: ...
 
 class Assignment(_message.Message):
-    __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures", "name", "labels", "volumes", "config_maps")
+    __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures", "name", "labels", "volumes", "config_maps", "image_digests")
     class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class ImageDigestsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -451,6 +458,7 @@ class Assignment(_message.Message):
     LABELS_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     workload: str
     namespace: str
@@ -463,10 +471,11 @@ class Assignment(_message.Message):
     labels: _containers.ScalarMap[str, str]
     volumes: _containers.RepeatedCompositeFieldContainer[_types_pb2.VolumeAttachment]
     config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapData]
-    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ...) -> None: ...
+    image_digests: _containers.ScalarMap[str, str]
+    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "port", "copy", "usage", "meet", "path", "ping", "diagnose", "access_log")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "meet", "path", "ping", "diagnose", "access_log")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -475,6 +484,7 @@ class OpenChannel(_message.Message):
     PULL_IMAGE_FIELD_NUMBER: _ClassVar[int]
     PRUNE_IMAGES_FIELD_NUMBER: _ClassVar[int]
     SERVE_BLOB_FIELD_NUMBER: _ClassVar[int]
+    RESOLVE_IMAGE_FIELD_NUMBER: _ClassVar[int]
     PORT_FIELD_NUMBER: _ClassVar[int]
     COPY_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
@@ -491,6 +501,7 @@ class OpenChannel(_message.Message):
     pull_image: PullImageOpen
     prune_images: PruneImagesOpen
     serve_blob: ServeBlobOpen
+    resolve_image: ResolveImageOpen
     port: PortOpen
     copy: CopyOpen
     usage: UsageOpen
@@ -499,7 +510,7 @@ class OpenChannel(_message.Message):
     ping: PingOpen
     diagnose: DiagnoseOpen
     access_log: AccessLogOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ...) -> None: ...
 
 class LogsOpen(_message.Message):
     __slots__ = ("replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "namespace", "from_position")
@@ -827,10 +838,32 @@ class ImageInfo(_message.Message):
     def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., pinned: bool = ..., from_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PullImageOpen(_message.Message):
-    __slots__ = ("reference",)
+    __slots__ = ("reference", "digest", "pull_secrets")
     REFERENCE_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    PULL_SECRETS_FIELD_NUMBER: _ClassVar[int]
     reference: str
-    def __init__(self, reference: _Optional[str] = ...) -> None: ...
+    digest: str
+    pull_secrets: PullSecretNames
+    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ...) -> None: ...
+
+class ResolveImageOpen(_message.Message):
+    __slots__ = ("reference", "cached", "pull_secrets")
+    REFERENCE_FIELD_NUMBER: _ClassVar[int]
+    CACHED_FIELD_NUMBER: _ClassVar[int]
+    PULL_SECRETS_FIELD_NUMBER: _ClassVar[int]
+    reference: str
+    cached: bool
+    pull_secrets: PullSecretNames
+    def __init__(self, reference: _Optional[str] = ..., cached: bool = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ...) -> None: ...
+
+class PullSecretNames(_message.Message):
+    __slots__ = ("namespace", "names")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    names: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PullProgress(_message.Message):
     __slots__ = ("reason", "message")

@@ -427,7 +427,7 @@ class PlacementDecision(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., candidates: _Optional[_Iterable[_Union[CandidateScore, _Mapping]]] = ..., rejections: _Optional[_Iterable[_Union[FilterRejection, _Mapping]]] = ..., nodes_considered: _Optional[int] = ..., decided_at_ms: _Optional[int] = ..., summary: _Optional[str] = ...) -> None: ...
 
 class ContainerStatus(_message.Message):
-    __slots__ = ("name", "state", "reason", "exit_code", "restart_count", "started_at_ms", "finished_at_ms", "ready", "image_digest", "last_reason", "last_exit_code", "message", "retry_at_ms", "requested_volumes")
+    __slots__ = ("name", "state", "reason", "exit_code", "restart_count", "started_at_ms", "finished_at_ms", "ready", "image_digest", "last_reason", "last_exit_code", "message", "retry_at_ms", "requested_volumes", "tag_digest")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -442,6 +442,7 @@ class ContainerStatus(_message.Message):
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     RETRY_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REQUESTED_VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    TAG_DIGEST_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: str
     reason: str
@@ -456,7 +457,8 @@ class ContainerStatus(_message.Message):
     message: str
     retry_at_ms: int
     requested_volumes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: bool = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ...) -> None: ...
+    tag_digest: str
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: bool = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ..., tag_digest: _Optional[str] = ...) -> None: ...
 
 class PortBinding(_message.Message):
     __slots__ = ("name", "container_port", "host_port", "protocol")
@@ -569,18 +571,27 @@ class Replica(_message.Message):
     def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., finished: bool = ...) -> None: ...
 
 class WorkloadRevision(_message.Message):
-    __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms")
+    __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms", "image_digests")
+    class ImageDigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     CHANGE_CAUSE_FIELD_NUMBER: _ClassVar[int]
     COMPLETED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
     generation: int
     spec: _spec_pb2.WorkloadSpec
     created_at_ms: int
     change_cause: str
     completed_at_ms: int
-    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ...) -> None: ...
+    image_digests: _containers.ScalarMap[str, str]
+    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class RolloutProgress(_message.Message):
     __slots__ = ("generation", "stable_generation", "phase", "started_at_ms", "progressed_at_ms", "step", "step_since_ms", "paused", "promoted", "message", "available", "moves_failed", "move_failed_at_ms")

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.spec import Container, ImagePullPolicy, SecretReference
+from cloudless.core.spec import Container, ImagePullPolicy, SecretReference, WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation, at_most
 
@@ -20,6 +20,8 @@ _IMAGE: Final = re.compile(
 )
 _IMAGE_LENGTH_MAX: Final = 512
 PULL_SECRETS_MAX: Final = 16
+_DIGEST: Final = re.compile(r"sha256:[0-9a-f]{64}")
+DIGESTS_SCHEMA: Final = 17  # the schema that coordinators and agents need to pin tags
 # Names the images that `apply` builds. There is no such registry (RFC 6761): nodes get these images from each other.
 BUILT_REGISTRY: Final = "built.cloudless.invalid"
 
@@ -66,6 +68,20 @@ def pull_policy(container: Container) -> ImagePullPolicy:
     tag = name.rpartition("/")[2].partition(":")[2]
     moves = not digest and tag in ("", "latest")
     return ImagePullPolicy.ALWAYS if moves else ImagePullPolicy.IF_NOT_PRESENT
+
+
+def is_digest(text: str) -> bool:
+    return _DIGEST.fullmatch(text) is not None
+
+
+def is_pinnable(container: Container) -> bool:
+    """Whether the container's image is a tag that is pinned to a digest. With `Never`, a node could not get one."""
+    return bool(container.image) and "@" not in container.image and pull_policy(container) is not ImagePullPolicy.NEVER
+
+
+def pinnable_tags(spec: WorkloadSpec) -> list[str]:
+    """The sorted image references of the spec that are pinned to digests, as written."""
+    return sorted({each.image for each in all_containers(spec) if is_pinnable(each)})
 
 
 def _module_violations(container: Container, path: str) -> Iterator[Violation]:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
+from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.core.references import secret_names
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret
@@ -50,5 +51,6 @@ def restart(t: Transition, secret: Secret) -> None:
         # Skip workloads outside the audiences: their new replicas could not start.
         if not record.deleting and name in secret_names(record.spec) and admits(secret, key[1]):
             cause = f"secret {name} has version {secret.version}"
-            t.put_workload(next_generation(t, replace(record, updated_at_ms=t.now_ms), record.spec, cause=cause))
+            updated = replace(record, updated_at_ms=t.now_ms)
+            t.put_workload(next_generation(t, updated, record.spec, image_digests=digests_of(record), cause=cause))
             announce_rollout(t, record.metadata, record.generation + 1)

@@ -9,6 +9,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportedReplica, ReportReplicas
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.workloads.core import image_digests
 from cloudless.coordinator.workloads.core.records import resources, runs
 from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus, Severity
 from cloudless.core.replacing import replace
@@ -55,6 +56,7 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
         )
     )
     _emit(t, replica, report.status)
+    image_digests.learn(t, replica, report.status)
     return ""
 
 

@@ -1,8 +1,8 @@
 """Applies workload commands.
 
 A workload's generation identifies the template that its replicas run. It increases when the template
-(`resources.template_of`) changes and on each restart. Other changes (replicas, priority, rollout, disruption, labels,
-annotations) take effect without replacing replicas.
+(`resources.template_of`) changes, when a tag gets another digest, and on each restart. Other changes (replicas,
+priority, rollout, disruption, labels, annotations) take effect without replacing replicas.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
+from cloudless.coordinator.workloads.core import image_digests
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
 from cloudless.core.model import ReplicaPhase, Severity, WorkloadRecord, WorkloadRevision
@@ -45,8 +46,9 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
         _check_host_ports(t, spec)
     _expect(t, before, metadata, command.expected_revision)
     check_admission(t, command.admission, before, metadata)
+    given = image_digests.used_by(spec, command.image_digests)
     if before is None:
-        first = WorkloadRevision(1, spec, t.now_ms)
+        first = WorkloadRevision(1, spec, t.now_ms, image_digests=given)
         record = WorkloadRecord(
             metadata, spec, generation=1, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, history=(first,)
         )
@@ -59,14 +61,22 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
             reason="WorkloadDeleting",
             remedy="wait until its replicas have stopped, then create it again",
         )
-    if same_spec and before.metadata == metadata:
+    restarts = rollouts.images_differ(image_digests.digests_of(before), given) or (
+        not same_spec and resources.template_of(before.spec) != resources.template_of(spec)
+    )
+    if given and not restarts:
+        image_digests.set_digests(t, metadata.namespace, metadata.name, given)
+        before = t.workload(metadata.namespace, metadata.name)
+    if same_spec and not restarts and before.metadata == metadata:
         return t.accepted("unchanged", revision=before.revision)
-    restarts = not same_spec and resources.template_of(before.spec) != resources.template_of(spec)
     record = replace(before, metadata=metadata, updated_at_ms=t.now_ms)
-    if same_spec:
+    if same_spec and not restarts:
         t.put_workload(record, metadata_only=True)
     else:
-        record = next_generation(t, record, spec) if restarts else _same_generation(record, spec)
+        if restarts:
+            record = next_generation(t, record, spec, image_digests=image_digests.inherited(record, spec) | given)
+        else:
+            record = _same_generation(record, spec)
         t.put_workload(runs.scheduled_from(before, record, t.now_ms))
     t.emit_workload("workload.updated", metadata, "its replicas are replaced" if restarts else "updated in place")
     if restarts:
@@ -115,7 +125,7 @@ def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
     before = t.workload(command.namespace, command.name)
     check_admission(t, command.admission, before, before.metadata)
     record = replace(before, updated_at_ms=t.now_ms)
-    t.put_workload(next_generation(t, record, before.spec))
+    t.put_workload(next_generation(t, record, before.spec, image_digests=image_digests.inherited(record, before.spec)))
     announce_rollout(t, before.metadata, before.generation + 1)
     return t.accepted("updated")
 
@@ -200,7 +210,9 @@ def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision,
     runs_still = any(each.generation == to.generation and not each.stopping for each in replicas)
     if not runs_still and not image_volumes.keeps(spec) and versions.level(t.state) >= image_volumes.SCHEMA:
         spec = image_volumes.inherited(spec, record.spec)  # the revision predates kept image volumes
-    after = next_generation(t, replace(record, updated_at_ms=t.now_ms), spec, cause=cause)
+    after = next_generation(
+        t, replace(record, updated_at_ms=t.now_ms), spec, image_digests=to.image_digests, cause=cause
+    )
     t.put_workload(after)
     for replica in replicas:
         if replica.generation == to.generation and not replica.stopping:

@@ -13,6 +13,7 @@ from cloudless.coordinator.volumes.core.inventory import nodes_holding
 from cloudless.coordinator.volumes.core.tasks import nodes_with_new_tasks
 from cloudless.coordinator.volumes.core.transfers import with_volume_lease
 from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nodes_using
+from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.ordinals import ordinal_labels, replica_name
@@ -55,6 +56,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 volumes=current_attachments(state, replica),
                 labels=_labels(state, replica, spec),
                 config_maps=config_maps_of(state, replica.namespace, spec),
+                image_digests=digests_of_replica(state, replica),
             )
         )
     return tuple(assignments)
@@ -136,6 +138,12 @@ def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
     """
     old, new = before.workloads.get(key), after.workloads.get(key)
     if old is None or new is None or old.metadata != new.metadata:
+        return False
+    if any(
+        each.image_digests != digests_of(old, each.generation)
+        for each in new.history
+        if each.generation <= old.generation
+    ):
         return False
     specs = ((each.spec, spec_of_generation(new, each.generation)) for each in old.history)
     if after.table(Policy):  # a policy may require signatures based on any field

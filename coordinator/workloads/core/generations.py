@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from cloudless.coordinator.core.transition import Transition
@@ -12,7 +13,9 @@ from cloudless.core.spec import Metadata, WorkloadSpec
 HISTORY_KEPT: Final = 10
 
 
-def next_generation(t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *, cause: str = "") -> WorkloadRecord:
+def next_generation(
+    t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *, image_digests: Mapping[str, str], cause: str = ""
+) -> WorkloadRecord:
     """The record with a new generation. The history keeps the generations that replicas run, the most recent ones, and
     the rollout's stable one."""
     generation = record.generation + 1
@@ -25,7 +28,7 @@ def next_generation(t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *
         record,
         spec=spec,
         generation=generation,
-        history=(*kept, WorkloadRevision(generation, spec, t.now_ms, cause)),
+        history=(*kept, WorkloadRevision(generation, spec, t.now_ms, cause, image_digests=image_digests)),
     )
 
 

@@ -7,7 +7,7 @@ new generation, the record still describes the previous one.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from cloudless.coordinator.workloads.core.records import resources
@@ -64,14 +64,22 @@ def stable_revision(record: WorkloadRecord, progress: RolloutProgress) -> Worklo
     return found if found is not None and found.spec.type is record.spec.type else None
 
 
+def images_differ(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
+    """Whether a tag is known to have different digests in two revisions."""
+    return any(other.get(tag, digest) != digest for tag, digest in one.items())
+
+
 def undo_target(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRevision | None:
-    """The default target of an undo: the last completed revision with a different template.
+    """The default target of an undo: the last completed revision with a different template or different images.
 
     If the history predates the recording of completions, every revision counts as completed.
     """
     template = resources.template_of(record.spec)
     others = [r for r in record.history if r.generation != record.generation]
-    different = [r for r in others if resources.template_of(r.spec) != template]
+    digests = record.history[-1].image_digests
+    different = [
+        r for r in others if resources.template_of(r.spec) != template or images_differ(r.image_digests, digests)
+    ]
     completed = [r for r in different if r.completed_at_ms or r.generation == progress.stable_generation]
     noted = any(r.completed_at_ms for r in record.history)
     candidates = completed or ([] if noted else different)

@@ -1,0 +1,43 @@
+"""Selects the nodes that resolve a tag for an app, and those that pull its image ahead of a rollout."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.assignments import may_have_secrets
+from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
+from cloudless.core.rules.image import DIGESTS_SCHEMA, pinnable_tags
+from cloudless.core.spec import WorkloadSpec, WorkloadType
+
+_RESOLVERS_MAX: Final = 8
+
+
+def resolvers(state: State, namespace: str, spec: WorkloadSpec, tag: str, *, among: Collection[str]) -> list[str]:
+    """The nodes to ask, best first: those with the pull secrets, then those that run the tag in this namespace, then
+    others that could run the spec. `among` has the connected nodes."""
+    users = (name for (each, name), r in state.workloads.items() if each == namespace and tag in pinnable_tags(r.spec))
+    running = {node_id for name in users for node_id in _hosts(state, namespace, name)}
+    found = {*running, *eligible_nodes(state, spec, namespace=namespace)}
+    secrets = [each.name for each in spec.image_pull_secrets]
+
+    def rank(node_id: str) -> tuple[bool, bool, str]:
+        lacks_secrets = bool(secrets) and not may_have_secrets(state, node_id, namespace=namespace, names=secrets)
+        return lacks_secrets, node_id not in running, node_id
+
+    able = (each for each in found if each in among and state.nodes[each].device.spec_schema >= DIGESTS_SCHEMA)
+    return sorted(able, key=rank)[:_RESOLVERS_MAX]
+
+
+def nodes_needing(state: State, namespace: str, name: str, spec: WorkloadSpec, *, among: Collection[str]) -> list[str]:
+    """The connected nodes that have a replica of the workload. If there is none, the node that is asked first for its
+    tags: other nodes can then get the image from it."""
+    if hosts := sorted(each for each in _hosts(state, namespace, name) if each in among):
+        return hosts
+    eligible = [each for each in eligible_nodes(state, spec, namespace=namespace) if each in among]
+    return eligible if spec.type is WorkloadType.SYSTEM else eligible[:1]
+
+
+def _hosts(state: State, namespace: str, name: str) -> set[str]:
+    return {each.node_id for each in state.replicas_of(namespace, name) if each.node_id in state.nodes}
