@@ -8,6 +8,7 @@ from typing import Final
 NAME_LENGTH_MAX: Final = 63
 DNS_NAME_LENGTH_MAX: Final = 253
 RESTRICTED: Final = ("restricted/", "cloudless.dev/")  # prefixes of node labels that a device may not set itself
+APP: Final = "cloudless.dev/app"  # label: the app that owns a resource
 # Docker's own labels, set on resources translated from a Compose service.
 COMPOSE_PROJECT: Final = "com.docker.compose.project"
 COMPOSE_SERVICE: Final = "com.docker.compose.service"

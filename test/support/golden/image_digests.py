@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import (
-    ApplyPlan,
     Command,
     CreateToken,
     EnrollNode,

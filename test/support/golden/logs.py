@@ -75,6 +75,7 @@ from cloudless.testing.fakes.job_fabric import job
 from cloudless.testing.golden import audit as golden_audit
 from cloudless.testing.golden import authority as golden_authority
 from cloudless.testing.golden import certificates as golden_certificates
+from cloudless.testing.golden import image_digests as golden_image_digests
 from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import node_ports as golden_node_ports
 from cloudless.testing.golden import objects as golden_objects
@@ -188,6 +189,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "step_jobs": lambda: _encoded(golden_step_jobs.commands()),
     "workflow_runs": lambda: _encoded(golden_workflow_runs.commands()),
     "certificates": lambda: _encoded(golden_certificates.commands()),
+    "image_digests": lambda: _encoded(golden_image_digests.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
