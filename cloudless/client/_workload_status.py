@@ -29,7 +29,7 @@ def is_available(workload: Any) -> bool:
     This relies on the coordinator's phase: the counts mix generations, so they could take a ready old replica for a
     new one.
     """
-    if workload.deleting:
+    if workload.deleting or workload.stopped_by:
         return False
     if workload.spec.type == spec_pb2.WORKLOAD_TYPE_CRON:
         return True

@@ -52,6 +52,7 @@ class WorkloadPhase(StrEnum):
     DEGRADED = "Degraded"
     FAILED = "Failed"
     TERMINATING = "Terminating"
+    STOPPED = "Stopped"
 
 
 class RolloutPhase(StrEnum):
@@ -404,6 +405,7 @@ class Workload:
     rollout: RolloutProgress | None = None
     runs: tuple[JobRun, ...] = ()
     next_run_at_ms: int = 0
+    stopped_by: tuple[str, ...] = ()
 
 
 @quick_frozen
@@ -434,6 +436,8 @@ class WorkloadRecord:
     runs: tuple[JobRun, ...] = ()
     scheduled_until_ms: int = 0
     last_run: int = 0
+    stopped_by: Annotated[tuple[str, ...], Since(17)] = ()  # the reasons for which it is stopped, sorted
+    stop_grace_ms: Annotated[int, Since(17)] = 0  # for the replicas of its latest stop; 0: that of their spec
 
 
 @quick_frozen

@@ -176,6 +176,28 @@ class RestartWorkload(Command):
 
 
 @quick_frozen
+class StopWorkloads(Command):
+    """See `workloads.core.stops.stop_workloads`."""
+
+    namespace: str = ""
+    names: tuple[str, ...] = ()
+    reason: str = ""
+    grace_ms: int = 0
+
+
+@quick_frozen
+class StartWorkloads(Command):
+    """See `workloads.core.stops.start_workloads`."""
+
+    namespace: str = ""
+    names: tuple[str, ...] = ()
+    reason: str = ""
+    rerun: bool = False
+    restart: bool = False
+    grace_ms: int = 0
+
+
+@quick_frozen
 class PlannedReplica:
     """A new or pending replica and its placement. A placement without a node leaves the replica pending."""
 

@@ -240,7 +240,7 @@ def outlook(before: State, after: State, key: WorkloadKey) -> WorkloadOutlook:
     placed_before = sum(map(serves, before.replicas_of(*key)))
     replicas = after.replicas_of(*key)
     placed = sum(map(serves, replicas))
-    if record is None or record.deleting:
+    if record is None or record.deleting or record.stopped_by:
         return WorkloadOutlook(*key, 0, placed_before, placed, 0)
     floor = record.spec.rollout.min_available
     if record.spec.type in (WorkloadType.SYSTEM, WorkloadType.JOB, WorkloadType.CRON):

@@ -50,7 +50,7 @@ EXPECTED = {
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey GetStepLogs
-        Infer
+        Infer StopWorkloads StartWorkloads
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
         PauseWorkflow ResumeWorkflow CreateBackfill CancelBackfill PublishMessage CorrelateMessage

@@ -509,6 +509,50 @@ class RestartWorkloadResponse(_message.Message):
     workload: _types_pb2.Workload
     def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ...) -> None: ...
 
+class StopWorkloadsRequest(_message.Message):
+    __slots__ = ("namespace", "names", "reason", "grace_ms", "erase_data")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    GRACE_MS_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    names: _containers.RepeatedScalarFieldContainer[str]
+    reason: str
+    grace_ms: int
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
+
+class StopWorkloadsResponse(_message.Message):
+    __slots__ = ("workloads",)
+    WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    workloads: _containers.RepeatedCompositeFieldContainer[_types_pb2.Workload]
+    def __init__(self, workloads: _Optional[_Iterable[_Union[_types_pb2.Workload, _Mapping]]] = ...) -> None: ...
+
+class StartWorkloadsRequest(_message.Message):
+    __slots__ = ("namespace", "names", "reason", "rerun", "restart", "grace_ms", "erase_data")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    RERUN_FIELD_NUMBER: _ClassVar[int]
+    RESTART_FIELD_NUMBER: _ClassVar[int]
+    GRACE_MS_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    names: _containers.RepeatedScalarFieldContainer[str]
+    reason: str
+    rerun: bool
+    restart: bool
+    grace_ms: int
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: bool = ..., restart: bool = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
+
+class StartWorkloadsResponse(_message.Message):
+    __slots__ = ("workloads",)
+    WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    workloads: _containers.RepeatedCompositeFieldContainer[_types_pb2.Workload]
+    def __init__(self, workloads: _Optional[_Iterable[_Union[_types_pb2.Workload, _Mapping]]] = ...) -> None: ...
+
 class GetReplicaRequest(_message.Message):
     __slots__ = ("namespace", "id")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]

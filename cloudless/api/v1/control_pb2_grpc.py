@@ -778,6 +778,16 @@ class WorkloadServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.RestartWorkloadRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.RestartWorkloadResponse.FromString,
                 _registered_method=True)
+        self.StopWorkloads = channel.unary_unary(
+                '/cloudless.api.v1.WorkloadService/StopWorkloads',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.StopWorkloadsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.StopWorkloadsResponse.FromString,
+                _registered_method=True)
+        self.StartWorkloads = channel.unary_unary(
+                '/cloudless.api.v1.WorkloadService/StartWorkloads',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsResponse.FromString,
+                _registered_method=True)
         self.ControlRollout = channel.unary_unary(
                 '/cloudless.api.v1.WorkloadService/ControlRollout',
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.ControlRolloutRequest.SerializeToString,
@@ -895,6 +905,20 @@ class WorkloadServiceServicer(object):
 
     def RestartWorkload(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def StopWorkloads(self, request, context):
+        """Stops workloads until they are started, dependents first. Their specs and volumes stay.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def StartWorkloads(self, request, context):
+        """Starts stopped workloads, dependencies first.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -1025,6 +1049,16 @@ def add_WorkloadServiceServicer_to_server(servicer, server):
                     servicer.RestartWorkload,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.RestartWorkloadRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.RestartWorkloadResponse.SerializeToString,
+            ),
+            'StopWorkloads': grpc.unary_unary_rpc_method_handler(
+                    servicer.StopWorkloads,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.StopWorkloadsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.StopWorkloadsResponse.SerializeToString,
+            ),
+            'StartWorkloads': grpc.unary_unary_rpc_method_handler(
+                    servicer.StartWorkloads,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsResponse.SerializeToString,
             ),
             'ControlRollout': grpc.unary_unary_rpc_method_handler(
                     servicer.ControlRollout,
@@ -1330,6 +1364,60 @@ class WorkloadService(object):
             '/cloudless.api.v1.WorkloadService/RestartWorkload',
             cloudless_dot_api_dot_v1_dot_control__pb2.RestartWorkloadRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_control__pb2.RestartWorkloadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StopWorkloads(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.WorkloadService/StopWorkloads',
+            cloudless_dot_api_dot_v1_dot_control__pb2.StopWorkloadsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.StopWorkloadsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StartWorkloads(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.WorkloadService/StartWorkloads',
+            cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsResponse.FromString,
             options,
             channel_credentials,
             insecure,

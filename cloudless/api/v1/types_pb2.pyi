@@ -49,6 +49,7 @@ class WorkloadPhase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     WORKLOAD_PHASE_DEGRADED: _ClassVar[WorkloadPhase]
     WORKLOAD_PHASE_FAILED: _ClassVar[WorkloadPhase]
     WORKLOAD_PHASE_TERMINATING: _ClassVar[WorkloadPhase]
+    WORKLOAD_PHASE_STOPPED: _ClassVar[WorkloadPhase]
 
 class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -128,6 +129,7 @@ WORKLOAD_PHASE_AVAILABLE: WorkloadPhase
 WORKLOAD_PHASE_DEGRADED: WorkloadPhase
 WORKLOAD_PHASE_FAILED: WorkloadPhase
 WORKLOAD_PHASE_TERMINATING: WorkloadPhase
+WORKLOAD_PHASE_STOPPED: WorkloadPhase
 ROLE_UNSPECIFIED: Role
 ROLE_VIEWER: Role
 ROLE_OPERATOR: Role
@@ -648,7 +650,7 @@ class JobRun(_message.Message):
     def __init__(self, number: _Optional[int] = ..., generation: _Optional[int] = ..., scheduled_at_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., phase: _Optional[_Union[RunPhase, str]] = ..., succeeded: _Optional[int] = ..., failed: _Optional[int] = ..., reason: _Optional[str] = ..., manual: bool = ...) -> None: ...
 
 class Workload(_message.Message):
-    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "status", "rollout", "runs", "next_run_at_ms")
+    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "status", "rollout", "runs", "next_run_at_ms", "stopped_by")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -660,6 +662,7 @@ class Workload(_message.Message):
     ROLLOUT_FIELD_NUMBER: _ClassVar[int]
     RUNS_FIELD_NUMBER: _ClassVar[int]
     NEXT_RUN_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_BY_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _spec_pb2.WorkloadSpec
     generation: int
@@ -671,7 +674,8 @@ class Workload(_message.Message):
     rollout: RolloutProgress
     runs: _containers.RepeatedCompositeFieldContainer[JobRun]
     next_run_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ...) -> None: ...
+    stopped_by: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkloadStatus(_message.Message):
     __slots__ = ("phase", "desired", "ready", "running", "pending", "updated", "message", "completed", "failed", "exit_code", "reason")

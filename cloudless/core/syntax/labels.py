@@ -14,6 +14,7 @@ COMPOSE_PROJECT: Final = "com.docker.compose.project"
 COMPOSE_SERVICE: Final = "com.docker.compose.service"
 COMPOSE_UNNAMED: Final = "compose.cloudless.dev/unnamed"  # annotation: the project has its directory's name
 COMPOSE_DIRECTORY: Final = "com.docker.compose.project.working_dir"  # annotation: the project's directory
+COMPOSE_RESTART_WITH: Final = "compose.cloudless.dev/restart-with"  # annotation: dependencies with `restart: true`
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
 # The name prefixes of a workload's volumes for a local directory or file.
 BIND_DIRECTORY: Final = "bind-directory-"

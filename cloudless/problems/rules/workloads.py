@@ -17,7 +17,7 @@ _RUN_TYPES: Final = (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
 def problems(facts: Facts) -> Iterator[Problem]:
     for workload in facts.workloads:
-        if not workload.deleting and (found := _of_workload(workload, facts.now_ms)):
+        if not (workload.deleting or workload.stopped_by) and (found := _of_workload(workload, facts.now_ms)):
             namespace, name = workload.metadata.namespace, workload.metadata.name
             severity, reason, cause, step = found
             yield Problem(severity, "workload", name, reason, cause, step.format(f"{name} -n {namespace}"), namespace)

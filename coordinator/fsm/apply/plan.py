@@ -79,7 +79,7 @@ def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Non
     record = take_runs(t, record, command)
     anew = _serving_since(t, record, command)
     _stop(t, record, command, anew)
-    if record.deleting or anew:
+    if record.deleting or record.stopped_by or anew:
         return  # the plan's placements depend on all of its stops
     if command.policies_revision != t.state.epoch(Policy):
         return  # the policies have changed since, which has triggered a new plan

@@ -35,6 +35,8 @@ def start_run(t: Transition, command: StartRun) -> ApplyResult:
         raise FailedPrecondition(
             f"{what} has no runs", reason="NoRuns", remedy="only workloads of type job and cron have runs"
         )
+    if record.stopped_by:
+        raise FailedPrecondition(f"{what} is stopped", reason="WorkloadStopped", remedy="start it first")
     unfinished = [run for run in record.runs if runs.is_unfinished(run)]
     schedule = record.spec.schedule
     alone = schedule is None or schedule.concurrency in (None, ConcurrencyPolicy.FORBID)

@@ -18,12 +18,14 @@ from cloudless.coordinator.core.commands import (
     PutWorkload,
     RestartWorkload,
     ScaleWorkload,
+    StartWorkloads,
+    StopWorkloads,
 )
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
-from cloudless.coordinator.workloads.core import image_digests
+from cloudless.coordinator.workloads.core import image_digests, stops
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
 from cloudless.core.model import ReplicaPhase, Severity, WorkloadRecord, WorkloadRevision
@@ -35,6 +37,7 @@ from cloudless.core.translated import image_volumes
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument
 
 REPLICAS_MAX: Final = 10_000
+_STOPS_SCHEMA: Final = 17
 
 
 def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
@@ -81,6 +84,8 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
     t.emit_workload("workload.updated", metadata, "its replicas are replaced" if restarts else "updated in place")
     if restarts:
         announce_rollout(t, metadata, before.generation + 1)
+        if not before.stopped_by and versions.level(t.state) >= _STOPS_SCHEMA:
+            stops.restart_dependents(t, metadata.namespace, metadata.name)
     return t.accepted("updated")
 
 
@@ -128,6 +133,26 @@ def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
     t.put_workload(next_generation(t, record, before.spec, image_digests=image_digests.inherited(record, before.spec)))
     announce_rollout(t, before.metadata, before.generation + 1)
     return t.accepted("updated")
+
+
+def stop_workloads(t: Transition, command: StopWorkloads) -> ApplyResult:
+    before = t.state
+    stops.stop_workloads(t, command.namespace, command.names, reason=command.reason, grace_ms=command.grace_ms)
+    return t.outcome(before, revision=t.index)
+
+
+def start_workloads(t: Transition, command: StartWorkloads) -> ApplyResult:
+    before = t.state
+    stops.start_workloads(
+        t,
+        command.namespace,
+        command.names,
+        reason=command.reason,
+        rerun=command.rerun,
+        restart=command.restart,
+        grace_ms=command.grace_ms,
+    )
+    return t.outcome(before, revision=t.index)
 
 
 def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
@@ -224,6 +249,8 @@ COMMANDS: Final = (
     CommandType(PutWorkload, put_workload, since=1, needs=schemas.of_workload),
     CommandType(ScaleWorkload, scale_workload, since=1, needs=schemas.of_admission),
     CommandType(AmendGeneration, amend_generation, since=17),
+    CommandType(StopWorkloads, stop_workloads, since=_STOPS_SCHEMA),
+    CommandType(StartWorkloads, start_workloads, since=_STOPS_SCHEMA),
     CommandType(DeleteWorkload, delete_workload, since=1),
     CommandType(RestartWorkload, restart_workload, since=1, needs=schemas.of_admission),
 )

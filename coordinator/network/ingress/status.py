@@ -116,6 +116,9 @@ class Statuses:
         if key not in self._endpoints:
             self._endpoints[key] = endpoints_of(self.state, service, self._selection)
         if not any(endpoint.ports[index] for endpoint in self._endpoints[key]):
+            workloads = [self.state.workloads.get(each) for each in self._selection.workloads_of(service)]
+            if workloads and all(each is not None and each.stopped_by for each in workloads):
+                return None
             what = "has no ready replica" + (" with that port" if self._endpoints[key] else "")
             return IngressProblem("NoReadyReplica", f"service {name} {what}", describe)
         return None

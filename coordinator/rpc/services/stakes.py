@@ -17,6 +17,7 @@ from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.volumes.core.at_stake import NodeReports, Stake
 from cloudless.coordinator.workloads.core.records.resources import template_of
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
+from cloudless.coordinator.workloads.core.stops import restarting_with
 from cloudless.core.model import Replica, RolloutAction
 from cloudless.errors import CloudlessError
 
@@ -74,7 +75,10 @@ def _exposed(state: State, command: Any) -> Iterable[Replica]:
             stored = state.workloads[key].spec if key in state.replicas_by_workload else spec
             if stored is spec or (stored.replicas <= spec.replicas and template_of(stored) == template_of(spec)):
                 return ()
-            return state.replicas_of(*key)
+            names = (metadata.name, *(each.metadata.name for each in restarting_with(state, *key)))
+            return [replica for name in names for replica in state.replicas_of(metadata.namespace, name)]
+        case commands.StopWorkloads() | commands.StartWorkloads():
+            return [replica for name in command.names for replica in state.replicas_of(command.namespace, name)]
         case commands.ScaleWorkload(namespace=namespace, name=name, replicas=replicas):
             record = state.workloads.get((namespace, name))
             return state.replicas_of(namespace, name) if record and replicas < record.spec.replicas else ()

@@ -23,10 +23,11 @@ from cloudless.coordinator.rpc.request_reading import SMALL_BYTES
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.port_forward_cp import ReplicaAccess
 from cloudless.coordinator.rpc.services.rollouts import Rollouts
+from cloudless.coordinator.rpc.services.stops import Stops
 from cloudless.coordinator.rpc.services.workloads import Update, Workloads
 
 
-class WorkloadService(Workloads, Rollouts, ReplicaAccess):
+class WorkloadService(Workloads, Rollouts, Stops, ReplicaAccess):
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._admissions = Admissions(backend)
@@ -58,6 +59,8 @@ SERVICER: Final = Servicer(
         Method("DeleteWorkload", operate(in_namespace), WRITE, "DELETE /v1/workloads/{name}"),
         Method("ScaleWorkload", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:scale"),
         Method("RestartWorkload", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:restart"),
+        Method("StopWorkloads", operate(in_namespace), WRITE, "POST /v1/workloads:stop"),
+        Method("StartWorkloads", operate(in_namespace), WRITE, "POST /v1/workloads:start"),
         Method("ControlRollout", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:rollout"),
         Method("StartRun", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:run"),
         Method("ListRevisions", view(in_namespace), READ, "GET /v1/workloads/{name}/revisions"),

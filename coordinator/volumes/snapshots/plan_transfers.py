@@ -269,7 +269,8 @@ def _before_stop(state: State, members: Members, deadlines: Deadlines) -> Step |
 def _starting(state: State, members: Members, deadlines: Deadlines) -> Step | None:
     transfer, namespace = transfer_of(members[0]), members[0].metadata.namespace
     using = {name for each in members for name in users(state, each)} & set(transfer.workloads)
-    wanted = min(transfer.replicas, sum(state.workloads[namespace, name].spec.replicas for name in using))
+    records = (state.workloads[namespace, name] for name in using)
+    wanted = min(transfer.replicas, sum(each.spec.replicas for each in records if not each.stopped_by))
     ready = [r for r in rules.attached(state, members) if r.status.phase is ReplicaPhase.READY and not r.stopping]
     if len(ready) >= wanted:
         return TransferStep.FINISH, ""

@@ -15,6 +15,7 @@ from cloudless.coordinator.volumes.core.transfers import with_volume_lease
 from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nodes_using
 from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.ordinals import ordinal_labels, replica_name
 from cloudless.core.policy import Policy
@@ -42,6 +43,8 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
     assignments = []
     for replica in state.replicas_on(node_id):
         spec = with_volume_lease(state, replica, state.spec_of(replica) or WorkloadSpec())
+        if replica.stop_reason == STOPPED:
+            spec = _with_stop_grace(state.workloads[replica.namespace, replica.workload].stop_grace_ms, spec)
         assignments.append(
             Assignment(
                 replica_id=replica.id,
@@ -60,6 +63,10 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
             )
         )
     return tuple(assignments)
+
+
+def _with_stop_grace(grace_ms: int, spec: WorkloadSpec) -> WorkloadSpec:
+    return replace(spec, termination=replace(spec.termination, grace_period_ms=grace_ms)) if grace_ms else spec
 
 
 @remembered  # the replicas of a generation then share one spec, which is compared and encoded once
@@ -137,7 +144,7 @@ def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
     new generation that no replica runs yet.
     """
     old, new = before.workloads.get(key), after.workloads.get(key)
-    if old is None or new is None or old.metadata != new.metadata:
+    if old is None or new is None or old.metadata != new.metadata or old.stop_grace_ms != new.stop_grace_ms:
         return False
     if any(
         each.image_digests != digests_of(old, each.generation)

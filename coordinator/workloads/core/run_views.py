@@ -41,8 +41,8 @@ def runs_view(state: State, record: WorkloadRecord) -> tuple[JobRun, ...]:
 
 
 def next_run_at_ms(record: WorkloadRecord) -> int:
-    """A cron's next due time; 0 if it is suspended or not a cron."""
-    schedule = record.spec.schedule
+    """A cron's next due time; 0 if it is suspended, stopped or not a cron."""
+    schedule = None if record.stopped_by else record.spec.schedule
     if record.deleting or record.spec.type is not WorkloadType.CRON or schedule is None or schedule.suspend:
         return 0
     return next_due(schedule, record.scheduled_until_ms or record.created_at_ms) or 0

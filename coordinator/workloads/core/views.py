@@ -8,9 +8,10 @@ from cloudless.coordinator.core import failing
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core import run_views
 from cloudless.coordinator.workloads.core.records import resources
-from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
+from cloudless.coordinator.workloads.core.stops import has_stopped
 from cloudless.core.model import (
     Replica,
     ReplicaPhase,
@@ -40,6 +41,7 @@ def workload_view(state: State, record: WorkloadRecord) -> Workload:
         rollout=record.rollout,
         runs=run_views.runs_view(state, record) if record.runs else (),
         next_run_at_ms=run_views.next_run_at_ms(record) if record.spec.schedule else 0,
+        stopped_by=record.stopped_by,
     )
 
 
@@ -50,7 +52,7 @@ def node_reserved(state: State, node_id: str) -> ResourceAmounts:
 
 def wanted(state: State, record: WorkloadRecord) -> int:
     """The desired replica count: the spec's, or one per matching node that accepts work or already has a replica."""
-    if record.deleting:
+    if record.deleting or record.stopped_by:
         return 0
     if record.spec.type is WorkloadType.SYSTEM:
         namespace, name = record.metadata.namespace, record.metadata.name
@@ -63,6 +65,8 @@ def wanted(state: State, record: WorkloadRecord) -> int:
 def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     """Counts the desired, placed, running and ready replicas. A replica on an unreachable node counts as running but
     not as ready, because its status is unknown."""
+    if record.stopped_by and not record.deleting:
+        return _stopped_status(state, record)
     if record.spec.type in RUN_TYPES:
         return run_views.run_status(state, record)
     desired, key = wanted(state, record), (record.metadata.namespace, record.metadata.name)
@@ -103,6 +107,18 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
         exit_code=_exit_code(failed[0]) if failed else 0,
         reason=failing.failing_reason(troubled[0]) if troubled else "",
     )
+
+
+def _stopped_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
+    """A workload is Progressing until its last replica has ended."""
+    by = ", ".join(record.stopped_by)
+    if has_stopped(state, record):
+        return WorkloadStatus(WorkloadPhase.STOPPED, message=f"stopped by {by}")
+    replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
+    away = sorted({r.node_id for r in replicas if r.node_id and not state.is_ready(r.node_id) and not is_result(r)})
+    message = f"being stopped by {by}" + (f"; waits for unreachable {', '.join(away[:5])}" if away else "")
+    running = sum(r.status.phase in _RUNS for r in replicas)
+    return WorkloadStatus(WorkloadPhase.PROGRESSING, running=running, message=message)
 
 
 def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:

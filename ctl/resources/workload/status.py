@@ -42,6 +42,8 @@ def status(workload: Any) -> str:
     """The phase in a word or a few, adapted for jobs and crons."""
     phase = field_word(workload.status, "phase")
     kind = field_word(workload.spec, "type")
+    if workload.stopped_by and not workload.deleting:
+        return "Stopped" if phase == "Stopped" else "Stopping"
     if kind not in RUN_TYPES:
         if phase == "Failed" and workload.status.exit_code:
             return f"Failed (exit code {workload.status.exit_code})"

@@ -83,6 +83,7 @@ from cloudless.testing.golden import repair as golden_repair
 from cloudless.testing.golden import schema_17 as golden_schema_17
 from cloudless.testing.golden import secret_versions as golden_secret_versions
 from cloudless.testing.golden import step_jobs as golden_step_jobs
+from cloudless.testing.golden import stops as golden_stops
 from cloudless.testing.golden import storage_nodes as golden_storage_nodes
 from cloudless.testing.golden import workflow_runs as golden_workflow_runs
 
@@ -190,6 +191,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "workflow_runs": lambda: _encoded(golden_workflow_runs.commands()),
     "certificates": lambda: _encoded(golden_certificates.commands()),
     "image_digests": lambda: _encoded(golden_image_digests.commands()),
+    "stops": lambda: _encoded(golden_stops.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),

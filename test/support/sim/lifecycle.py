@@ -98,6 +98,9 @@ class Lifecycle:
         self._preemptions(plan, planned_on, before, state)
         if was is None or record is None or record.deleting:
             return
+        if record.stopped_by:
+            self._stopped(key, planned_on, before, state)
+            return
         if record.spec.volumes or record.spec.ordinals is not None:
             return  # these stop first, and `volumes` checks them
         if self._generations(key, plan, was, record, before, state):
@@ -110,6 +113,21 @@ class Lifecycle:
         elif record.spec.type is WorkloadType.SYSTEM:
             self._one_each(key, before, state)
             self._floor_of_system(key, plan, record, planned_on, before, state)
+
+    def _stopped(self, key: WorkloadKey, planned_on: State, before: State, state: State) -> None:
+        """A stopped workload gets no replica, and keeps a ready one while a stopped dependent is ready."""
+        placed = [{r.id for r in each.replicas_of(*key) if r.node_id} for each in (before, state)]
+        assert placed[1] <= placed[0], f"{_name(key)} is stopped and gets {sorted(placed[1] - placed[0])}"
+        if not (ready(planned_on, key) & ready(before, key)) - ready(state, key):
+            return
+        self._counts["workloads stopped"] += 1
+        needed = {key[1]}
+        for _ in range(2):  # the simulated chain has three workloads
+            for other, record in planned_on.workloads.items():
+                depends = any(each.workload in needed for each in record.spec.depends_on)
+                if other[0] == key[0] and record.stopped_by and depends:
+                    needed.add(other[1])
+                    assert not ready(planned_on, other), f"{_name(key)} stops before its dependent {other[1]}"
 
     def _generations(
         self,

@@ -328,6 +328,13 @@ MUTANTS: Final = (
         (("elif replica.finished and not replica.stopping:", "elif False:"),),
         profile=_CHAIN,
     ),
+    Mutant(
+        "a stopped workload does not wait for its dependents",
+        "stops before its dependent",
+        "coordinator.workloads.core.reconcile.stopped:_has_running_dependent",
+        (("return any(", "return False and any("),),
+        profile=replace(_CHAIN, stops=True, think_s=1.0, safety_s=25.0),
+    ),
 )
 
 

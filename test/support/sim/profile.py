@@ -94,6 +94,7 @@ class Profile:
     transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
     restores: bool = False  # with `transfers`: snapshots are external, and at the end an older backup is restored
     start_order: bool = False  # the users of `start_order` are at work
+    stops: bool = False  # they also stop and start their workloads
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
     adaptive_heartbeats: bool = False  # the fabric counts as large, and devices on battery send heartbeats less often
 
@@ -171,6 +172,7 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
         drawn,
         volumes=True,
         start_order=seed % 3 == 0,
+        stops=seed % 6 == 0,
         init_containers=seed % 4 == 1,
         agents=min(drawn.agents, 5),
         safety_s=max(drawn.safety_s, 20.0),

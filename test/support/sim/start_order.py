@@ -1,6 +1,7 @@
 """Simulated users of `dependsOn` and of services that run once, and the checks of both, in a namespace of their own.
 
-`migrate` runs once when `db` is ready. `web` starts when `migrate` has completed.
+`migrate` runs once when `db` is ready. `web` starts when `migrate` has completed. With `Profile.stops`, a user and an
+update also stop and start the three together.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core import spec as s
 from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.rules import defaults
@@ -23,6 +25,7 @@ NAMESPACE: Final = "chain"
 # Each workload's dependency, and the phase that a replica of it must have reached.
 _AFTER: Final = {"migrate": ("db", ReplicaPhase.READY), "web": ("migrate", ReplicaPhase.SUCCEEDED)}
 _BEHAVIOURS: Final = {"db": ("ok", "slow"), "migrate": ("done", "done", "fails"), "web": ("ok", "lingers")}
+_REASONS: Final = ("user", "update")
 
 
 class ChainUsers:
@@ -34,34 +37,47 @@ class ChainUsers:
         self._count = 0
         self._checked = 0  # the last index
         self._released: set[tuple[str, int]] = set()  # generations whose dependency has met its condition
+        self._stopped: set[str] = set()  # at the last index
 
     @property
     def _state(self) -> State:
         return self._world.ledger.states[self._world.ledger.last_index]
 
     async def run(self, seconds: float) -> None:
-        end = self._world.loop.time() + seconds
+        end, think_s = self._world.loop.time() + seconds, self._world.profile.think_s
         names = list(reversed(_BEHAVIOURS))  # the dependents come first
         while names or self._world.loop.time() < end:
-            name = names.pop(0) if names else self._rng.choice(list(_BEHAVIOURS))
-            await self._put(name, self._rng.choice(_BEHAVIOURS[name]))
-            await asyncio.sleep(self._rng.expovariate(0.5 / self._world.profile.think_s))
+            if not names and self._world.profile.stops and self._rng.random() < 0.6:
+                await self._write(self._stop_or_start())
+            else:
+                name = names.pop(0) if names else self._rng.choice(list(_BEHAVIOURS))
+                await self._put(name, self._rng.choice(_BEHAVIOURS[name]))
+            await asyncio.sleep(self._rng.expovariate(1 if self._world.profile.stops else 0.5 / think_s))
 
     async def mend(self) -> None:
         while True:
             record = self._state.workloads.get((NAMESPACE, "migrate"))
             if record is not None and record.spec.containers[0].args[1] == "fails":
                 await self._put("migrate", "done")
+            for reason in record.stopped_by if record is not None else ():
+                await self._write(commands.StartWorkloads(NAMESPACE, tuple(_BEHAVIOURS), reason))
             await asyncio.sleep(1)
 
+    def _stop_or_start(self) -> commands.Command:
+        names, record = tuple(_BEHAVIOURS), self._state.workloads.get((NAMESPACE, "db"))
+        reasons = record.stopped_by if record is not None else ()
+        if self._rng.random() < (0.2 if reasons else 0.7):
+            return commands.StopWorkloads(NAMESPACE, names, self._rng.choice(_REASONS), self._rng.choice((0, 1)))
+        rerun, restart = self._rng.random() < 0.5, self._rng.random() < 0.3
+        return commands.StartWorkloads(NAMESPACE, names, self._rng.choice(reasons or _REASONS), rerun, restart)
+
     async def _put(self, name: str, behaviour: str) -> None:
-        self._count += 1
         once = name == "migrate"
         condition = s.DependencyCondition.READY if once else s.DependencyCondition.COMPLETED
         container = s.Container(
             name="main",
             image="example.local/app:1",
-            args=(str(self._count), behaviour, str(self._rng.choice((300, 1_500)))),
+            args=(str(self._count + 1), behaviour, str(self._rng.choice((300, 1_500)))),
             resources=s.Resources(s.ResourceAmounts(cpu_millis=10, memory_bytes=2**24)),
         )
         spec = s.WorkloadSpec(
@@ -77,8 +93,12 @@ class ChainUsers:
         )
         metadata, spec = defaults.apply(s.Metadata(name, NAMESPACE), spec)
         assert not validate_spec(spec), validate_spec(spec)
+        await self._write(commands.PutWorkload(metadata, spec))
+
+    async def _write(self, command: commands.Command) -> None:
+        self._count += 1
         try:
-            await self._world.write(commands.PutWorkload(metadata, spec), request_id=f"chain-{self._count}")
+            await self._world.write(command, request_id=f"chain-{self._count}")
         except CloudlessError as error:
             if error.code not in REFUSED:
                 raise
@@ -97,11 +117,15 @@ class ChainUsers:
             if record is None:
                 continue
             generation = name, record.generation
+            placed = [r for r in _newest(state, name) if r.node_id and r.stop_reason != STOPPED]
+            if name in self._stopped and not record.stopped_by and not placed:
+                self._released.discard(generation)  # a start waits again
+            (self._stopped.add if record.stopped_by else self._stopped.discard)(name)
             if generation not in self._released and any(r.status.phase is phase for r in _newest(state, other)):
                 self._released.add(generation)
                 self._world.ledger.counts["dependents released"] += 1
-            for replica in _newest(state, name):
-                assert not replica.node_id or generation in self._released, f"{replica.id} did not wait for {other}"
+            for replica in placed:
+                assert generation in self._released, f"{replica.id} did not wait for {other}"
                 assert not (replica.finished and replica.stop_reason == "Failed"), f"{replica.id} runs again"
 
     def missing(self) -> str:

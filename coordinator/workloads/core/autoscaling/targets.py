@@ -39,6 +39,8 @@ def why_inactive(state: State, autoscaler: Autoscaler) -> str:
         return f"workload {name} is not of type service"
     if other := next((each for each in autoscalers_of(state, key) if each != autoscaler.metadata.name), ""):
         return f"inactive while autoscaler {other} also targets workload {name}; delete one of them"
+    if record.stopped_by:
+        return f"inactive while workload {name} is stopped"
     return "" if record.spec.replicas else f"inactive while workload {name} is scaled to 0"
 
 

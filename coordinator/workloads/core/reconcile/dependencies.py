@@ -1,7 +1,7 @@
 """Decides whether a workload's newest generation must still wait for the workloads in its `dependsOn`.
 
-Only the first start of a generation waits. Each dependency is judged by its own newest generation, so a dependent that
-is updated together with it waits for the update.
+Only the first start of a generation waits, and the first after a stop. Each dependency is judged by its own newest
+generation, so a dependent that is updated together with it waits for the update.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, RunPhase, WorkloadRecord
 from cloudless.core.spec import Dependency, DependencyCondition, RestartPolicyKind, WorkloadType
 
@@ -29,7 +30,7 @@ def waits_for(state: State, record: WorkloadRecord, *, assume_success: bool = Fa
 
     With `assume_success`, as in a dry run, only a dependency that cannot be met without user action counts.
     """
-    if not record.spec.depends_on or record.deleting or has_begun(state, record):
+    if not record.spec.depends_on or record.deleting or record.stopped_by or has_begun(state, record):
         return ""
     unmet = _unmet(state, record)
     if unmet and (cycle := _cycle(state, record)):
@@ -52,7 +53,8 @@ def has_begun(state: State, record: WorkloadRecord) -> bool:
     if any(run.generation == generation and (run.succeeded or run.failed) for run in record.runs):
         return True
     return any(
-        replica.generation == generation and (replica.node_id or replica.attempt) for replica in _all(state, record)
+        replica.generation == generation and (replica.node_id or replica.attempt) and replica.stop_reason != STOPPED
+        for replica in _all(state, record)
     )
 
 
@@ -69,7 +71,7 @@ def _unmet(state: State, record: WorkloadRecord) -> list[Dependency]:
     found = []
     for dependency in record.spec.depends_on:
         other = _target(state, record, dependency)
-        if dependency.optional and (other is None or _has_failed(state, other)):
+        if dependency.optional and (other is None or other.stopped_by or _has_failed(state, other)):
             continue
         if other is None or not _meets(state, other, dependency.condition or DependencyCondition.STARTED):
             found.append(dependency)
@@ -118,6 +120,8 @@ def _why_unsatisfiable(state: State, record: WorkloadRecord, dependency: Depende
     other = _target(state, record, dependency)
     if other is None:
         return "does not exist; apply it, or make the dependency optional"
+    if other.stopped_by:
+        return "is stopped"
     if _has_failed(state, other):
         return "has failed"
     restarts = other.spec.restart_policy.policy in (None, RestartPolicyKind.ALWAYS) and other.spec.type not in RUN_TYPES

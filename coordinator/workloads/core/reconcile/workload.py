@@ -16,6 +16,7 @@ from cloudless.coordinator.workloads.core.reconcile.jobs import plan_runs
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.service import plan_service
 from cloudless.coordinator.workloads.core.reconcile.stateful import is_stateful, plan_stateful
+from cloudless.coordinator.workloads.core.reconcile.stopped import plan_stopped
 from cloudless.coordinator.workloads.core.reconcile.system import plan_system
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
@@ -77,6 +78,8 @@ def reconcile(
     builder.mark_lost(replica for replica in groups.lost if not is_result(replica))
     if record.deleting:
         builder.mark_lost(groups.given_up)
+    elif record.stopped_by:
+        plan_stopped(builder, deadlines, ordered=not dry_run)
     elif record.spec.type is WorkloadType.SYSTEM:
         plan_system(builder, deadlines)
     elif record.spec.type in (WorkloadType.SERVICE, None) and is_stateful(record):

@@ -10,6 +10,7 @@ from typing import Final
 from cloudless.core.spec import Metadata, WorkloadSpec
 
 DEPENDENCY: Final = "dependency"  # the filter name in the decision of a replica that waits for a dependency
+STOPPED: Final = "Stopped"  # the stop reason of replicas whose workload was stopped or restarted as a whole
 
 
 def waves(workloads: Sequence[tuple[Metadata, WorkloadSpec]]) -> list[list[int]]:

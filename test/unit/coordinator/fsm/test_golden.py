@@ -84,6 +84,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
     for log in LOGS.values():
         for data, state in zip(log, golden_log.replay(log), strict=True):
             found.update(_fields_set([list(state.table(table.record).values()) for table in TABLES]))
+            found.update(_fields_set(list(state.workloads.values())))
             with contextlib.suppress(ValueError):
                 found.update(_fields_set(log_entry.decode(data)))
     assert sorted(declared - found) == [], "set each in the log of its schema, in test/support/golden"

@@ -1,0 +1,56 @@
+"""WorkloadService: stops and starts several workloads of a namespace at once."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.core.commands import RestartWorkload, StartWorkloads, StopWorkloads
+from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
+from cloudless.coordinator.rpc.services.admission import Admissions
+from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, changed
+from cloudless.coordinator.workloads.core.stops import USER
+from cloudless.core.syntax.labels import is_dns_label
+from cloudless.core.violations import Violation
+
+GRACE_MS_MAX: Final = 3_600_000
+
+
+class Stops(BaseHandlers):
+    _admissions: Admissions
+
+    async def StopWorkloads(self, request: pb.StopWorkloadsRequest, context: Any) -> pb.StopWorkloadsResponse:
+        command = StopWorkloads(*_checked(request), grace_ms=request.grace_ms)
+        return pb.StopWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
+
+    async def StartWorkloads(self, request: pb.StartWorkloadsRequest, context: Any) -> pb.StartWorkloadsResponse:
+        command = StartWorkloads(*_checked(request), request.rerun, request.restart, request.grace_ms)
+        if command.restart and not self._backend.remembers():
+            for name in command.names:  # policies that deny a workload would leave it without replicas
+                restart = RestartWorkload(command.namespace, name)
+                await self._admissions.decided(self._backend.state, restart, command.namespace)
+        return pb.StartWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
+
+    async def _write_all(
+        self, command: StopWorkloads | StartWorkloads, *, erase_data: bool
+    ) -> list[types_pb2.Workload]:
+        result = await self._admissions.write(command, command.namespace, erase_data=erase_data)
+        views = (changed(self._backend.state, (command.namespace, name), result).workload for name in command.names)
+        return [to_proto(each, types_pb2.Workload) for each in views]
+
+
+def _checked(request: pb.StopWorkloadsRequest | pb.StartWorkloadsRequest) -> tuple[str, tuple[str, ...], str]:
+    """The namespace, the names and the reason."""
+    namespace, reason, found = namespace_or_default(request.namespace), request.reason or USER, []
+    if not 0 < len(request.names) <= BATCH_MAX:
+        found.append(Violation("names", f"{len(request.names)} are given", f"give 1 to {BATCH_MAX} workloads"))
+    for field, texts in (("namespace", [namespace]), ("names", request.names[:BATCH_MAX]), ("reason", [reason])):
+        bad = (text for text in texts if not is_dns_label(text))
+        found += (Violation(field, f"{text[:70]!r} is not valid", "use at most 63 of a-z, 0-9 and -") for text in bad)
+    if not 0 <= request.grace_ms <= GRACE_MS_MAX:
+        found.append(Violation("grace_ms", f"{request.grace_ms} is out of range", "use at most one hour"))
+    refuse_violations(found)
+    return namespace, tuple(dict.fromkeys(request.names)), reason

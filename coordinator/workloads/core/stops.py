@@ -1,0 +1,143 @@
+"""Stops and starts whole workloads, for the apply functions. `reconcile.stopped` then ends the replicas in order.
+
+A stop is a reason in `WorkloadRecord.stopped_by`, so no change of the spec undoes it. A workload runs again when each
+of its reasons is lifted. A start creates no generation, except to run a finished job again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from cloudless.coordinator.core.state import State, is_preempted
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.volumes.core.fencing import may_run
+from cloudless.coordinator.workloads.core.generations import next_generation
+from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.records import rollouts, runs
+from cloudless.coordinator.workloads.core.records.start_order import STOPPED
+from cloudless.core.model import RolloutPhase, RolloutProgress, WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.spec import WorkloadType
+from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, is_dns_label
+from cloudless.errors import FailedPrecondition, InvalidArgument
+
+USER: Final = "user"  # the reason of a user's stop
+REASONS_MAX: Final = 8
+
+
+def stop_workloads(t: Transition, namespace: str, names: Collection[str], *, reason: str, grace_ms: int = 0) -> None:
+    """Adds `reason` (a DNS label) to each workload. May be repeated. `grace_ms` above 0 replaces the specs' grace
+    period for this stop. Raises NotFound, FailedPrecondition and InvalidArgument."""
+    for record in _records(t, namespace, names, reason):
+        reasons = tuple(sorted({*record.stopped_by, reason}))
+        if len(reasons) > REASONS_MAX:
+            what = f"workload {namespace}/{record.metadata.name} is stopped for {REASONS_MAX} reasons already"
+            raise FailedPrecondition(what, reason="TooManyStops", remedy=f"use one of {', '.join(record.stopped_by)}")
+        after = replace(record, stopped_by=reasons, stop_grace_ms=max(0, grace_ms))
+        if after != record:
+            t.put_workload(replace(after, updated_at_ms=t.now_ms))
+        if reasons != record.stopped_by:
+            t.emit_workload("workload.stopped", record.metadata, f"stopped by {reason}", reason=reason)
+
+
+def start_workloads(
+    t: Transition,
+    namespace: str,
+    names: Collection[str],
+    *,
+    reason: str,
+    rerun: bool = False,
+    restart: bool = False,
+    grace_ms: int = 0,
+) -> None:
+    """Lifts `reason` from each workload. One that has a dependency among `names` waits for its dependencies again.
+
+    `rerun` also runs exited replicas and finished jobs again. `restart` does that and replaces the running replicas,
+    with `grace_ms` as in `stop_workloads`. Raises what `stop_workloads` raises.
+    """
+    for before in _records(t, namespace, names, reason):
+        record = replace(before, stopped_by=tuple(each for each in before.stopped_by if each != reason))
+        ended = _end_replicas(t, record, exited=rerun or restart, running=restart)
+        if restart:
+            record = replace(record, stop_grace_ms=max(0, grace_ms))
+        if record.spec.type is WorkloadType.JOB and (restart or (rerun and _has_finished(record))):
+            record = next_generation(t, record, record.spec, image_digests=digests_of(record))
+        if not ended and record == before:
+            continue
+        if not record.stopped_by:
+            record = _resumed(t, record, waits=any(each.workload in names for each in record.spec.depends_on))
+            t.emit_workload("workload.started", record.metadata, f"started by {reason}", reason=reason)
+        t.put_workload(replace(record, updated_at_ms=t.now_ms))
+
+
+def restart_dependents(t: Transition, namespace: str, name: str) -> None:
+    """Replaces the running replicas of the workloads that restart with this one, once it meets their condition."""
+    for record in restarting_with(t.state, namespace, name):
+        if _end_replicas(t, record, exited=False, running=True):
+            t.put_workload(replace(_resumed(t, record, waits=True), stop_grace_ms=0, updated_at_ms=t.now_ms))
+            t.emit_workload("workload.started", record.metadata, f"restarts with its dependency {name}")
+
+
+def restarting_with(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
+    """The workloads whose dependency on this one has Compose's `restart: true`, by name."""
+    records = (state.workloads[key] for key in sorted(key for key in state.near_workloads if key[0] == namespace))
+    return [
+        record
+        for record in records
+        if name in record.metadata.annotations.get(COMPOSE_RESTART_WITH, "").split()
+        and any(each.workload == name for each in record.spec.depends_on)
+        and not (record.deleting or record.stopped_by)
+    ]
+
+
+def has_stopped(state: State, record: WorkloadRecord) -> bool:
+    """Whether the workload is stopped and no replica may still run. A replica on an unreachable node may."""
+    replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
+    return bool(record.stopped_by) and all(runs.is_result(each) and not may_run(each) for each in replicas)
+
+
+def _records(t: Transition, namespace: str, names: Collection[str], reason: str) -> list[WorkloadRecord]:
+    if not is_dns_label(reason):
+        raise InvalidArgument(f"{reason[:70]!r} is not a valid reason", reason="BadReason", remedy="use a DNS label")
+    records = [t.workload(namespace, name) for name in sorted(set(names))]
+    for record in records:
+        if record.spec.step is not None:
+            what = f"workload {namespace}/{record.metadata.name} runs a step of a workflow"
+            raise FailedPrecondition(what, reason="OwnedByRun", remedy="cancel or rerun the workflow's run")
+    return records
+
+
+def _has_finished(job: WorkloadRecord) -> bool:
+    return bool(job.runs) and job.runs[-1].generation == job.generation and not runs.is_unfinished(job.runs[-1])
+
+
+def _end_replicas(t: Transition, record: WorkloadRecord, *, exited: bool, running: bool) -> bool:
+    """Returns whether it stopped any. The replicas of runs are left to their run."""
+    replicas = t.state.replicas_of(record.metadata.namespace, record.metadata.name)
+    ended = [r for r in replicas if r.node_id and not (r.stopping or r.run) and (exited if r.finished else running)]
+    for replica in ended:
+        t.put_replica(replace(replica, stopping=True, stop_reason=STOPPED))
+    return bool(ended)
+
+
+def _resumed(t: Transition, record: WorkloadRecord, *, waits: bool) -> WorkloadRecord:
+    """The record with a rollout that begins now, or with a schedule that omits the runs that were due meanwhile."""
+    if record.spec.type is WorkloadType.CRON:
+        return replace(record, scheduled_until_ms=max(t.now_ms, record.scheduled_until_ms))
+    if record.spec.type not in rollouts.ROLLED:
+        return record
+    for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name):
+        if waits and replica.stopping and replica.stop_reason != STOPPED and not is_preempted(replica):
+            t.put_replica(replace(replica, stop_reason=STOPPED))  # so that it does not count as a start
+    progress = rollouts.progress_of(record, (), now_ms=t.now_ms)
+    # Only an interrupted rollout keeps its older version. Otherwise that version could start on migrated data.
+    if progress is not record.rollout or rollouts.is_complete(progress):
+        phase = RolloutPhase.PAUSED if progress.paused else RolloutPhase.PROGRESSING
+        progress = RolloutProgress(
+            record.generation, 0, phase, t.now_ms, paused=progress.paused, available=progress.available
+        )
+    elif progress.phase is RolloutPhase.FAILED:
+        progress = replace(progress, phase=RolloutPhase.PROGRESSING, message="")
+    available = 0 if waits else progress.available
+    return replace(record, rollout=replace(progress, progressed_at_ms=t.now_ms, available=available))
