@@ -7,7 +7,7 @@ new kind is not added to this module.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
 from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
@@ -15,6 +15,7 @@ from cloudless.core.node_spec import NodeSpec, validate_node
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.violations import Violation
+from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.resources import KINDS, NAMESPACE, NODE, WORKLOAD
 from cloudless.resources.document import Document, document_class
@@ -126,6 +127,7 @@ class Parsed:
     warnings: tuple[Problem, ...] = ()  # fields that were accepted but are ignored or changed, with the consequence
     builds: tuple[ImageBuild, ...] = ()
     uploads: tuple[VolumeUpload, ...] = ()
+    projects: tuple[ComposeModel, ...] = field(default=(), compare=False)  # only with a workstation
 
     @classmethod
     def from_documents(cls, documents: Iterable[Document], problems: Iterable[Problem]) -> Parsed:

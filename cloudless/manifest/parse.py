@@ -57,7 +57,8 @@ def parse(
     """Parses every document of every source. `namespace` is the default for documents that need one. Compose files
     get their variables and further files from `workstation`; without one, neither is read.
 
-    Never raises. Apply nothing if there are problems; they are sorted by file, then by position.
+    Raises only what `workstation.app_names` does. Apply nothing if there are problems; they are sorted by file, then by
+    position.
     """
     sources = list(sources)
     if processes := [(source.name, source.data) for source in sources if _is_bpmn(source)]:
@@ -80,9 +81,8 @@ def parse(
     work, projects = foreign.LocalWork(), [source.project for source in sources]
     files = foreign.translated(files, namespace, warnings, workstation=workstation, projects=projects, work=work)
     parsed = _decoded(files, namespace, foreign.file_of, foreign.as_written, foreign.is_translated)
-    return replace(
-        parsed, warnings=(*warnings, *parsed.warnings), builds=tuple(work.builds), uploads=tuple(work.uploads)
-    )
+    parsed = replace(parsed, builds=tuple(work.builds), uploads=tuple(work.uploads), projects=tuple(work.projects))
+    return replace(parsed, warnings=(*warnings, *parsed.warnings))
 
 
 def _is_bpmn(source: Source) -> bool:

@@ -8,11 +8,12 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from cloudless.compose_settings import ComposeSettings
+from cloudless.manifest.compose_model import ComposeModel
 from cloudless.yamlfile.loader import BYTES_MAX
 
 
@@ -23,6 +24,8 @@ class Workstation:
     directory: Path
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     settings: ComposeSettings = ComposeSettings()
+    # Decides for each project whether it is an app: returns its `ComposeSettings.adopted`, or else None.
+    app_names: Callable[[ComposeModel], Mapping[str, str] | None] | None = field(default=None, kw_only=True)
 
     def resolve(self, name: str, base: Path | None = None) -> Path:
         """An absolute path without `..`, with `~` expanded. As in Compose, symbolic links are not resolved."""

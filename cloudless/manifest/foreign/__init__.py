@@ -18,8 +18,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.foreign import compose, kubernetes
 from cloudless.manifest.foreign.compose.files.loading import load_project
+from cloudless.manifest.foreign.compose.files.model import model_of
 from cloudless.manifest.foreign.compose.origins import located, scope_of
 from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.origins import PlacedMapping, in_source_terms
@@ -36,6 +38,7 @@ Files = list[tuple[str, list[Node], list[Problem]]]  # file name, documents and 
 class LocalWork:
     builds: list[ImageBuild] = field(default_factory=list)
     uploads: list[VolumeUpload] = field(default_factory=list)
+    projects: list[ComposeModel] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -74,6 +77,12 @@ def translated(
                     here.append(root)
             for each in starting.get(index, ()):
                 project, tree = load_project(translation, each.documents, workstation)
+                if workstation is not None and project.is_loaded:
+                    model = model_of(project, tree, each.documents)
+                    if workstation.app_names and (names := workstation.app_names(model)) is not None:
+                        settings = replace(workstation.settings, app=True, adopted=names)
+                        project.workstation = replace(workstation, settings=settings)
+                    work.projects.append(replace(model, is_app=bool(project.app)))
                 here += [each for each in compose.documents_of(project, tree) if not _is_superseded(each, services)]
                 work.builds += project.builds
                 work.uploads += [replace(upload, namespace=namespace) for upload in project.uploads]

@@ -61,7 +61,7 @@ class Project:
 
     @cached_property
     def model(self) -> ComposeModel:
-        from cloudless.manifest.compose_model import load_model
+        from cloudless.manifest.foreign.compose.files.model import load_model
 
         model, problems = load_model(self.sources, manifests.workstation(self._app, self.settings))
         manifests.refuse_problems(self._app, problems)

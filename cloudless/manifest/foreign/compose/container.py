@@ -7,7 +7,7 @@ import signal
 from typing import Final
 
 from cloudless.manifest.foreign.compose import fields
-from cloudless.manifest.foreign.compose.files.loading import dotenv_entries
+from cloudless.manifest.foreign.compose.files.loading import dotenv_entries, layered
 from cloudless.manifest.foreign.compose.origins import At, Line, Scope, Substitution, scope_of
 from cloudless.manifest.foreign.compose.project import Project
 from cloudless.manifest.foreign.compose.security import set_user
@@ -119,7 +119,7 @@ def from_files(source: Reader, key: str, project: Project) -> Values:
             continue
         data, variables = project.read(path, at) or b"", scope_of(at).variables
         scope = Scope(project.shown(path))
-        earlier = {name: value for name, (value, _) in found.items()} | dict(variables)
+        earlier = layered(variables, {name: value for name, (value, _) in found.items()})
         if (entries := dotenv_entries(project, path, data, earlier.get, raw=kind == "raw")) is None:
             continue
         source.translation.count(at, data.decode(), *(value for value, _ in entries.values()), values=len(found))

@@ -54,6 +54,8 @@ class Project:
     from_home: set[Path] = field(default_factory=set)  # local paths that are written with ~
     builds: list[ImageBuild] = field(default_factory=list)
     uploads: list[VolumeUpload] = field(default_factory=list)  # without their namespace
+    files: dict[Path, bytes] = field(default_factory=dict, repr=False)  # the Compose files and env files it has read
+    variables: dict[str, str] = field(default_factory=dict, repr=False)  # those that it has used
 
     @property
     def app(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import ChainMap
+from collections.abc import Iterator
 from collections.abc import Mapping as Variables
 from collections.abc import Sequence as Many
 from contextlib import suppress
@@ -49,14 +50,37 @@ def load_project(
         paths = [workstation.resolve(name) for name in named]
         if not paths and workstation.environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() not in ("1", "true"):
             paths = loader.default_env_file(project.directory)
-        variables = loader.variables({"PWD": str(workstation.directory), **workstation.environment}, paths, whole)
+        environment = _Recorded({"PWD": str(workstation.directory), **workstation.environment}, project.variables)
+        variables = _Recorded(loader.variables(environment, paths, whole), project.variables)
     project.profiles = frozenset(settings.profiles or _listed(variables.get("COMPOSE_PROFILES", "")))
     _name(project, settings.project_name or variables.get("COMPOSE_PROJECT_NAME", ""), files, variables, whole)
     if project.name:
-        variables = {**variables, "COMPOSE_PROJECT_NAME": project.name}
+        variables = layered({"COMPOSE_PROJECT_NAME": project.name}, variables)
     tree = loader.model([(Scope(name, project.directory, variables), root) for name, root in files], ())
     project.is_loaded = len(translation.problems) == before
     return project, tree
+
+
+def layered(*layers: Variables[str, str]) -> Variables[str, str]:
+    """The first layer with a variable decides. A copy would count as a use of every variable."""
+    return ChainMap(*layers)  # type: ignore[arg-type]
+
+
+class _Recorded(Variables[str, str]):
+    """Adds each variable that is read to `used`."""
+
+    def __init__(self, values: Variables[str, str], used: dict[str, str]) -> None:
+        self._values, self._used = values, used
+
+    def __getitem__(self, name: str) -> str:
+        self._used[name] = self._values[name]
+        return self._used[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._values)
+
+    def __len__(self) -> int:
+        return len(self._values)
 
 
 def dotenv_entries(
@@ -64,6 +88,7 @@ def dotenv_entries(
 ) -> dict[str, tuple[str, int]] | None:
     """Parses an env file into values and lines. If it is malformed, reports a problem and returns None."""
     scope, unset = Scope(project.shown(path)), list[str]()
+    project.files[path] = data
     try:
         entries = parse_dotenv(data, lookup, raw=raw, unset=unset.append)
     except DotenvError as error:
@@ -112,9 +137,9 @@ class _Loader:
         found: dict[str, str] = {}
         for path in paths:
             data = self._project.read(path, at) or b""
-            entries = dotenv_entries(self._project, path, data, ChainMap(dict(environment), found).get) or {}
+            entries = dotenv_entries(self._project, path, data, layered(environment, found).get) or {}
             found |= {name: value for name, (value, _) in entries.items()}
-        self._variables.append({**found, **environment})
+        self._variables.append(layered(environment, found))
         return self._variables[-1]
 
     def model(self, documents: Many[tuple[Scope, Mapping]], including: tuple[Path, ...]) -> Node:
@@ -138,6 +163,7 @@ class _Loader:
             return []
         data, name = self._project.read(path, at) or b"", self._project.shown(path)
         self._translation.count(at, data.decode(errors="replace"))
+        self._project.files[path] = data
         roots, problems = load_compose(data, name)
         self._translation.problems += problems
         for root in roots:
