@@ -1,5 +1,6 @@
 """Compares translated Compose and Kubernetes files with what is deployed, before `cloudlessctl` or the console writes.
 
+compose_apps        compares a project with its app
 compose_projects    keeps Compose projects apart
 compose_routes      finds the ingresses that a project no longer has
 compose_updates     protects a project's data

@@ -189,5 +189,9 @@ def _directory(resource: Any) -> str:
 
 
 def _repositories(workload: Any) -> set[str]:
-    """The last part of each image's name, which a new version or a mirror keeps."""
-    return {each.image.partition("@")[0].rpartition("/")[2].partition(":")[0] for each in workload.spec.containers}
+    return {repository(each.image) for each in workload.spec.containers}
+
+
+def repository(image: str) -> str:
+    """The last part of an image's name, which a new version or a mirror keeps."""
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]

@@ -7,7 +7,7 @@ import posixpath
 import re
 from typing import Final
 
-from cloudless.core.syntax.labels import NAME_LENGTH_MAX
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_label_value
 
 _ORDINAL_LENGTH: Final = len("--9999")
 
@@ -23,6 +23,21 @@ def dns_label(text: str, *, unique_by: str = "", length_max: int = NAME_LENGTH_M
     if name and len(name) <= length_max and not unique_by:
         return name
     return f"{name[: max(0, length_max - 7)].rstrip('-')}-{digest(unique_by or text)}".lstrip("-")
+
+
+def label_value(text: str) -> str:
+    return text if is_label_value(text) else dns_label(text, unique_by=text)
+
+
+def short_names(services: list[str]) -> dict[str, str]:
+    """A distinct DNS label for each service. A service whose name is valid keeps it."""
+    taken = {name for name in services if dns_label(name) == name}
+    labels = {}
+    for name in services:
+        label = dns_label(name)
+        labels[name] = dns_label(name, unique_by=name) if label != name and label in taken else label
+        taken.add(labels[name])
+    return labels
 
 
 def anonymous_volume_name(*, project: str, service: str, workload: str, path: str) -> str:

@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, is_label_value
+from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import digest as digest
 from cloudless.core.translated.compose_names import dns_label as dns_label
+from cloudless.core.translated.compose_names import label_value as label_value
+from cloudless.core.translated.compose_names import short_names as short_names
 from cloudless.manifest.foreign.compose.origins import At, scope_of
 from cloudless.manifest.foreign.compose.values import document, set_entry
 from cloudless.manifest.foreign.field_table import Table
@@ -18,21 +20,6 @@ from cloudless.manifest.workstation import Workstation
 from cloudless.yamlfile.loader import Mapping, Node
 
 _WORKLOAD_LENGTH_MAX: Final = 50  # leaves room for the names of its replicas' volumes
-
-
-def label_value(text: str) -> str:
-    return text if is_label_value(text) else dns_label(text, unique_by=text)
-
-
-def short_names(services: list[str]) -> dict[str, str]:
-    """A distinct DNS label for each service. A service whose name is valid keeps it."""
-    taken = {name for name in services if dns_label(name) == name}
-    labels = {}
-    for name in services:
-        label = dns_label(name)
-        labels[name] = dns_label(name, unique_by=name) if label != name and label in taken else label
-        taken.add(labels[name])
-    return labels
 
 
 @dataclass(slots=True)

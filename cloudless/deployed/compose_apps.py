@@ -1,0 +1,160 @@
+"""Compares a Compose project with its app: the names of its services, its orphans, and what an apply leaves alone."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.core.translated.compose_names import dns_label, label_value, short_names
+from cloudless.deployed import Deployed
+from cloudless.deployed.compose_projects import AreTwoDirectories, repository
+from cloudless.errors import Conflict, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.manifest.compose_model import ComposeModel
+
+Name = tuple[str, str]  # a kind, as in a manifest, and a name
+KINDS: Final = ("Ingress", "Workload", "Service", "NetworkPolicy", "Secret", "ConfigMap", "Volume")  # users come first
+
+
+def find_app(deployed: Deployed, namespace: str, project: str) -> Any | None:
+    """The app with the project's name, whatever its source."""
+    try:
+        apps = list(deployed.listed("App", [(namespace, "")], ""))
+    except FailedPrecondition as error:
+        if error.reason != "UpgradeNotFinished":
+            raise
+        return None  # an older coordinator does not know the method
+    return next((each for each in apps if each.metadata.name == dns_label(project)), None)
+
+
+def is_app_of(app: Any | None, project: str) -> bool:
+    return app is not None and app.metadata.labels.get(COMPOSE_PROJECT) == label_value(project)
+
+
+def of_project(deployed: Deployed, kind: str, namespace: str, project: str) -> list[Any]:
+    found = deployed.listed(kind, [(namespace, "")], f"{COMPOSE_PROJECT}={label_value(project)}")
+    return [each for each in found if not getattr(each, "deleting", False)]
+
+
+def service_of(resource: Any) -> str:
+    return str(resource.metadata.labels.get(COMPOSE_SERVICE, ""))
+
+
+def check_app(app: Any | None, project: str) -> None:
+    """Raises Conflict if the project would replace an app that is something else."""
+    if app is not None and app.history and not is_app_of(app, project):
+        theirs = app.metadata.labels.get(COMPOSE_PROJECT)
+        source = f"the Compose project {theirs!r}" if theirs else f"a source of type {app.history[-1].source_type}"
+        raise Conflict(
+            f"app/{app.metadata.name} in namespace {app.metadata.namespace} comes from {source}",
+            reason="OtherProject",
+            remedy="give your project another name with -p, or another namespace with -n",
+        )
+
+
+def check_directory(model: ComposeModel, stored: Iterable[Any], are_two: AreTwoDirectories) -> None:
+    """Raises Conflict if one of the project's `stored` resources is from another directory of the same name. The two
+    need no service in common: each would take the services of the other for orphans."""
+    for each in stored if not model.is_named else ():
+        recorded = each.metadata.annotations.get(COMPOSE_DIRECTORY)
+        if recorded and are_two(str(model.directory), recorded):
+            raise Conflict(
+                f"the project {model.name!r} in namespace {each.metadata.namespace} is the one in {recorded}, not the "
+                f"one in {model.directory}",
+                reason="OtherProject",
+                remedy=f"give yours another name with -p, or another namespace with -n; if they are one project, add "
+                f"-p {model.name}",
+            )
+
+
+def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: Any | None) -> dict[str, str]:
+    """`ComposeSettings.adopted`. A service keeps the name that `apply -f` gave it, even after `down`: its anonymous
+    volumes are named after its workload, and other resources may refer to its Service."""
+    project, here = label_value(model.name), [(namespace, "")]
+    workloads = list(deployed.listed("Workload", here, ""))
+    stored = [*deployed.listed("Service", here, ""), *workloads]
+    names = {
+        service_of(each): each.metadata.name
+        for each in stored
+        if each.metadata.labels.get(COMPOSE_PROJECT) == project and service_of(each) and not is_one_off(each)
+    }
+    missing = {k: v for k, v in short_names(list(model.services)).items() if label_value(k) not in names}
+    if not missing:
+        return names
+    taken = {each.metadata.name for each in stored if not getattr(each, "deleting", False)}
+    members = {each.name for revision in (app.history if app else ()) for each in revision.members}
+    volumes = [each.metadata.name for each in deployed.listed("Volume", here, "")]
+    for service, short in missing.items():
+        prefixed = dns_label(f"{model.name}-{short}")
+        if any(_predates_labels(each, service, model.services[service]) for each in workloads) or (
+            short not in taken and prefixed not in members and (short in members or anonymous_volumes(short, volumes))
+        ):
+            names[label_value(service)] = short
+    return names
+
+
+def is_one_off(workload: Any) -> bool:
+    return bool(workload.metadata.labels.get("com.docker.compose.oneoff") == "True")
+
+
+def _predates_labels(workload: Any, service: str, written: Mapping[str, Any]) -> bool:
+    """The first release did not label the workloads of a project without `name:`."""
+    is_candidate = COMPOSE_PROJECT not in workload.metadata.labels and service_of(workload) == label_value(service)
+    return is_candidate and repository(workload.spec.containers[0].image) == repository(str(written.get("image")))
+
+
+def anonymous_volumes(workload: str, volumes: Iterable[str]) -> list[str]:
+    """They have no labels; see `anonymous_volume_name`."""
+    return [each for each in volumes if re.fullmatch(rf"(.*-)?[0-9a-f]{{6}}-{workload}-\d+", each)]
+
+
+def orphans(workloads: Iterable[Any], model: ComposeModel) -> list[Any]:
+    """The project's workloads whose service is in no profile of its files."""
+    defined = {"", *map(label_value, model.services)}
+    return [each for each in workloads if service_of(each) not in defined and not is_one_off(each)]
+
+
+def note_orphans(deployed: Deployed, found: Iterable[Any], remedy: str) -> None:
+    for each in found:
+        name = each.metadata.name
+        deployed.note(
+            f"warning: workload/{name} is an orphan: the service {service_of(each)} is not in the project's files, and "
+            f"keeps its replicas and ports; {remedy.format(namespace=each.metadata.namespace, name=name)}"
+        )
+
+
+def stored_resources(deployed: Deployed, namespace: str, project: str) -> dict[Name, Any]:
+    return {
+        (kind, each.metadata.name): each for kind in KINDS for each in of_project(deployed, kind, namespace, project)
+    }
+
+
+def needed_by(resources: Mapping[Name, Any], workloads: Collection[str]) -> set[Name]:
+    """These workloads, their Services and routes, and what they mount. `resources` are documents or the API's records.
+    Network policies concern the whole project."""
+    found = {("Workload", name) for name in workloads}
+    services = {n for (kind, n), each in resources.items() if kind == "Service" and each.spec.workload in workloads}
+    for (kind, name), each in resources.items():
+        if (kind == "Service" and name in services) or (kind == "NetworkPolicy" and workloads):
+            found.add((kind, name))
+        elif kind == "Ingress" and any(rule.service in services for rule in each.spec.rules):
+            found |= {(kind, name), ("Secret", name)}
+        elif kind == "Workload" and name in workloads:
+            found |= _mounted(each.spec)
+    return found & resources.keys()
+
+
+def _mounted(given: Any) -> set[Name]:
+    from cloudless.api.v1.convert import from_proto
+    from cloudless.core import references
+    from cloudless.core.spec import WorkloadSpec
+
+    spec = given if isinstance(given, WorkloadSpec) else from_proto(given, WorkloadSpec)
+    return {
+        *(("ConfigMap", each) for each in references.config_map_names(spec)),
+        *(("Secret", each) for each in references.secret_names(spec)),
+        *(("Volume", each.persistent.name) for each in spec.volumes if each.persistent),
+    }
