@@ -98,7 +98,7 @@ def put(collection: Collection[T], resource: T) -> Steps[T]:
 
 def put_document(collection: Collection[T], document: Document, *, revision: int = 0) -> Steps[T]:
     yield from check_coordinators([document])
-    write = _put_call(document, verb="Update" if document.kind is WORKLOAD else "Put")
+    write = put_call(document, verb="Update" if document.kind is WORKLOAD else "Put")
     if revision:
         write.request.expected_revision = revision
     return collection.decode(getattr((yield write), document.kind.singular))
@@ -138,12 +138,12 @@ def write_calls(
             yield from ((kind.name, rpc.call(batch)) for batch in batches)
             continue
         for document in group:
-            write = _put_call(document)
+            write = put_call(document)
             write.request.dry_run = dry_run
             yield kind.name, write
 
 
-def _put_call(document: Document, *, verb: str = "Put") -> Call:
+def put_call(document: Document, *, verb: str = "Put") -> Call:
     """A put request has a field for each field of the document."""
     values = {field.name: getattr(document, field.name) for field in dataclasses.fields(document)}
     del values["file"], values["line"]

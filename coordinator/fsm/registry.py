@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Final, Union
 
 from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.disk_table import DiskTable
+from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.table import Table
+from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply import (
     audit,
     authority,
@@ -25,7 +27,9 @@ from cloudless.coordinator.fsm.apply import (
     volumes,
     workloads,
 )
+from cloudless.core.quick import quick_frozen
 from cloudless.core.since import LAST_BY_FUNCTION, schema_used
+from cloudless.errors import InvalidArgument
 
 _BUILT_IN: Final = (
     authority,
@@ -45,8 +49,46 @@ _BUILT_IN: Final = (
 _MODULES: Final = (*_BUILT_IN, *subsystems.load("state"))
 _NO_OP: Final = CommandType(NoOp, lambda t, command: t.accepted("unchanged"), since=1)
 
-COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
+_SINGLE: Final[dict[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
     declared.cls: declared for module in _MODULES for declared in module.COMMANDS
+}
+if TYPE_CHECKING:
+    _AnySingle = Command
+else:
+    _AnySingle = Union[*_SINGLE]  # `convert` maps a union of classes to the oneof
+
+
+@quick_frozen
+class Step:
+    command: _AnySingle = NoOp()
+
+
+@quick_frozen
+class Batch(Command):
+    """Applies all commands in order, or none. They share one log index, so at most one of them may use it as an id."""
+
+    steps: tuple[Step, ...] = ()
+
+    @classmethod
+    def of(cls, commands: Iterable[Command]) -> Batch:
+        return cls(tuple(map(Step, commands)))
+
+
+def _apply_batch(t: Transition, batch: Batch) -> ApplyResult:
+    before = t.state
+    for step in batch.steps:
+        if step.command is None:
+            raise InvalidArgument("a step of the batch holds no command of this version", reason="BadEntry")
+        _SINGLE[type(step.command)].apply(t, step.command)
+    return t.outcome(before, revision=t.index)
+
+
+def _schema_of_batch(batch: Batch) -> int:
+    return max((schema_of(step.command) for step in batch.steps if step.command is not None), default=0)
+
+
+COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = _SINGLE | {
+    Batch: CommandType(Batch, _apply_batch, since=17, needs=_schema_of_batch)
 }
 TABLES: Final[tuple[Table[Any], ...]] = (
     *(module.TABLE for module in _MODULES if hasattr(module, "TABLE")),

@@ -82,7 +82,9 @@ def _exposed(state: State, command: Any) -> Iterable[Replica]:
         case commands.ScaleWorkload(namespace=namespace, name=name, replicas=replicas):
             record = state.workloads.get((namespace, name))
             return state.replicas_of(namespace, name) if record and replicas < record.spec.replicas else ()
-        case commands.RestartWorkload() | commands.ControlRollout(action=RolloutAction.UNDO):
+        case (
+            commands.DeleteWorkload() | commands.RestartWorkload() | commands.ControlRollout(action=RolloutAction.UNDO)
+        ):
             return state.replicas_of(command.namespace, command.name)
         case commands.UpdateNode():
             evicts = command.draining or command.set_taints or command.set_labels or command.remove_labels

@@ -1,0 +1,86 @@
+"""Apps and their validation. Each class has the fields of its message in app.proto."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import validate_metadata
+from cloudless.core.spec import Metadata
+from cloudless.core.violations import Violation
+from cloudless.resources.app.git import AppCommit, AppGitSource, AppGitState
+from cloudless.resources.app.updates import AppUpdatePolicy, AppUpdateState
+
+REVISIONS_MAX: Final = 10
+MEMBERS_MAX: Final = 1000  # one log entry writes them all
+SOURCE_TYPES: Final = ("compose", "helm", "manifests")
+# Each has a field in `AppResource`, named in lower case.
+MEMBER_KINDS: Final = (
+    *("Secret", "ServiceAccount", "ConfigMap", "Bucket", "Volume", "NetworkPolicy", "DisruptionBudget", "Service"),
+    *("Workload", "Ingress", "Autoscaler", "Workflow"),
+)
+
+
+@quick_frozen
+class AppSpec:
+    """The settings of an app. Its resources are in its revisions."""
+
+    updates: AppUpdatePolicy | None = None
+    git: AppGitSource | None = None
+
+
+@quick_frozen
+class AppMember:
+    """`stored`: the revision's content only names the resource, so a rollback needs the stored one."""
+
+    kind: str = ""
+    name: str = ""
+    stored: bool = False
+
+
+@quick_frozen
+class AppRevision:
+    number: int = 0
+    created_at_ms: int = 0
+    actor: str = ""
+    cause: str = ""
+    source_type: str = ""
+    origin: str = ""
+    content_secret: str = ""  # revisions that differ only in their images share one
+    members: tuple[AppMember, ...] = ()
+    images: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    commit: AppCommit | None = None
+    content_digest: str = ""
+
+
+@quick_frozen
+class AppStatus:
+    phase: str = ""
+    message: str = ""
+    workloads: int = 0
+    ready_workloads: int = 0
+    orphans: tuple[AppMember, ...] = ()
+
+
+@quick_frozen
+class App:
+    metadata: Metadata = Metadata()
+    spec: AppSpec = AppSpec()
+    revision: int = 0
+    created_at_ms: int = 0
+    updated_at_ms: int = 0
+    history: tuple[AppRevision, ...] = ()  # oldest first
+    update: AppUpdateState | None = None
+    git: AppGitState | None = None
+    status: AppStatus | None = None  # computed when read
+
+    @property
+    def current(self) -> AppRevision:
+        """Its number is 0 if nothing was applied yet."""
+        return self.history[-1] if self.history else AppRevision()
+
+
+def validate_app(metadata: Metadata, spec: AppSpec) -> Iterator[Violation]:
+    yield from validate_metadata(metadata)

@@ -1,0 +1,27 @@
+"""Apps: the resources of a Compose project, a Helm chart or a set of manifests, changed as one unit.
+
+definitions  the App kind, and the RPCs that apply, roll back and delete an app in one log entry
+core         pure: which resources an app owns, what a change removes, the history and the status
+
+Clients render an app's source into native resources. The coordinator reads no source, and calls no address.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cloudless.coordinator.core.subsystems import Loop, Subsystem
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
+
+
+def _loops(backend: Backend) -> list[Loop]:
+    return []
+
+
+SUBSYSTEM: Final = Subsystem(
+    state=("definitions",),
+    api=("definitions",),
+    loops=_loops,
+)

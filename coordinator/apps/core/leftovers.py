@@ -1,0 +1,71 @@
+"""Decides what happens to the resources of an app that are no longer in its source."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from cloudless.coordinator.apps.core.members import Members, Name, metadata_of
+from cloudless.coordinator.core.state import State
+from cloudless.core import references
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.syntax.label_matching import replica_labels, selects
+from cloudless.resources.app.model import App
+
+DATA: Final = ("Volume", "Bucket")
+CONFIGURATION: Final = ("ConfigMap", "Secret", "ServiceAccount")
+_KEEP: Final = ("helm.sh/resource-policy", "keep")
+
+
+def is_kept(name: Name, record: Any) -> bool:
+    """Whether only a user's explicit request removes the resource."""
+    return name[0] in DATA or _KEEP in metadata_of(record).annotations.items()
+
+
+def orphans(leftovers: Members, staying: Iterable[WorkloadRecord]) -> set[Name]:
+    """The leftover workloads, and the leftovers that serve only them. The others go even if orphans are kept: a route
+    that was removed from a service must stop answering."""
+    workloads = {name: record for (kind, name), record in leftovers.items() if kind == "Workload"}
+    theirs = [replica_labels(each.metadata, each.spec) for each in workloads.values()]
+    others = [replica_labels(each.metadata, each.spec) for each in staying]
+    services = {
+        name
+        for (kind, name), record in leftovers.items()
+        if kind == "Service"
+        and (
+            record.spec.workload in workloads
+            or (record.spec.selector and any(record.spec.selector.items() <= labels.items() for labels in theirs))
+        )
+    }
+
+    def serves_them(kind: str, name: str, spec: Any) -> bool:
+        match kind:
+            case "Workload" | "Service":
+                return kind == "Workload" or name in services
+            case "Autoscaler":
+                return spec.workload in workloads
+            case "Ingress":
+                return {each.service for each in (*spec.rules, spec.default_backend) if each} <= services
+            case "NetworkPolicy" | "DisruptionBudget":
+                selected = [any(selects(spec.selector, labels) for labels in each) for each in (theirs, others)]
+                return selected == [True, False]
+        return False
+
+    return {name for name, record in leftovers.items() if serves_them(*name, getattr(record, "spec", None))}
+
+
+def in_use(state: State, resources: Members, app: App) -> set[Name]:
+    """The configuration that a replica, a route, a backup or a rollback still needs. A replica of an earlier generation
+    may restart before its rollout ends."""
+    used = {(member.kind, member.name) for revision in app.history for member in revision.members if member.stored}
+    for (kind, name), record in resources.items():
+        if kind == "Workload" and not record.deleting:
+            running = {replica.generation for replica in state.replicas_of(app.metadata.namespace, name)}
+            for spec in (record.spec, *(each.spec for each in record.history if each.generation in running)):
+                used.update(("ConfigMap", each) for each in references.config_map_names(spec))
+                used.update(("Secret", each) for each in (*references.secret_names(spec), *spec.image_pull_secrets))
+        elif kind == "Ingress":
+            used.update(("Secret", each.secret) for each in (*record.spec.tls, record.spec.basic_auth) if each)
+        elif kind == "Volume" and record.spec.snapshots and record.spec.snapshots.destination:
+            used.add(("Secret", record.spec.snapshots.destination.secret))
+    return used

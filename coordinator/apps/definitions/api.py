@@ -1,0 +1,108 @@
+"""AppService."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import cache, partial
+from typing import Any, Final
+
+from google.protobuf.message import Message
+
+from cloudless.api.v1 import app_git_pb2
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core.history import TABLE, find_app, find_revision
+from cloudless.coordinator.apps.core.members import resources_in
+from cloudless.coordinator.apps.core.status import app_status, apps_touched
+from cloudless.coordinator.apps.definitions import contents
+from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
+from cloudless.coordinator.apps.definitions.deleting import delete_app
+from cloudless.coordinator.apps.definitions.state import PutApp
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import in_metadata, in_namespace, namespace_or_default, operate
+from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method
+from cloudless.coordinator.rpc.staging import Stage, transact
+from cloudless.coordinator.storage.buckets.state import PutBucket
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import COMPOSE_PROJECT
+from cloudless.resources.app.model import App, AppSpec, validate_app
+
+
+class Apps(KindHandlers[App, AppSpec]):
+    service = pb.DESCRIPTOR.services_by_name["AppService"]
+    table = TABLE
+    noun = "app"
+    spec_type = AppSpec
+    validate = staticmethod(validate_app)
+    put_command = PutApp
+    derived = staticmethod(apps_touched)
+
+    async def write(self, request: PutRequest, metadata: Metadata, spec: AppSpec) -> tuple[ApplyResult, State]:
+        stored = self._backend.state.table(App).get((metadata.namespace, metadata.name))
+        if stored is not None and (project := stored.metadata.labels.get(COMPOSE_PROJECT)):
+            metadata = replace(metadata, labels={COMPOSE_PROJECT: project, **metadata.labels})  # see `members.belongs`
+        return await super().write(request, metadata, spec)
+
+    def renderer(self, state: State) -> Callable[[App], Message]:
+        resources = cache(partial(resources_in, state))
+        return lambda app: to_proto(
+            replace(app, status=app_status(state, app, resources(app.metadata.namespace))), pb.App
+        )
+
+    async def ApplyApp(self, request: pb.ApplyAppRequest, context: Any) -> pb.ApplyAppResponse:
+        key = namespace_or_default(request.metadata.namespace), request.metadata.name
+        fields = await self._change(key, lambda stage: Applying(stage, request).run(), dry_run=request.dry_run)
+        return pb.ApplyAppResponse(**fields)
+
+    async def RollbackApp(self, request: pb.RollbackAppRequest, context: Any) -> pb.RollbackAppResponse:
+        key = self.key(request)
+
+        async def roll_back(stage: Stage) -> Outcome:
+            app = find_app(stage.state, *key)
+            earlier = find_revision(app, request.number or app.current.number - 1)
+            apply = pb.ApplyAppRequest(
+                metadata={"namespace": key[0], "name": key[1]},
+                content=contents.opened(stage.state, Envelope.of(self._backend.keyring), app, earlier),
+                erase_data=request.erase_data,
+                cause=f"rollback to {earlier.number}",
+                commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
+            )
+            return await Applying(stage, apply, earlier=earlier).run()
+
+        return pb.RollbackAppResponse(**await self._change(key, roll_back, dry_run=request.dry_run))
+
+    async def GetAppContent(self, request: pb.GetAppContentRequest, context: Any) -> pb.GetAppContentResponse:
+        state = self._backend.state
+        app = self.find(state, request)
+        revision = find_revision(app, request.number or app.current.number)
+        content = contents.opened(state, Envelope.of(self._backend.keyring), app, revision)
+        return pb.GetAppContentResponse(revision=to_proto(revision, pb.AppRevision), content=content)
+
+    async def delete(self, request: pb.DeleteAppRequest, context: Any) -> Message:  # type: ignore[override]
+        write = partial(delete_app, namespace=self.key(request)[0], request=request)
+        outcome, _ = await transact(self._backend, write, dry_run=request.dry_run)
+        return pb.DeleteAppResponse(changes=outcome.messages() if outcome else ())
+
+    async def _change(
+        self, key: tuple[str, str], write: Callable[[Stage], Awaitable[Outcome]], *, dry_run: bool
+    ) -> dict[str, Any]:
+        """The fields of the response. A retry of a call that has committed gets no list of changes."""
+        outcome, state = await transact(self._backend, write, dry_run=dry_run, alone=(PutBucket, PutWorkflow))
+        outcome = outcome or Outcome("updated")
+        app = self.renderer(state)(find_app(state, *key))
+        return {"app": app, "changed": outcome.changed, "changes": outcome.messages(), "warnings": outcome.warnings}
+
+
+# The put and delete of every kind that an app can own need the same role.
+SERVICERS: Final = (
+    Apps.servicer(
+        Method("ApplyApp", operate(in_metadata), WRITE, "POST /v1/apps/{name}:apply"),
+        Method("RollbackApp", operate(in_namespace), WRITE, "POST /v1/apps/{name}:rollback"),
+        Method("GetAppContent", operate(in_namespace), READ, "GET /v1/apps/{name}/content", audit=Audit.SECRET),
+    ),
+)

@@ -1,0 +1,225 @@
+"""Stages a new revision of an app: its resources, the removal of those that left its source, and its history."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.api.v1.convert import from_proto
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core import leftovers, members
+from cloudless.coordinator.apps.core.history import find_app
+from cloudless.coordinator.apps.core.members import Members, Name
+from cloudless.coordinator.apps.definitions import contents, resources
+from cloudless.coordinator.apps.definitions.resources import request_of, shown
+from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.rpc.backend import refuse_violations
+from cloudless.coordinator.rpc.staging import Stage
+from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.core.violations import Violation
+from cloudless.errors import Conflict, FailedPrecondition
+from cloudless.resources.app.git import AppCommit
+from cloudless.resources.app.model import SOURCE_TYPES, App, AppMember, AppRevision, AppSpec, validate_app
+
+_TEXT_MAX: Final = 300  # of each text that a revision keeps
+_NAMED_MAX: Final = 5
+
+
+@dataclass(slots=True)
+class Outcome:
+    changed: str = "unchanged"
+    changes: dict[Name, str] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+
+    def messages(self) -> list[pb.AppChange]:
+        return [pb.AppChange(kind=kind, name=name, changed=changed) for (kind, name), changed in self.changes.items()]
+
+
+class Applying:
+    """One attempt of an ApplyApp. `earlier` is the revision that a rollback returns to."""
+
+    def __init__(self, stage: Stage, request: pb.ApplyAppRequest, *, earlier: AppRevision | None = None) -> None:
+        self._stage, self._request, self._earlier = stage, request, earlier
+        self._envelope = Envelope.of(stage.backend.keyring)
+        self._outcome = Outcome()
+        asked = defaults.metadata_of(from_proto(request.metadata, Metadata))
+        self._before: App | None = stage.state.table(App).get((asked.namespace, asked.name))
+        self._wanted = resources.by_name(request.content, asked)
+        self._metadata = self._merged(asked)
+        self._existing = members.resources_in(stage.state, asked.namespace)
+
+    async def run(self) -> Outcome:
+        request, outcome = self._request, self._outcome
+        await self._put_app()
+        self._check_owners()
+        left = {k: v for k, v in members.owned(self._existing, self._metadata).items() if k not in self._wanted}
+        staying = (record for name, record in self._existing.items() if name[0] == "Workload" and name in self._wanted)
+        orphans = leftovers.orphans(left, staying) if request.keep_orphans else set()
+        await self._remove(left, orphans)  # first, so that a renamed service can have its ports and hosts
+        try:
+            await self._put_resources()
+        except Conflict as error:
+            if any(kind != "Workload" and f"/{name}" in error.message for kind, name in orphans):
+                error.remedy = "that is an orphan of this app; if you renamed its service, add --remove-orphans"
+            raise
+        await self._add_revision()
+        await self._remove_configuration(left)
+        if self._stage.commands:
+            outcome.changed = "created" if self._before is None else "updated"
+        return outcome
+
+    @property
+    def _app(self) -> App:
+        return find_app(self._stage.state, self._metadata.namespace, self._metadata.name)
+
+    def _merged(self, asked: Metadata) -> Metadata:
+        before = self._before.metadata if self._before else asked
+        puts = (request_of(each) for each in self._wanted.values() if not each.HasField("stored"))
+        projects = {put.metadata.labels[COMPOSE_PROJECT] for put in puts if COMPOSE_PROJECT in put.metadata.labels}
+        is_project = self._request.content.source.type == "compose" and len(projects) == 1
+        labels = {**before.labels, **asked.labels, **({COMPOSE_PROJECT: min(projects)} if is_project else {})}
+        return replace(asked, labels=labels, annotations={**before.annotations, **asked.annotations})
+
+    async def _put_app(self) -> None:
+        request, before = self._request, self._before or App()
+        spec = from_proto(request.spec, AppSpec) if request.HasField("spec") else before.spec
+        violations = list(validate_app(self._metadata, spec))
+        if request.content.source.type not in SOURCE_TYPES:
+            violations.append(Violation("content.source.type", "unknown type", f"use {', '.join(SOURCE_TYPES)}"))
+        if request.pull not in ("", "missing", "always"):
+            violations.append(Violation("pull", "unknown policy", "use missing or always"))
+        refuse_violations(violations)
+        if request.HasField("expected_number") and request.expected_number != before.current.number:
+            raise Conflict(
+                f"app {self._metadata.name} is at revision {before.current.number}, not {request.expected_number}",
+                reason="RevisionMismatch",
+                remedy="look at the change with `cloudlessctl app history`, and try again",
+            )
+        await self._stage.backend.write(PutApp(self._metadata, spec, before.revision))
+
+    def _is_foreign(self, name: Name) -> bool:
+        record = self._existing.get(name)
+        return record is not None and not members.belongs(members.metadata_of(record), self._metadata)
+
+    def _is_shared(self, name: Name) -> bool:
+        """A Compose volume with `name:` that exists is used as it is, whoever created it."""
+        resource = self._wanted[name]
+        is_named = resource.HasField("volume") and COMPOSE_PROJECT not in resource.volume.metadata.labels
+        return self._request.content.source.type == "compose" and is_named and self._is_foreign(name)
+
+    def _check_owners(self) -> None:
+        foreign = [
+            name
+            for name, resource in self._wanted.items()
+            if self._is_foreign(name) and not self._is_shared(name) and not resource.HasField("stored")
+        ]
+        described = [f"{shown(name)} ({self._owner(name)})" for name in foreign]
+        if self._request.take_over:
+            self._outcome.warnings += [f"takes over {each}" for each in described]
+        elif foreign:
+            more = f" and {len(foreign) - _NAMED_MAX} more" if foreign[_NAMED_MAX:] else ""
+            raise Conflict(
+                f"app {self._metadata.name} would replace {', '.join(described[:_NAMED_MAX])}{more}",
+                reason="OwnedByAnother",
+                remedy="use another name or namespace, or add --take-over",
+            )
+
+    def _owner(self, name: Name) -> str:
+        labels = members.metadata_of(self._existing[name]).labels
+        if APP in labels:
+            return f"of app {labels[APP]}"
+        return f"of Compose project {labels[COMPOSE_PROJECT]}" if COMPOSE_PROJECT in labels else "of no app"
+
+    async def _remove(self, left: Members, orphans: set[Name]) -> None:
+        current = {(each.kind, each.name) for each in self._app.current.members}
+        for name in reversed(resources.in_order(left)):
+            if leftovers.is_kept(name, left[name]):
+                self._outcome.changes |= {name: "kept"} if name in current else {}
+            elif name in orphans:
+                self._outcome.changes[name] = "orphaned"
+            elif name[0] not in leftovers.CONFIGURATION:
+                await self._delete(name)
+
+    async def _delete(self, name: Name) -> None:
+        await resources.delete(self._stage, self._metadata.namespace, name, erase_data=self._request.erase_data)
+        self._outcome.changes[name] = "deleted"
+
+    def _labelled(self, name: Name) -> Any:
+        given = request_of(self._wanted[name])
+        request = type(given)()
+        request.CopyFrom(given)
+        request.metadata.labels[APP] = self._metadata.name
+        for ignored in set(request.DESCRIPTOR.fields_by_name) & {"dry_run", "expected_revision"}:
+            request.ClearField(ignored)
+        if name not in self._existing and "expected_revision" in request.DESCRIPTOR.fields_by_name:
+            request.expected_revision = 0  # another app may create it meanwhile
+        return request
+
+    async def _put_resources(self) -> None:
+        stage, changes = self._stage, self._outcome.changes
+        written = [name for name, each in self._wanted.items() if not each.HasField("stored")]
+        workloads = [self._labelled(name) for name in written if name[0] == "Workload"]
+        for name in written:
+            if self._is_shared(name):
+                changes[name] = "unchanged"
+            elif name[0] != "Workload":
+                changes[name] = await resources.put(stage, name, self._labelled(name))
+            elif name not in changes:
+                puts = await resources.workload_commands(stage, workloads)
+                changes |= await resources.put_workloads(stage, puts, erase_data=self._request.erase_data)
+        for name in self._wanted.keys() - written - self._existing.keys() if not self._request.dry_run else ():
+            if name[0] in leftovers.CONFIGURATION:
+                what = f"{shown(name)} is part of this revision, and does not exist"
+                raise FailedPrecondition(what, reason="ContentMissing", remedy="apply the app from its source")
+
+    def _current_content(self) -> pb.AppContent:
+        """Empty if there is none."""
+        with suppress(FailedPrecondition):
+            return contents.opened(self._stage.state, self._envelope, self._app, self._app.current)
+        return pb.AppContent()
+
+    async def _add_revision(self) -> None:
+        request, current, before = self._request, self._app.current, self._current_content()
+        # A revision is whole even if this apply names only some services, so that a rollback restores them all.
+        known = resources.by_name(before, self._metadata)
+        whole = {
+            name: known.get(name, each) if each.HasField("stored") else each for name, each in self._wanted.items()
+        }
+        content = pb.AppContent(source=request.content.source, resources=whole.values())
+        revision = replace(
+            current,
+            source_type=content.source.type,
+            origin=content.source.origin[:_TEXT_MAX],
+            members=tuple(AppMember(*name, stored=each.HasField("stored")) for name, each in whole.items()),
+            commit=self._commit(),
+        )
+        if revision == current and content == before:
+            return
+        revision = replace(revision, number=current.number + 1, cause=request.cause[:_TEXT_MAX], actor="")
+        backend = self._stage.backend
+        if content != before:
+            put, digest = contents.seal(backend.state, self._envelope, self._metadata, revision.number, content)
+            await backend.write(put)
+            revision = replace(revision, content_secret=put.secret.metadata.name, content_digest=digest)
+        await backend.write(AddAppRevision(self._metadata.namespace, self._metadata.name, revision))
+        for command in contents.unused(backend.state, self._metadata):
+            await backend.write(command)
+
+    def _commit(self) -> AppCommit | None:
+        if not self._request.HasField("commit"):
+            return None
+        commit = self._request.commit
+        return AppCommit(commit.id[:_TEXT_MAX], commit.subject[:_TEXT_MAX], commit.author[:_TEXT_MAX])
+
+    async def _remove_configuration(self, left: Members) -> None:
+        """What replicas still use goes with a later apply."""
+        state = self._stage.state
+        used = leftovers.in_use(state, members.resources_in(state, self._metadata.namespace), self._app)
+        for name, record in left.items():
+            if name[0] in leftovers.CONFIGURATION and name not in used and not leftovers.is_kept(name, record):
+                await self._delete(name)

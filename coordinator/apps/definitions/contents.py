@@ -1,0 +1,66 @@
+"""Keeps the source and the resources of each revision in a secret, because they hold variables and secrets."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import zlib
+from typing import Final
+
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.coordinator.access.secrets import proposals
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
+from cloudless.coordinator.core.state import State
+from cloudless.core.secret import SecretRecord
+from cloudless.core.spec import Metadata
+from cloudless.errors import FailedPrecondition, ResourceExhausted
+from cloudless.resources.app.model import App, AppRevision
+
+LABEL: Final = "cloudless.dev/revision-of"
+_TYPE: Final = "cloudless.dev/app-revision"
+_BYTES_MAX: Final = 2**20 - 1024  # compressed; a secret holds 1 MiB
+_SALT_BYTES: Final = 16
+
+
+def seal(state: State, envelope: Envelope, app: Metadata, number: int, content: pb.AppContent) -> tuple[PutSecret, str]:
+    """The command that stores the content, and its digest. Viewers see the digest; the salt keeps them from guessing
+    the variables. Raises ResourceExhausted (TooLarge)."""
+    packed = zlib.compress(content.SerializeToString(deterministic=True))
+    if len(packed) > _BYTES_MAX:
+        raise ResourceExhausted(
+            f"the source and resources of app {app.name} take {len(packed) // 1024} KiB compressed; the limit is 1 MiB",
+            reason="TooLarge",
+            remedy="move large files into an image or a volume",
+        )
+    data = os.urandom(_SALT_BYTES) + packed
+    digest = hashlib.sha256(data).hexdigest()
+    metadata = Metadata(f"app.{app.name}.{number}.{digest[:6]}", app.namespace, {LABEL: app.name})
+    return proposals.put_secret(state, envelope, metadata, _TYPE, {"content": data}, immutable=True), digest
+
+
+def opened(state: State, envelope: Envelope, app: App, revision: AppRevision) -> pb.AppContent:
+    """Raises FailedPrecondition (ContentMissing). A replaced secret is not used: an admin's rollback would apply what
+    an operator wrote."""
+    record = state.table(SecretRecord).get((app.metadata.namespace, revision.content_secret))
+    data = b"" if record is None else envelope.open(record).get("content", b"")
+    if hashlib.sha256(data).hexdigest() != revision.content_digest:
+        raise FailedPrecondition(
+            f"the secret {revision.content_secret}, which held revision {revision.number} of app {app.metadata.name}, "
+            "was deleted or replaced",
+            reason="ContentMissing",
+            remedy="apply the app from its source",
+        )
+    content: pb.AppContent = pb.AppContent.FromString(zlib.decompress(data[_SALT_BYTES:]))
+    return content
+
+
+def unused(state: State, app: Metadata) -> list[DeleteSecret]:
+    """The commands that remove the contents that no revision of the app needs."""
+    stored = state.table(App).get((app.namespace, app.name))
+    needed = {each.content_secret for each in stored.history} if stored else set()
+    return [
+        DeleteSecret(*key)
+        for key, record in sorted(each for each in state.table(SecretRecord).items() if each[0][0] == app.namespace)
+        if record.secret.metadata.labels.get(LABEL) == app.name and key[1] not in needed
+    ]

@@ -1,0 +1,52 @@
+"""Stages the deletion of an app's resources, and of the app itself."""
+
+from __future__ import annotations
+
+from cloudless.api.v1 import app_pb2 as pb
+from cloudless.coordinator.apps.core import leftovers, members
+from cloudless.coordinator.apps.core.history import find_app
+from cloudless.coordinator.apps.definitions import contents, resources
+from cloudless.coordinator.apps.definitions.applying import Outcome
+from cloudless.coordinator.apps.definitions.state import DeleteApp
+from cloudless.coordinator.rpc.staging import Stage
+from cloudless.coordinator.volumes.core.inventory import mounting
+from cloudless.core.replacing import replace
+
+
+async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest) -> Outcome:
+    app, changes = find_app(stage.state, namespace, request.name), {}
+    keeps_record = request.keep_record or request.keep_orphans
+    volumes = members.volumes_of(stage.state, app.metadata)
+    own = members.owned(members.resources_in(stage.state, namespace), app.metadata)
+    current = {(each.kind, each.name) for each in app.current.members}
+    left = {name: record for name, record in own.items() if name not in current}
+    orphans = leftovers.orphans(left, ()) if request.keep_orphans else set()
+
+    async def delete(name: members.Name) -> None:
+        await resources.delete(stage, namespace, name, erase_data=True)
+        changes[name] = "deleted"
+
+    for name in reversed(resources.in_order(own)):
+        if name in orphans:
+            changes[name] = "orphaned"
+        elif leftovers.is_kept(name, own[name]):
+            changes[name] = "kept"
+        elif name[0] not in leftovers.CONFIGURATION:
+            await delete(name)
+    for name in (("Volume", volume.metadata.name) for volume in volumes):
+        changes[name] = "kept"
+        # As in Docker, a volume that something else uses stays. That includes a workload that is only stopped.
+        if request.volumes and all(each.deleting for each in mounting(stage.state, namespace, name[1])):
+            await delete(name)
+    remaining = members.resources_in(stage.state, namespace)
+    used = leftovers.in_use(stage.state, remaining, app if keeps_record else replace(app, history=()))
+    for name in own:
+        if name[0] in leftovers.CONFIGURATION and name not in changes:
+            changes[name] = "kept"
+            if name not in used:
+                await delete(name)
+    if not keeps_record:
+        await stage.backend.write(DeleteApp(namespace, request.name))
+        for command in contents.unused(stage.state, app.metadata):
+            await stage.backend.write(command)
+    return Outcome("deleted", changes)

@@ -1,0 +1,54 @@
+"""Stores apps. Their resources are written by the commands of their own kinds, in the same `Batch`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.apps.core import history
+from cloudless.coordinator.apps.core.history import TABLE
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.plain_kind import PlainKind
+from cloudless.coordinator.core.transition import Transition
+from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.resources.app.model import App, AppRevision, AppSpec
+
+
+@quick_frozen
+class PutApp(Command):
+    metadata: Metadata = Metadata()
+    spec: AppSpec = AppSpec()
+    expected_revision: int | None = None
+
+
+@quick_frozen
+class AddAppRevision(Command):
+    namespace: str = ""
+    name: str = ""
+    revision: AppRevision = AppRevision()
+
+
+@quick_frozen
+class DeleteApp(Command):
+    namespace: str = ""
+    name: str = ""
+
+
+def _with_history(t: Transition, before: App | None, app: App) -> App:
+    return app if before is None else replace(before, metadata=app.metadata, spec=app.spec, updated_at_ms=t.now_ms)
+
+
+def add_app_revision(t: Transition, command: AddAppRevision) -> ApplyResult:
+    history.add_revision(t, history.find_app(t.state, command.namespace, command.name), command.revision)
+    return t.accepted("updated")
+
+
+_KIND: Final = PlainKind(TABLE, "app", "apps", prepare=_with_history)
+COMMANDS: Final = (
+    CommandType(PutApp, _KIND.put, since=17),
+    CommandType(AddAppRevision, add_app_revision, since=17),
+    CommandType(DeleteApp, _KIND.delete, since=17),
+)

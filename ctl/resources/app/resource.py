@@ -1,0 +1,68 @@
+"""The table columns and the description of apps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import app_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
+from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
+from cloudless.ctl.resources.stub import Stub
+from cloudless.resources import registered
+
+HISTORY_HEADINGS: Final = ("REVISION", "AGE", "BY", "CAUSE", "COMMIT")
+
+
+def current(item: Any) -> Any:
+    """The current revision; its number is 0 if nothing was applied yet."""
+    return item.history[-1] if item.history else app_pb2.AppRevision()
+
+
+def history_rows(item: Any, now_ms: int) -> list[tuple[str, ...]]:
+    return [
+        (str(each.number), age(each.created_at_ms, now_ms), each.actor, each.cause or "-", _commit(each.commit))
+        for each in item.history
+    ]
+
+
+def _commit(commit: Any) -> str:
+    return f"{commit.id[:8]} {commit.subject}".strip() or "-"
+
+
+def _status(item: Any) -> dict[str, Any]:
+    record = formats.plain(item)
+    return dict(record.get("status", {})) | {key: record[key] for key in ("history", "update", "git") if key in record}
+
+
+def _describe(app: App, item: Any) -> Iterator[str]:
+    revision, status = current(item), item.status
+    yield from metadata_lines(item)
+    yield pair("Status", ": ".join(filter(None, (status.phase, status.message))))
+    yield pair("Ready", f"{status.ready_workloads} of {status.workloads} workloads")
+    if revision.number:
+        yield pair("Source", ", ".join(filter(None, (revision.source_type, revision.origin))))
+    if status.orphans:
+        yield pair("Orphans", ", ".join(f"{each.kind.lower()}/{each.name}" for each in status.orphans))
+    yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])
+    yield from block("Images", rows(("IMAGE", "DIGEST"), sorted(revision.images.items())))
+    yield from block("Revisions", rows(HISTORY_HEADINGS, history_rows(item, app.clock.now_ms())))
+
+
+_COLUMNS: Final = (
+    NAME_COLUMN,
+    Column("STATUS", lambda item, _: item.status.phase),
+    Column("READY", lambda item, _: f"{item.status.ready_workloads}/{item.status.workloads}"),
+    Column("REVISION", lambda item, _: str(current(item).number or "-")),
+    Column("SOURCE", lambda item, _: current(item).source_type or "-"),
+    AGE_COLUMN,
+    Column("MESSAGE", lambda item, _: item.status.message or "-"),
+    Column("ORIGIN", lambda item, _: current(item).origin or "-", wide=True),
+    Column("COMMIT", lambda item, _: current(item).commit.id[:8] or "-", wide=True),
+)
+STUB: Final = Stub(registered("App"), "App", app_pb2)
+APP: Final = standard(STUB, _COLUMNS, describe=_describe, status=_status)
