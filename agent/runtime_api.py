@@ -47,6 +47,7 @@ class Sandbox:
     labels: Mapping[str, str] = field(default_factory=dict)
     volumes: tuple[VolumeAttachment, ...] = ()
     config_maps: tuple[ConfigMapData, ...] = ()
+    image_digests: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +74,7 @@ class ContainerView:
     started_at_ms: int = 0
     finished_at_ms: int = 0
     image_digest: str = ""
+    tag_digest: str = field(default="", kw_only=True)  # as in ContainerStatus
     image_health_check: HealthCheck | None = None  # set for a running container that has a `health_check`
     volumes: tuple[ReplicaVolume, ...] = field(default=(), compare=False)  # from `list` only
 

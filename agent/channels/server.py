@@ -24,6 +24,8 @@ from cloudless.agent.channels import cp, diagnostics, port_forward, stats
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.images.archive_import import receive_archive
+from cloudless.agent.images.pins import pinning
+from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.watcher import LogWatcher
@@ -157,6 +159,8 @@ class ChannelServer:
                         await _send_image(stream, image)
                 case "pull_image":
                     await until_disconnected(self._pull(order.pull_image, stream), stream)
+                case "resolve_image":
+                    await until_disconnected(self._resolve(order.resolve_image, stream), stream)
                 case "prune_images":
                     for image in await self.runtime.prune_images(
                         self.replicas.images(), unused_for_ms=max(0, order.prune_images.unused_for_ms)
@@ -306,6 +310,11 @@ class ChannelServer:
         for image in images:
             await _send_image(stream, image)
 
+    async def _resolve(self, asked: pb.ResolveImageOpen, stream: Stream) -> None:
+        secrets = _pull_secrets(asked.pull_secrets)
+        digest = await pinning(self.runtime).resolve_tag(asked.reference, cached=asked.cached, secrets=secrets)
+        await _send_image(stream, Image(asked.reference, digest, 0))
+
     async def _pull(self, asked: pb.PullImageOpen, stream: Stream) -> None:
         """Pulls an image. Sends the latest progress as it changes, and finally the image."""
         newest: list[tuple[str, str]] = []
@@ -324,7 +333,12 @@ class ChannelServer:
 
         reporting = asyncio.ensure_future(report())
         try:
-            image = await self.runtime.pull_image(asked.reference, tell=tell)
+            if asked.digest:
+                secrets = _pull_secrets(asked.pull_secrets)
+                await pinning(self.runtime).pull_digest(asked.reference, asked.digest, tell=tell, secrets=secrets)
+                image = Image(asked.reference, asked.digest, 0)
+            else:
+                image = await self.runtime.pull_image(asked.reference, tell=tell)
         finally:
             await cancel_all([reporting])
         await _send_image(stream, image)
@@ -409,6 +423,10 @@ async def _send_log(chunks: AsyncGenerator[bytes, None], stream: Stream) -> None
     async with contextlib.aclosing(chunks):
         async for data in chunks:
             await send(stream, pb.ChannelRequest(log=pb.LogChunk(data=data)))
+
+
+def _pull_secrets(named: pb.PullSecretNames) -> PullSecrets | None:
+    return PullSecrets(named.namespace, tuple(named.names)) if named.names else None
 
 
 async def _send_image(stream: Stream, image: Image) -> None:

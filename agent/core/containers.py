@@ -145,6 +145,7 @@ def running(track: ContainerTrack, container: Container | None, view: ContainerV
         started_at_wall_ms=view.started_at_ms,
         finished_at_wall_ms=0,
         image_digest=view.image_digest or track.image_digest,
+        tag_digest=view.tag_digest if view.image_digest else track.tag_digest,
         probes=probes.ContainerProbes(),
     )
     if container is None:
@@ -251,6 +252,7 @@ def _ended(
         started_at_wall_ms=started,
         finished_at_wall_ms=finished,
         image_digest=view.image_digest or track.image_digest,
+        tag_digest=view.tag_digest if view.image_digest else track.tag_digest,
         last_reason=reason,
         last_exit_code=view.exit_code,
         message=_cause(track, spec, reason),

@@ -69,6 +69,7 @@ class ContainerTrack:
     started_at_wall_ms: int = 0
     finished_at_wall_ms: int = 0
     image_digest: str = ""
+    tag_digest: str = ""
     last_reason: str = ""
     last_exit_code: int = 0
     stop_cause: str = ""  # with STOPPING: the cause of the stop

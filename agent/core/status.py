@@ -125,6 +125,7 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         finished_at_ms=track.finished_at_wall_ms,
         ready=_ready(track) and track.role is not Role.INIT,
         image_digest=track.image_digest,
+        tag_digest=track.tag_digest,
         last_reason="" if completed else track.last_reason,
         last_exit_code=track.last_exit_code,
         message=message,

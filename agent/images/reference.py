@@ -45,6 +45,7 @@ class Reference:
     tag: str = ""
     digest: str = ""
     secrets: PullSecrets | None = None
+    moves_tag: bool = False  # the digest is what the tag was resolved to, so the image is stored under the tag
 
     @property
     def host(self) -> str:
@@ -56,8 +57,12 @@ class Reference:
         """The digest, or else the tag."""
         return self.digest or self.tag
 
+    @property
+    def stored_name(self) -> str:
+        return str(self).partition("@")[0] if self.moves_tag else str(self)
+
     def __str__(self) -> str:
-        """The full name, under which it is stored."""
+        """The full name."""
         tag = f":{self.tag}" if self.tag else ""
         return f"{self.registry}/{self.repository}{tag}" + (f"@{self.digest}" if self.digest else "")
 

@@ -12,6 +12,8 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 
+from cloudless.agent.images.pins import pinning
+from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.runtime import bucket_variables, step_variables
 from cloudless.agent.runtime.wasm.modules import is_module
 from cloudless.agent.runtime_api import (
@@ -260,6 +262,16 @@ class RouterRuntime:
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         with _redacted_errors(replica=""):
             return await self._pull(reference, tell=tell)
+
+    async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
+        with _redacted_errors(replica=""):
+            return await pinning(self._runtime_of(Source.IMAGE)).resolve_tag(reference, cached=cached, secrets=secrets)
+
+    async def pull_digest(
+        self, reference: str, digest: str, *, tell: Callable[[str, str], None], secrets: PullSecrets | None
+    ) -> None:
+        with _redacted_errors(replica=""):
+            await pinning(self._runtime_of(Source.IMAGE)).pull_digest(reference, digest, tell=tell, secrets=secrets)
 
     async def _pull(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         """Only the registry's response shows whether the name is an image or a module."""

@@ -46,6 +46,7 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
         assignment.labels,
         assignment.volumes,
         assignment.config_maps,
+        image_digests=assignment.image_digests,
     )
 
 

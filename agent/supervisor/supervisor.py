@@ -307,7 +307,9 @@ class Supervisor:
         been observed yet."""
         assigned = (*(self._assignments or {}).values(), *self.running().values())
         specs = [assignment.spec for assignment in assigned]
-        return frozenset(name for spec in specs for c in all_containers(spec) for name in (c.image, c.module) if name)
+        names = (name for spec in specs for c in all_containers(spec) for name in (c.image, c.module) if name)
+        pinned = (f"{tag}@{digest}" for each in assigned for tag, digest in each.image_digests.items())
+        return frozenset((*names, *pinned))
 
     def _reconcile(self, found: frozenset[str], views: Mapping[str, SandboxView] | None = None) -> None:
         """Reconciles the assigned, known and found replicas. `views`, if given, are current."""

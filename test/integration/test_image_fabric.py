@@ -100,6 +100,51 @@ def events_of(fabric, kind):
     return fabric.wait_for(found, what=f"an event {kind}", timeout_s=60)
 
 
+def push_both(registry, repository, word):
+    """Pushes `latest` for two platforms. Returns the reference and the digest of the index."""
+    other = "arm64" if registries.ARCHITECTURE == "amd64" else "amd64"
+    foreign = make_image([make_layer({"etc/word": word.encode()})], architecture=other)
+    images = {f"linux/{other}": foreign, f"linux/{registries.ARCHITECTURE}": app(word)}
+    return registry.push_index(repository, "latest", images), registries.digest_of(registries.make_index(images))
+
+
+def wait_until_running(fabric, name, digests):
+    """Waits until the workload's replicas are ready, one for each of these index digests. Returns them."""
+
+    def found():
+        replicas = [r for r in fabric.get("replicas") if r["workload"] == name]
+        ready = [r for r in replicas if r["status"].get("containers", [{}])[0].get("ready")]
+        reported = [r["status"]["containers"][0].get("tagDigest") for r in ready]
+        return ready == replicas and reported == digests and replicas
+
+    return fabric.wait_for(found, what=f"replicas of {name} with {digests}", timeout_s=60)
+
+
+def test_a_generation_keeps_its_digest_when_the_tag_moves(fabric, registry, newcomer):
+    with running(registry):
+        image, one = push_both(registry, "team/moving", "one")
+        text = manifest("moving", image)
+        fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=text)
+        _, two = push_both(registry, "team/moving", "two")
+
+        fabric.ctl("scale", "workload", "moving", "--replicas", "2")
+        replicas = wait_until_running(fabric, "moving", [one, one])
+        assert {r["nodeId"] for r in replicas} == {"n1", "n2"}
+        assert [fabric.ctl("logs", r["id"]).stdout for r in replicas] == ["one", "one"]
+        assert one in fabric.ctl("describe", "workload", "moving").stdout
+
+        fabric.ctl("rollout", "restart", "moving")
+        wait_until_running(fabric, "moving", [two, two])
+        fabric.ctl("rollout", "status", "moving", "--timeout", "60s")
+        history = fabric.ctl("rollout", "history", "moving").stdout
+        assert [each[:19] in history for each in (one, two)] == [True, True]
+
+    fabric.ctl("rollout", "undo", "moving")  # without the registry
+    replicas = wait_until_running(fabric, "moving", [one, one])
+    assert [fabric.ctl("logs", r["id"]).stdout for r in replicas] == ["one", "one"]
+    fabric.ctl("delete", "workload", "moving", "--wait")
+
+
 def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, registry):
     with running(registry):
         here = registry.push("team/here", "1", app("here"))

@@ -7,6 +7,7 @@ cached in memory; records are changed only under the replica's lock.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -214,6 +215,7 @@ class ContainerdRuntime:
             ),
         )
         await self._remove_strays(records)
+        await self._add_tag_digests(records)
         log.info(
             "runtime.started",
             runtime=self.name,
@@ -391,12 +393,25 @@ class ContainerdRuntime:
             record = await self._tasks.find(labels.container_id(sandbox.replica_id, container.name))
         ran = labels.container_view(record.labels).image_digest if record is not None else ""
         secrets = PullSecrets.of(sandbox.namespace, sandbox.spec)
-        return await self._images.manager.prepare(
-            container, tell=tell, secrets=secrets, demands=sandbox.signatures, ran=ran
+        return await self._images.pins.prepare(
+            container,
+            sandbox.image_digests.get(container.image, ""),
+            tell=tell,
+            secrets=secrets,
+            demands=sandbox.signatures,
+            ran=ran,
         )
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         return await self._images.manager.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)
+
+    async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
+        return await self._images.pins.resolve(reference, cached=cached, secrets=secrets)
+
+    async def pull_digest(
+        self, reference: str, digest: str, *, tell: Callable[[str, str], None], secrets: PullSecrets | None
+    ) -> None:
+        await self._images.pins.pull(reference, digest, tell=tell, secrets=secrets)
 
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
@@ -450,6 +465,17 @@ class ContainerdRuntime:
         await self._planner.persistent.release(keep=frozenset(self._sandboxes).__contains__)
         await self._sandboxes.remove_strays()
 
+    async def _add_tag_digests(self, records: Sequence[containers_pb2.Container]) -> None:
+        """Labels the containers that an older agent started, so that their tags are pinned to the running images."""
+        for record in records:
+            if labels.CONTAINER not in record.labels or labels.TAG_DIGEST in record.labels:
+                continue
+            with contextlib.suppress(CloudlessError):  # its next start then reports the digest
+                image = await self._images.store.resolve(record.image)
+                reported = await self._images.pins.to_report(image.name, image.target, "")
+                if reported and image.digest == labels.container_view(record.labels).image_digest:
+                    await self._tasks.add_labels(record.id, {labels.TAG_DIGEST: reported})
+
     async def _start(self, sandbox: Sandbox, container: Container, container_id: str, attempt: int) -> ContainerView:
         present = await self._containers.present(container_id)
         if present is not None and present.state is ContainerState.CREATED:
@@ -463,13 +489,16 @@ class ContainerdRuntime:
         prepared = await self._planner.prepare(sandbox, container)
         container = prepared.resolved.container
         async with self._creating:
-            image = await images.resolve(container.image)
+            pins, digest = self._images.pins, sandbox.image_digests.get(container.image, "")
+            image = await images.resolve(await pins.local_name(container, digest))
             # An image that already ran here is exempt from later policy changes. Any other image is verified again, as
             # it may have changed since `prepare_image`.
             if present is None or present.image_digest != image.digest:
                 await self._images.manager.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())
             plan, process = await self._planner.plan(sandbox, prepared, images, image, attempt=attempt)
+            if reported := await pins.to_report(image.name, image.target, digest):
+                plan = replace(plan, labels={**plan.labels, labels.TAG_DIGEST: reported})
             try:
                 pid = await self._tasks.start(plan)
             except FailedPrecondition as error:

@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.agent.images.builtin_worker import WorkerImage
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
+from cloudless.agent.images.pins import Pins
 from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import DISK_FULL, Pulls
 from cloudless.agent.images.reference import Reference
@@ -51,6 +52,7 @@ class ImageService:
         self._pulls = Pulls(puller.pull, at_once=registries.pulls_at_once)
         self.store = store
         self.manager = ImageManager(store, registry, self._pulls, SignatureVerifier(store.signatures, registry))
+        self.pins = Pins(store, self.manager)
         self.exporter = BlobExporter(client)
         self.worker = WorkerImage(
             spool, architecture=this_platform().architecture, import_archive=store.import_archive, target=store.target

@@ -12,7 +12,7 @@ import os
 import platform as host
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
@@ -22,6 +22,7 @@ from prometheus_client import Counter
 
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import digest_of
+from cloudless.agent.images.pins import Origin
 from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
@@ -61,6 +62,7 @@ _PLATFORMS = {
 _CACHE_MAX = 256
 USED_AT = "cloudless.dev/used-at-ms"
 PINNED = "cloudless.dev/pinned"
+_ORIGIN = "cloudless.dev/origin"
 _TOUCH_INTERVAL_MS = 5 * 60_000
 
 
@@ -143,7 +145,7 @@ class ImageStore:
             # Create the names last, so that the import is atomic.
             for image in images:
                 for name in image.names:
-                    await self.put_name(name, image.target)
+                    await self.put_name(name, image.target, Origin.IMPORTED)
 
     async def list(self) -> list[Image]:
         answer = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
@@ -191,6 +193,11 @@ class ImageStore:
         """The digest that the name points to locally (an index or a manifest); empty if it is not stored."""
         stored = await self._find(reference)
         return "" if stored is None else str(stored.target.digest)
+
+    async def origin(self, reference: str) -> Origin:
+        stored = await self._find(reference)
+        label = "" if stored is None else stored.labels.get(_ORIGIN, "")
+        return next((each for each in Origin if each == label), Origin.UNKNOWN)
 
     async def _find(self, reference: str) -> Any | None:
         """As in Docker, NAME@DIGEST also finds an image of that name that was imported or pulled under a tag."""
@@ -346,14 +353,15 @@ class ImageStore:
         async with self.blob_lock(blob.digest):
             await content.write_blob(self._client, blob, file, labels=labels)
 
-    async def put_name(self, name: str, manifest: archive.Blob) -> None:
+    async def put_name(self, name: str, manifest: archive.Blob, origin: Origin) -> None:
         """Points `name`, in all its spellings, to this manifest or index, whose content is in the store."""
         target = types_pb2.Descriptor(media_type=manifest.media_type, digest=manifest.digest, size=manifest.size)
         used = str(self.now_ms())
-        image = images_pb2.Image(name=name, target=target, labels={USED_AT: used})
+        image = images_pb2.Image(name=name, target=target, labels={USED_AT: used, _ORIGIN: origin})
         try:
             await self._client.call(self._client.images.Create, images_pb2.CreateImageRequest(image=image))
         except AlreadyExists:
+            await self._keep_replaced(image)
             await self._retarget(image)
         listed = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
         for other in listed.images:
@@ -361,9 +369,19 @@ class ImageStore:
                 with contextlib.suppress(NotFound):
                     await self._retarget(images_pb2.Image(name=other.name, target=target, labels=image.labels))
 
+    async def _keep_replaced(self, new: images_pb2.Image) -> None:
+        """Names the image that a tag is leaving by its digest. A revision may be pinned to it, or be rolled back to."""
+        with contextlib.suppress(NotFound, AlreadyExists, InvalidArgument):
+            old = (await self._client.call(self._client.images.Get, images_pb2.GetImageRequest(name=new.name))).image
+            if old.target.digest != new.target.digest and old.labels.get(_ORIGIN) != Origin.IMPORTED:
+                name = str(replace(references.parse(new.name), tag="", digest=old.target.digest))
+                labels = {USED_AT: new.labels[USED_AT], _ORIGIN: old.labels.get(_ORIGIN, "")}
+                kept = images_pb2.Image(name=name, target=old.target, labels=labels)
+                await self._client.call(self._client.images.Create, images_pb2.CreateImageRequest(image=kept))
+
     async def _retarget(self, image: images_pb2.Image) -> None:
         request = images_pb2.UpdateImageRequest(image=image)
-        request.update_mask.paths.extend(("target", f"labels.{USED_AT}"))
+        request.update_mask.paths.extend(("target", f"labels.{USED_AT}", f"labels.{_ORIGIN}"))
         await self._client.call(self._client.images.Update, request)
 
     async def unpack(self, layers: tuple[archive.Blob, ...], diff_ids: tuple[str, ...]) -> None:

@@ -48,6 +48,7 @@ class Pruner:
             sizes = {image.reference: image for image in await self._store.list()}
             digests = {each.partition("@")[2] for each in keep if "@" in each}  # NAME@DIGEST may be stored under a tag
             kept |= {name for name, image in sizes.items() if image.digest in digests}
+            kept |= {image.name for image in answer.images if image.target.digest in digests}
             removed: list[Image] = []
             now_ms = self._store.now_ms()
             for name in sorted(ages, key=lambda name: (ages[name], name)):
@@ -56,7 +57,10 @@ class Pruner:
                 if enough is not None and enough():
                     break
                 try:
-                    if await self._used_since(name, ages[name]) or name in {*wanted, *map(str, pulling())}:
+                    if await self._used_since(name, ages[name]) or name in {
+                        *wanted,
+                        *(each.stored_name for each in pulling()),
+                    }:
                         continue
                     await self._client.call(
                         self._client.images.Delete,

@@ -18,6 +18,7 @@ from typing import Any, Final
 import structlog
 
 from cloudless.agent.images.archive_import import check_space
+from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import MISMATCH, Document, mismatch
@@ -76,10 +77,10 @@ class Puller:
                 raise FailedPrecondition(f"{reference}: {error.message}", reason="BadManifest") from None
             first, manifest = found.chain[0], found.chain[-1]
             await self._store.put_name(
-                str(reference), Blob(first.media_type, first.digest, len(first.data), first.data)
+                reference.stored_name, Blob(first.media_type, first.digest, len(first.data), first.data), Origin.PULLED
             )
         size = len(found.config.data) + sum(layer.size for layer in found.layers)
-        return Image(str(reference), manifest.digest, size, from_nodes=tuple(sorted(progress.from_nodes)))
+        return Image(reference.stored_name, manifest.digest, size, from_nodes=tuple(sorted(progress.from_nodes)))
 
     async def _below(self, chain: tuple[Document, ...], reference: Reference, progress: Progress) -> _Found:
         """Resolves the last document to an image: the document itself, or an index's entry for this device."""

@@ -1,0 +1,148 @@
+"""Provides the digest that a workload's tag is pinned to, and resolves tags for the coordinator.
+
+A pinned digest that is cached needs no registry. An imported image is never pinned: archives for different platforms
+share no digest, and importing one again is meant to replace it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final, Protocol, runtime_checkable
+
+from cloudless.agent.images import reference as references
+from cloudless.agent.images.pull_policy import MISSING, ImageManager, Store
+from cloudless.agent.images.pulls import Tell
+from cloudless.agent.images.reference import PullSecrets, Reference
+from cloudless.agent.images.registry import NOT_FOUND
+from cloudless.agent.images.transport import UNAVAILABLE
+from cloudless.core.model import SignatureDemand
+from cloudless.core.rules.image import is_pinnable, pull_policy
+from cloudless.core.spec import Container, ImagePullPolicy
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+_RESOLVE_S: Final = 10.0
+
+
+class Origin(StrEnum):
+    PULLED = "pulled"
+    IMPORTED = "imported"
+    UNKNOWN = ""  # absent, or stored by an older agent or another program
+
+
+class OriginStore(Store, Protocol):
+    async def origin(self, reference: str) -> Origin: ...
+
+
+@runtime_checkable
+class PinsTags(Protocol):
+    """A runtime whose image tags can be pinned to digests. Both methods raise CloudlessError."""
+
+    async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
+        """The digest for all platforms, from the local images or else from the registry. Empty if it is imported."""
+        ...
+
+    async def pull_digest(self, reference: str, digest: str, *, tell: Tell, secrets: PullSecrets | None) -> None:
+        """Pulls `digest` as the image of the tag `reference`, unless it is cached."""
+        ...
+
+
+def pinning(runtime: object) -> PinsTags:
+    if not isinstance(runtime, PinsTags):
+        raise FailedPrecondition("this node has no runtime that stores images", reason="RuntimeUnavailable")
+    return runtime
+
+
+@dataclass(frozen=True, slots=True)
+class Pins:
+    """`digest` is what the container's tag is pinned to; empty: it is not pinned yet. Event loop only."""
+
+    store: OriginStore
+    manager: ImageManager
+
+    async def prepare(
+        self,
+        container: Container,
+        digest: str,
+        *,
+        tell: Tell,
+        secrets: PullSecrets | None = None,
+        demands: Sequence[SignatureDemand] = (),
+        ran: str = "",
+    ) -> str:
+        """Like `ImageManager.prepare`. The pull policy applies only while there is no digest."""
+        if not await self._applies(container, digest):
+            return await self.manager.prepare(container, tell=tell, secrets=secrets, demands=demands, ran=ran)
+        name, note = container.image, ""
+        if not await self.store.present(_by_digest(name, digest)):
+            await self.manager.trust.verify(name, digest, demands, secrets=secrets)  # before downloading anything
+            note = await self._fetch(name, digest, tell, secrets)
+        local = await self.local_name(container, digest)
+        if demands and await self.store.manifest_digest(local) != ran:
+            await self.manager.trust.verify(name, await self.store.target(local), demands, secrets=secrets)
+        return note
+
+    async def local_name(self, container: Container, digest: str) -> str:
+        """The name of the stored image to start."""
+        if await self._applies(container, digest) and await self.store.target(_by_digest(container.image, digest)):
+            return _by_digest(container.image, digest)
+        return container.image
+
+    async def to_report(self, name: str, target: str, digest: str) -> str:
+        """The digest to report for a container that runs `target` of the stored image `name`. Empty if the image is
+        this node's own: the coordinator would replace the replica for deviating, again and again."""
+        if target == digest:
+            return target
+        origin = await self.store.origin(name)
+        return target if origin is Origin.PULLED or (origin is Origin.UNKNOWN and not digest) else ""
+
+    async def resolve(self, name: str, *, cached: bool, secrets: PullSecrets | None) -> str:
+        """The tag's digest here or at its registry; empty if it is imported. Raises CloudlessError."""
+        if await self.store.origin(name) is Origin.IMPORTED:
+            return ""
+        if cached:
+            if digest := await self.store.target(name):
+                return digest
+            raise FailedPrecondition(f"the image {name} is not on this node", reason=MISSING)
+        reference, registry = dataclasses.replace(references.parse(name), secrets=secrets), self.manager.registry
+        try:
+            async with asyncio.timeout(_RESOLVE_S):
+                return await registry.digest(reference) or (await registry.manifest(reference, fail_fast=True)).digest
+        except TimeoutError:
+            message = f"the registry {reference.registry} did not respond within {_RESOLVE_S:.0f} s"
+            raise FailedPrecondition(message, reason=UNAVAILABLE) from None
+
+    async def pull(self, name: str, digest: str, *, tell: Tell, secrets: PullSecrets | None) -> None:
+        """Pulls the digest as the image of the tag, unless it is cached. Raises CloudlessError."""
+        if not await self.store.present(_by_digest(name, digest)):
+            await self.manager.pulls.get(_pinned(name, digest, secrets), tell=tell, every_s=1.0, backs_off=False)
+
+    async def _applies(self, container: Container, digest: str) -> bool:
+        if not digest or not is_pinnable(container):
+            return False
+        always = pull_policy(container) is ImagePullPolicy.ALWAYS
+        return always or await self.store.origin(container.image) is not Origin.IMPORTED
+
+    async def _fetch(self, name: str, digest: str, tell: Tell, secrets: PullSecrets | None) -> str:
+        has_own = await self.store.origin(name) is not Origin.PULLED and await self.store.present(name)
+        try:
+            image = await self.manager.pulls.get(_pinned(name, digest, secrets), tell=tell, backs_off=not has_own)
+        except CloudlessError as error:
+            if has_own:  # it may have been imported, for a platform that the digest does not cover
+                return f"started from this node's own {name}, not from the revision's digest: {error.message}"
+            if error.reason != NOT_FOUND:
+                raise
+            way = "this revision is pinned to that digest: to resolve the tag again, run `cloudlessctl rollout restart`"
+            raise type(error)(f"{error.message}; {way}, or `app update` for an app", reason=NOT_FOUND) from None
+        return f"layers of its image came from node {', '.join(image.from_nodes)}" if image.from_nodes else ""
+
+
+def _by_digest(name: str, digest: str) -> str:
+    return str(dataclasses.replace(references.parse(name), tag="", digest=digest))
+
+
+def _pinned(name: str, digest: str, secrets: PullSecrets | None) -> Reference:
+    return dataclasses.replace(references.parse(f"{references.parse(name)}@{digest}"), secrets=secrets, moves_tag=True)
