@@ -19,7 +19,7 @@ from typing import Final
 from cloudless.agent.core import dns
 from cloudless.agent.core.service_names import KUBERNETES_ZONE, ZONE, Directory, Labels, NameMatch, zone_of
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.core.service import IPV4, IPV6, CatalogueService, ServiceEndpoint
+from cloudless.core.service import IPV4, IPV6, CatalogueReplica, CatalogueService, ServiceEndpoint
 from cloudless.core.spec import Protocol
 
 TTL_S: Final = 5
@@ -35,6 +35,7 @@ class Client:
 
     namespace: str = ""
     server: str = ""
+    in_app: CatalogueReplica | None = None  # the client, if it is a replica of a Compose app
 
 
 _NODE_ITSELF: Final = Client()
@@ -91,7 +92,7 @@ class ServiceResolver:
         zone = zone_of(labels)
         if zone and self._network is None:
             return dns.answer(query, code=dns.SERVER_FAILURE, bytes_max=bytes_max)
-        if (found := self._directory.find(labels, client.namespace)) is not None:
+        if (found := self._directory.find(labels, client.namespace, client.in_app)) is not None:
             return self._of(query, found, bytes_max)
         if not zone:
             return None
@@ -103,7 +104,7 @@ class ServiceResolver:
     def unqualified(self, query: dns.Query, *, bytes_max: int, client: Client) -> bytes | None:
         """The answer for NAME.NAMESPACE of another namespace, used if the upstream servers have none. It serves clients
         that skip the search list: nginx always, and musl for a name with two dots."""
-        found = self._directory.qualified(query.labels, client.namespace)
+        found = self._directory.qualified(query.labels, client.namespace, client.in_app)
         answer = None if found is None else self._of(query, found, bytes_max)
         return answer if isinstance(answer, bytes) else None
 

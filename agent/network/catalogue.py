@@ -28,6 +28,7 @@ from cloudless.errors import Corrupt
 from cloudless.host.files import write_private
 from cloudless.resources.networkpolicy.matching import admits_anyone
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec
+from cloudless.resources.service.networks import AppReplicas
 
 log = structlog.get_logger(__name__)
 _SETTLE_S: Final = 5.0  # batches a rollout's hundreds of changes into one disk write
@@ -47,6 +48,7 @@ class CatalogueCache:
         self.changed = asyncio.Event()
         self.followers: list[Callable[[], None]] = []  # called with each change
         self.told = False  # whether a coordinator has sent the catalog since the agent started
+        self._apps: AppReplicas | None = None  # None: not built since the last change
         self._path = path
         self._fabric = fabric
         self._unsaved = asyncio.Event()
@@ -85,6 +87,12 @@ class CatalogueCache:
             return Policies()
         return Policies(tuple(self.policies.values()), [each for node in self.nodes.values() for each in node.members])
 
+    def apps(self) -> AppReplicas:
+        if self._apps is None:
+            members = (each for node in self.nodes.values() for each in node.members)
+            self._apps = AppReplicas(self.services.values(), members)
+        return self._apps
+
     def admits_process(self, endpoint: ServiceEndpoint, port: int) -> bool:
         """Whether policies leave a TCP port of an endpoint open to clients without an address of their own."""
         if not self.policies or not endpoint.replica_id:
@@ -94,6 +102,7 @@ class CatalogueCache:
         return member is not None and admits_anyone(self.policies.values(), member, port)
 
     def _put(self, parts: Sequence[session_pb2.Catalogue]) -> None:
+        self._apps = None
         if parts[0].full:
             self.services.clear()
             self.nodes.clear()

@@ -1,7 +1,8 @@
 """Isolates namespaces: filters the connections to and from this node's replicas.
 
 Replicas in one namespace can reach each other. Other namespaces can reach only host ports and the services that allow
-them (`allowFrom`). Two nftables tables enforce this, both named after the agent's bridge:
+them (`allowFrom`). Between Compose apps, their networks decide; see `app_rules`. Two nftables tables enforce this, both
+named after the agent's bridge:
 
 - The bridge table sends every frame from a replica to this host, including frames for a replica on the same bridge, so
   that packets are filtered in one place. It drops frames whose source is not the replica's own address.
@@ -33,14 +34,17 @@ from cloudless.agent.network import egress, nft, policies, ports
 from cloudless.agent.network.addresses import gateway, hardware_address
 from cloudless.agent.network.families import IPV4, Family, families
 from cloudless.agent.network.families import remove_tables as remove_named
+from cloudless.agent.network.firewall import app_rules
+from cloudless.agent.network.firewall.app_rules import AppAddresses
 from cloudless.agent.network.policies import Policies, Topology
 from cloudless.agent.network.tables import Table, script
 from cloudless.aio.waiting import run_to_completion
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.subnets import merged
-from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService
+from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueReplica, CatalogueService
 from cloudless.core.spec import Egress, Protocol
 from cloudless.errors import CloudlessError
+from cloudless.resources.service.networks import AppReplicas
 
 log = structlog.get_logger(__name__)
 
@@ -136,16 +140,25 @@ def frames(bridge: str, residents: Iterable[AttachedReplica], ipv6: Embedding | 
     )
 
 
-def packets(bridge: str, residents: Iterable[AttachedReplica], remote: RemoteFabric, family: Family = IPV4) -> Table:
+def packets(
+    bridge: str,
+    residents: Iterable[AttachedReplica],
+    remote: RemoteFabric,
+    family: Family = IPV4,
+    apps: AppAddresses | None = None,
+) -> Table:
     """The forward table, which filters the packets from and to this host's replicas."""
     homes = {**(remote.replicas or {}), **{str(each.address): each.namespace for each in residents}}
     members: defaultdict[str, set[str]] = defaultdict(set)
     for address, home in homes.items():
         members[home].add(address)
     here, ip, kind, written = f'"{bridge}"', family.name, family.address_type, family.address
+    of_apps = app_rules.compiled(apps or AppAddresses(), family, _to)
+    entries = {address: of_apps.entries.get(address) or _to(home) for address, home in homes.items()}
     sets = {
         "nodes": (kind, frozenset(map(written, remote.nodes))),
-        "replicas": (f"{kind} : verdict", frozenset(f"{written(a)} : goto {_to(home)}" for a, home in homes.items())),
+        "replicas": (f"{kind} : verdict", frozenset(f"{written(a)} : goto {chain}" for a, chain in entries.items())),
+        **of_apps.sets,
         **{_from(home): (kind, frozenset(map(written, found))) for home, found in members.items()},
     }
     accepts = {home: [f"{ip} saddr @{_from(home)} accept"] for home in members}
@@ -174,6 +187,7 @@ def packets(bridge: str, residents: Iterable[AttachedReplica], remote: RemoteFab
             f"reject with {family.icmp} admin-prohibited",
         ),
         **{_to(home): (*rules, "goto refuse") for home, rules in accepts.items()},
+        **of_apps.chains,
     }
     return Table(f"{ip} {_name(bridge)}", "across", "type filter hook forward priority filter", chains, sets)
 
@@ -194,17 +208,24 @@ class Isolation:
     """Event loop only. `put`, `drop`, `restore` and `learn` set the desired state; `write` applies it to the kernel."""
 
     def __init__(
-        self, bridge: str, ipv6: Embedding | None = None, *, restrictions: Callable[[], Policies] = Policies
+        self,
+        bridge: str,
+        ipv6: Embedding | None = None,
+        *,
+        restrictions: Callable[[], Policies] = Policies,
+        apps: Callable[[], AppReplicas] = AppReplicas,
     ) -> None:
-        """`ipv6` is None without IPv6. `restrictions` is read at each write, so that a new replica's first
-        table has the policies that arrived before its assignment."""
+        """`ipv6` is None without IPv6. `restrictions` and `apps` are read at each write, so that a new replica's
+        first table has what arrived before its assignment."""
+        self._apps = apps
+        self._in_apps: dict[str, CatalogueReplica] = {}  # the residents of Compose apps, by id
         self._restrictions = restrictions
         self.bridge = bridge
         self.families = families(ipv6)
         self.s3: frozenset[tuple[str, int]] = frozenset()  # the node's S3 gateway; takes effect with the next `write`
         self._ipv6 = ipv6
         self._residents: dict[str, AttachedReplica] = {}  # by replica
-        self._by_address: dict[str, AttachedReplica] = {}
+        self._by_address: dict[str, str] = {}  # the residents' ids
         self._remote = RemoteFabric()
         self._by_name: dict[str, Egress] = {}  # the rules of replicas that have `host` rules, by address
         self._named = NamedAddresses(time.monotonic)
@@ -221,18 +242,34 @@ class Isolation:
 
     def put(self, replica_id: str, resident: AttachedReplica) -> None:
         self.drop(replica_id)
-        self._residents[replica_id] = self._by_address[str(resident.address)] = resident
+        self._residents[replica_id], self._by_address[str(resident.address)] = resident, replica_id
         if resident.egress is not None and egress.hosts([resident.egress]):
             self._by_name[str(resident.address)] = resident.egress
 
     def drop(self, replica_id: str) -> None:
         resident = self._residents.pop(replica_id, None)
+        self._in_apps.pop(replica_id, None)
         if resident is not None:
             self._by_address.pop(str(resident.address), None)
             self._by_name.pop(str(resident.address), None)
 
     def resident_at(self, address: str) -> AttachedReplica | None:
-        return self._by_address.get(address)
+        return self._residents.get(self._by_address.get(address, ""))
+
+    def app_replica_at(self, address: str) -> CatalogueReplica | None:
+        """The resident at this address, if it belongs to a Compose app. One that the catalog no longer lists stays in
+        its app, so that it does not reach another app's services while it stops."""
+        replica_id = self._by_address.get(address, "")
+        if (listed := self._apps().by_id.get(replica_id)) is not None:
+            self._in_apps[replica_id] = listed
+        return self._in_apps.get(replica_id)
+
+    def _app_addresses(self) -> AppAddresses:
+        apps, homes = self._apps(), self._remote.replicas or {}
+        listed = (each for each in apps.by_id.values() if homes.get(each.address) == each.namespace)
+        found = {each.address: each for each in listed if each.address not in self._by_address}
+        found |= {address: each for address in self._by_address if (each := self.app_replica_at(address))}
+        return AppAddresses(found, apps)
 
     def held(self) -> Mapping[str, str]:
         """The ids of the replicas that have egress rules, by address."""
@@ -286,7 +323,9 @@ class Isolation:
                 ).items():
                     self._named.learn(host, addresses)
             known = self._named.current(hosts)
-            work = asyncio.to_thread(self._write, dict(self._residents), self._remote, known, self._restrictions())
+            work = asyncio.to_thread(
+                self._write, dict(self._residents), self._remote, known, self._restrictions(), self._app_addresses()
+            )
             await run_to_completion(work)
 
     def _write(
@@ -295,11 +334,12 @@ class Isolation:
         remote: RemoteFabric,
         known_hosts: Mapping[str, frozenset[str]],
         restrictions: Policies,
+        apps: AppAddresses,
     ) -> None:
         residents = tuple(by_id.values())
         before, self._written = self._written, None
         held = {each.address: each.egress for each in residents if each.egress is not None}
-        wanted = [packets(self.bridge, residents, remote, family) for family in self.families]
+        wanted = [packets(self.bridge, residents, remote, family, apps) for family in self.families]
         if not egress.why_not():  # otherwise no replica with egress rules is placed here
             wanted += [
                 egress.leaving(self.bridge, held, remote.inside, known_hosts, family, self.s3)

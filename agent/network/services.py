@@ -65,7 +65,7 @@ class ServiceNetwork:
     def __init__(self, *, bridge: str, node_id: str, path: Path, fabric: str, ipv6: Embedding | None = None) -> None:
         """`path` is the catalogue's file. `ipv6` is None if this node has no IPv6."""
         self.catalogue = CatalogueCache(path, fabric=fabric)
-        self.isolation = Isolation(bridge, ipv6, restrictions=self.catalogue.restrictions)
+        self.isolation = Isolation(bridge, ipv6, restrictions=self.catalogue.restrictions, apps=self.catalogue.apps)
         self._ipv6 = ipv6
         self._families = families(ipv6)
         self._bridge = bridge
@@ -78,6 +78,7 @@ class ServiceNetwork:
             Upstream(servers, now_s=time.monotonic),
             tell=self.isolation.tell,
             resident_at=self.isolation.resident_at,
+            app_replica_at=self.isolation.app_replica_at,
         )
         self._written: Sequence[Mapping[Key, Backends]] = ()  # by family
         # The kernel table's virtual IP network, own address and name servers. None: unknown, so all is rewritten.

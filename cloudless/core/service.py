@@ -9,11 +9,12 @@ import dataclasses
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from ipaddress import IPv4Address
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import ContainerPort, Metadata, Protocol
 
 DOMAIN: Final = "svc.cloudless"  # a service is NAME.NAMESPACE.svc.cloudless
@@ -80,6 +81,26 @@ class ServiceBackend:
 
 
 @quick_frozen
+class AppNetwork:
+    """A network of a Compose app. `aliases`: the service's names for the other apps on it."""
+
+    name: str = ""
+    aliases: tuple[str, ...] = ()
+    namespaces: tuple[str, ...] = ()
+    external: bool = False
+    named: bool = False
+
+
+@quick_frozen
+class ServiceInApp:
+    """`aliases` resolve only in the service's app. There, `reserved` names never resolve to a service outside it."""
+
+    aliases: tuple[str, ...] = ()
+    reserved: tuple[str, ...] = ()
+    networks: tuple[AppNetwork, ...] = ()
+
+
+@quick_frozen
 class ServiceSpec:
     """Exactly one of `selector`, `workload` and `backends` selects the replicas, always in the service's namespace.
 
@@ -103,6 +124,7 @@ class ServiceSpec:
     all_ports: bool = False
     publish_not_ready: bool = False
     external_name: str = ""
+    in_app: Annotated[ServiceInApp | None, Since(17)] = None
 
     @property
     def parts(self) -> tuple[ServiceBackend, ...]:
@@ -179,6 +201,10 @@ class CatalogueService:
     external_name: str = ""
     # The node port of each port with a `node_address`. Older agents would open a `node_port` on every address.
     bound_node_ports: tuple[int, ...] = ()
+    app: str = ""  # only of a Compose app
+    compose_project: str = ""  # as the name of an app
+    compose_service: str = ""
+    in_app: ServiceInApp | None = None
 
     @property
     def key(self) -> tuple[str, str]:
@@ -199,13 +225,15 @@ class CatalogueService:
 
 @quick_frozen
 class CatalogueReplica:
-    """A replica as network policies select it. It has only the labels and named ports that a policy refers to."""
+    """A replica as policies and apps see it. It has only the labels and named ports that a policy refers to."""
 
     id: str = ""
     namespace: str = ""
     address: str = ""  # empty: the replica has no address yet
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
     ports: tuple[ContainerPort, ...] = ()
+    app: str = ""  # only of a Compose app
+    compose_service: str = ""  # only with `app`
 
 
 @quick_frozen
@@ -218,4 +246,4 @@ class CatalogueNode:
     replicas: Mapping[str, str] = dataclasses.field(default_factory=dict)
     region: str = ""
     zone: str = ""
-    members: tuple[CatalogueReplica, ...] = ()  # empty while the fabric has no network policies
+    members: tuple[CatalogueReplica, ...] = ()  # without network policies, only the replicas of Compose apps

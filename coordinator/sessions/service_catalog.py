@@ -54,6 +54,7 @@ class Catalogue:
         self._dirty: set[Key] = set()
         self._due = asyncio.Event()
         self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # the policies that the entries reflect
+        self._services: Mapping[ServiceKey, Service] = {}  # as of the last `catch_up`
         self._referenced: policies.ReferencedNames | None = None
         self._announced = 0  # the version last announced to all sessions
         self._sum = 0  # sum of the entries' hashes; independent of the order of changes, so equal on all coordinators
@@ -112,11 +113,16 @@ class Catalogue:
                 await asyncio.sleep(rest_s)
 
     def catch_up(self, state: State, index: int, node_id: str) -> bool:
-        """Brings the policies and one node's entry up to `state` at once. Returns True if the catalog must precede the
-        node's assignments, or else a new replica would start unrestricted."""
-        if not policies.has_policies(state):
+        """Brings the policies, the services of apps and one node's entry up to `state` at once. Returns True if the
+        catalog must precede the node's assignments, or else a new replica would start unrestricted, or resolve the
+        names of another app."""
+        if not policies.has_policies(state) and not policies.runs_apps(state, node_id):
             return False
-        self._refresh(state, index, {node_id} if self.version else {*state.table(Service), *state.nodes})
+        dirty: set[Key] = {node_id}
+        if (present := state.table(Service)) is not self._services:
+            known, self._services = self._services, present
+            dirty |= {key for key, each in present.items() if each.spec.in_app and each is not known.get(key)}
+        self._refresh(state, index, dirty if self.version else {*present, *state.nodes})
         if self._announced != self.version:
             self._due.set()
         return True
@@ -215,8 +221,8 @@ def _entry(state: State, key: Key, selection: Selection, referenced: policies.Re
     """The catalog entry for `key`; None if it was deleted."""
     if isinstance(key, str):
         node = address_owners_of(state, key)
-        if node is not None and referenced is not None:
-            node = replace(node, members=policies.members_of(state, key, referenced))
+        if node is not None and (members := policies.members_of(state, key, referenced)):
+            node = replace(node, members=members)
         return None if node is None else to_proto(node, service_pb2.CatalogueNode)
     if len(key) == 3:
         policy = state.table(NetworkPolicy).get(key[1:])

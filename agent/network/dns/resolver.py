@@ -28,6 +28,7 @@ from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.agent.network.isolation import AttachedReplica, NameServers
 from cloudless.aio.tasks import TaskSet, cancel_all
+from cloudless.core.service import CatalogueReplica
 from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)
@@ -63,6 +64,7 @@ class Resolver:
     port: int = PORT
     tell: Tell = lambda *_: None
     resident_at: Callable[[str], AttachedReplica | None] = lambda _: None
+    app_replica_at: Callable[[str], CatalogueReplica | None] = lambda _: None
 
     def __post_init__(self) -> None:
         self._own_upstreams: dict[NameServers, Upstream] = {}
@@ -134,7 +136,8 @@ class Resolver:
             _BAD.inc()
             return None
         resident = self.resident_at(source)
-        client = Client(resident.namespace if resident is not None else "", self._networks.get(network, ""))
+        namespace = resident.namespace if resident is not None else ""
+        client = Client(namespace, self._networks.get(network, ""), self.app_replica_at(source))
         bytes_max = dns.MESSAGE_MAX if tcp else query.udp_bytes
         found = self.names.answer(query, bytes_max=bytes_max, client=client)
         if isinstance(found, bytes):

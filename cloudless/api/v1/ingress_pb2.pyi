@@ -56,7 +56,7 @@ class IngressBasicAuth(_message.Message):
     def __init__(self, secret: _Optional[str] = ..., realm: _Optional[str] = ...) -> None: ...
 
 class IngressSpec(_message.Message):
-    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from")
+    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with")
     RULES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_BACKEND_FIELD_NUMBER: _ClassVar[int]
     TLS_FIELD_NUMBER: _ClassVar[int]
@@ -65,6 +65,7 @@ class IngressSpec(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     BASIC_AUTH_FIELD_NUMBER: _ClassVar[int]
     ALLOW_FROM_FIELD_NUMBER: _ClassVar[int]
+    SHARE_HOSTS_WITH_FIELD_NUMBER: _ClassVar[int]
     rules: _containers.RepeatedCompositeFieldContainer[IngressRule]
     default_backend: IngressBackend
     tls: _containers.RepeatedCompositeFieldContainer[IngressTls]
@@ -73,7 +74,8 @@ class IngressSpec(_message.Message):
     timeout_ms: int
     basic_auth: IngressBasicAuth
     allow_from: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ...) -> None: ...
+    share_hosts_with: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class IngressProblem(_message.Message):
     __slots__ = ("reason", "message", "remedy", "host", "warning")

@@ -56,8 +56,32 @@ class ServiceBackend(_message.Message):
     addresses: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, workload: _Optional[str] = ..., selector: _Optional[_Mapping[str, str]] = ..., weight: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class AppNetwork(_message.Message):
+    __slots__ = ("name", "aliases", "namespaces", "external", "named")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ALIASES_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    EXTERNAL_FIELD_NUMBER: _ClassVar[int]
+    NAMED_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    aliases: _containers.RepeatedScalarFieldContainer[str]
+    namespaces: _containers.RepeatedScalarFieldContainer[str]
+    external: bool
+    named: bool
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., namespaces: _Optional[_Iterable[str]] = ..., external: bool = ..., named: bool = ...) -> None: ...
+
+class ServiceInApp(_message.Message):
+    __slots__ = ("aliases", "reserved", "networks")
+    ALIASES_FIELD_NUMBER: _ClassVar[int]
+    RESERVED_FIELD_NUMBER: _ClassVar[int]
+    NETWORKS_FIELD_NUMBER: _ClassVar[int]
+    aliases: _containers.RepeatedScalarFieldContainer[str]
+    reserved: _containers.RepeatedScalarFieldContainer[str]
+    networks: _containers.RepeatedCompositeFieldContainer[AppNetwork]
+    def __init__(self, aliases: _Optional[_Iterable[str]] = ..., reserved: _Optional[_Iterable[str]] = ..., networks: _Optional[_Iterable[_Union[AppNetwork, _Mapping]]] = ...) -> None: ...
+
 class ServiceSpec(_message.Message):
-    __slots__ = ("selector", "workload", "ports", "session_affinity", "headless", "allow_from", "backends", "prefer_close", "node_selector", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name")
+    __slots__ = ("selector", "workload", "ports", "session_affinity", "headless", "allow_from", "backends", "prefer_close", "node_selector", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name", "in_app")
     class SelectorEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -86,6 +110,7 @@ class ServiceSpec(_message.Message):
     ALL_PORTS_FIELD_NUMBER: _ClassVar[int]
     PUBLISH_NOT_READY_FIELD_NUMBER: _ClassVar[int]
     EXTERNAL_NAME_FIELD_NUMBER: _ClassVar[int]
+    IN_APP_FIELD_NUMBER: _ClassVar[int]
     selector: _containers.ScalarMap[str, str]
     workload: str
     ports: _containers.RepeatedCompositeFieldContainer[ServicePort]
@@ -100,7 +125,8 @@ class ServiceSpec(_message.Message):
     all_ports: bool
     publish_not_ready: bool
     external_name: str
-    def __init__(self, selector: _Optional[_Mapping[str, str]] = ..., workload: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., headless: bool = ..., allow_from: _Optional[_Iterable[str]] = ..., backends: _Optional[_Iterable[_Union[ServiceBackend, _Mapping]]] = ..., prefer_close: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ...) -> None: ...
+    in_app: ServiceInApp
+    def __init__(self, selector: _Optional[_Mapping[str, str]] = ..., workload: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., headless: bool = ..., allow_from: _Optional[_Iterable[str]] = ..., backends: _Optional[_Iterable[_Union[ServiceBackend, _Mapping]]] = ..., prefer_close: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
     __slots__ = ("replica_id", "node_id", "zone", "address", "ports", "backend", "hostname", "not_ready")
@@ -225,7 +251,7 @@ class ReportNodePorts(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., host: _Optional[str] = ..., ports: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class CatalogueService(_message.Message):
-    __slots__ = ("namespace", "name", "virtual_ip", "ports", "session_affinity", "endpoints", "allow_from", "weights", "prefer_close", "entrances", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name", "bound_node_ports")
+    __slots__ = ("namespace", "name", "virtual_ip", "ports", "session_affinity", "endpoints", "allow_from", "weights", "prefer_close", "entrances", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name", "bound_node_ports", "app", "compose_project", "compose_service", "in_app")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     VIRTUAL_IP_FIELD_NUMBER: _ClassVar[int]
@@ -242,6 +268,10 @@ class CatalogueService(_message.Message):
     PUBLISH_NOT_READY_FIELD_NUMBER: _ClassVar[int]
     EXTERNAL_NAME_FIELD_NUMBER: _ClassVar[int]
     BOUND_NODE_PORTS_FIELD_NUMBER: _ClassVar[int]
+    APP_FIELD_NUMBER: _ClassVar[int]
+    COMPOSE_PROJECT_FIELD_NUMBER: _ClassVar[int]
+    COMPOSE_SERVICE_FIELD_NUMBER: _ClassVar[int]
+    IN_APP_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     virtual_ip: str
@@ -258,10 +288,14 @@ class CatalogueService(_message.Message):
     publish_not_ready: bool
     external_name: str
     bound_node_ports: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ...) -> None: ...
+    app: str
+    compose_project: str
+    compose_service: str
+    in_app: ServiceInApp
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ..., app: _Optional[str] = ..., compose_project: _Optional[str] = ..., compose_service: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ...) -> None: ...
 
 class CatalogueReplica(_message.Message):
-    __slots__ = ("id", "namespace", "address", "labels", "ports")
+    __slots__ = ("id", "namespace", "address", "labels", "ports", "app", "compose_service")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -274,12 +308,16 @@ class CatalogueReplica(_message.Message):
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     PORTS_FIELD_NUMBER: _ClassVar[int]
+    APP_FIELD_NUMBER: _ClassVar[int]
+    COMPOSE_SERVICE_FIELD_NUMBER: _ClassVar[int]
     id: str
     namespace: str
     address: str
     labels: _containers.ScalarMap[str, str]
     ports: _containers.RepeatedCompositeFieldContainer[_spec_pb2.ContainerPort]
-    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., ports: _Optional[_Iterable[_Union[_spec_pb2.ContainerPort, _Mapping]]] = ...) -> None: ...
+    app: str
+    compose_service: str
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., ports: _Optional[_Iterable[_Union[_spec_pb2.ContainerPort, _Mapping]]] = ..., app: _Optional[str] = ..., compose_service: _Optional[str] = ...) -> None: ...
 
 class CatalogueNode(_message.Message):
     __slots__ = ("node_id", "subnets", "replicas", "region", "zone", "members")

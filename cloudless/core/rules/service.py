@@ -12,6 +12,7 @@ from cloudless.core.service import (
     IP_FAMILIES,
     IPV6,
     ServiceBackend,
+    ServiceInApp,
     ServicePort,
     ServiceSpec,
     SessionAffinity,
@@ -27,6 +28,9 @@ PORTS_MAX: Final = 1024
 ALIASES_MAX: Final = 64
 ALIAS_LENGTH_MAX: Final = 160  # leaves room for the namespace and the fabric's domain
 ALLOWED_MAX: Final = 64
+RESERVED_MAX: Final = 256
+NETWORKS_MAX: Final = 64
+NETWORK_NAME_LENGTH_MAX: Final = 255
 BACKENDS_MAX: Final = 16
 WEIGHT_MAX: Final = 1000
 ADDRESSES_MAX: Final = 64
@@ -51,7 +55,9 @@ def validate_service(metadata: Metadata, spec: ServiceSpec) -> tuple[Violation, 
 
 
 def _spec(spec: ServiceSpec) -> Iterator[Violation]:
-    yield from _aliases(spec.aliases)
+    yield from _aliases(spec.aliases, "spec.aliases")
+    if spec.in_app is not None:
+        yield from _in_app(spec.in_app)
     if spec.external_name:
         yield from _external_name(spec)
     elif not spec.backends:
@@ -93,14 +99,29 @@ def _spec(spec: ServiceSpec) -> Iterator[Violation]:
         yield Violation("spec.ports", "a headless service cannot have node ports", remedy)
 
 
-def _aliases(aliases: tuple[str, ...]) -> Iterator[Violation]:
-    if len(aliases) > ALIASES_MAX:
-        yield Violation("spec.aliases", f"{len(aliases)} aliases are too many", f"use at most {ALIASES_MAX}")
+def _in_app(in_app: ServiceInApp) -> Iterator[Violation]:
+    yield from _aliases(in_app.aliases, "spec.inApp.aliases")
+    yield from _aliases(in_app.reserved, "spec.inApp.reserved", RESERVED_MAX)
+    if (count := len(in_app.networks)) > NETWORKS_MAX:
+        yield Violation("spec.inApp.networks", f"{count} networks are too many", f"use at most {NETWORKS_MAX}")
+        return
+    for index, network in enumerate(in_app.networks):
+        path = f"spec.inApp.networks[{index}]"
+        if not 0 < len(network.name) <= NETWORK_NAME_LENGTH_MAX or not network.name.isprintable():
+            remedy = f"use 1 to {NETWORK_NAME_LENGTH_MAX} printable characters"
+            yield Violation(f"{path}.name", f"{network.name[:80]!r} is not a network's name", remedy)
+        yield from _aliases(network.aliases, f"{path}.aliases")
+        yield from _namespaces(network.namespaces, f"{path}.namespaces")
+
+
+def _aliases(aliases: tuple[str, ...], path: str, count_max: int = ALIASES_MAX) -> Iterator[Violation]:
+    if len(aliases) > count_max:
+        yield Violation(path, f"{len(aliases)} aliases are too many", f"use at most {count_max}")
         return
     for index, alias in enumerate(aliases):
         if not is_host_name(alias, ALIAS_LENGTH_MAX):
             remedy = f"{HOST_NAME_REMEDY}, and at most {ALIAS_LENGTH_MAX} characters in all"
-            yield Violation(f"spec.aliases[{index}]", f"{alias[:80]!r} is not a DNS name", remedy)
+            yield Violation(f"{path}[{index}]", f"{alias[:80]!r} is not a DNS name", remedy)
 
 
 def _external_name(spec: ServiceSpec) -> Iterator[Violation]:
@@ -187,13 +208,17 @@ def _outside(spec: ServiceSpec) -> Iterator[Violation]:
 def _allowed(spec: ServiceSpec) -> Iterator[Violation]:
     if spec.allow_from and not spec.ports:
         yield Violation("spec.allowFrom", "it has no effect without ports", "write ports: [{port: 80}]")
-    if len(spec.allow_from) > ALLOWED_MAX:
+    yield from _namespaces(spec.allow_from, "spec.allowFrom")
+
+
+def _namespaces(namespaces: tuple[str, ...], path: str) -> Iterator[Violation]:
+    if len(namespaces) > ALLOWED_MAX:
         remedy = f"use at most {ALLOWED_MAX}, or {EVERYBODY!r}"
-        yield Violation("spec.allowFrom", f"{len(spec.allow_from)} namespaces are too many", remedy)
+        yield Violation(path, f"{len(namespaces)} namespaces are too many", remedy)
         return
-    for index, namespace in enumerate(spec.allow_from):
+    for index, namespace in enumerate(namespaces):
         if namespace != EVERYBODY:
-            yield from validate_name(namespace, f"spec.allowFrom[{index}]")
+            yield from validate_name(namespace, f"{path}[{index}]")
 
 
 def _ports(ports: tuple[ServicePort, ...]) -> Iterator[Violation]:

@@ -65,6 +65,7 @@ class IngressManifest(Document):
             "timeout_ms": "Longest wait for a replica's response, or for more of it; 60s when left out.",
             "basic_auth": "Asks for a user name and a password.",
             "allow_from": "Client addresses or networks that may use the routes; all when left out.",
+            "share_hosts_with": "Other namespaces that may route other paths of the hosts, if they list this one.",
         },
     }
 

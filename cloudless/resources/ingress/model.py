@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.access.certificate import CertificateStatus
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 
 INGRESS_LABEL: Final = "ingress.cloudless.io/enabled"  # of the nodes that run the proxy; its value is "true"
@@ -73,6 +74,7 @@ class IngressSpec:
     timeout_ms: int = quantity("duration", key="timeout")
     basic_auth: IngressBasicAuth | None = None
     allow_from: tuple[str, ...] = ()
+    share_hosts_with: Annotated[tuple[str, ...], Since(17)] = ()
 
 
 @quick_frozen

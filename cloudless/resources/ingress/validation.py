@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.rules.validation import validate_metadata
+from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.host_names import parse_network
 from cloudless.core.syntax.labels import is_dns_label
@@ -23,6 +23,7 @@ PATH_LENGTH_MAX: Final = 512
 TIMEOUT_MS_MAX: Final = 24 * 3_600_000
 BODY_BYTES_MAX: Final = 1 << 50
 
+SHARERS_MAX: Final = 64
 _LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 # RFC 3986's path characters. Unnecessary escapes are rejected, so that a path has only one spelling.
 _PATH: Final = re.compile(r"/([A-Za-z0-9/._~!$&'()*+,;=:@-]|%(?:[89A-F][0-9A-F]|2[02-35]|3[CEF]|5[BDE]|7[BCD]))*")
@@ -33,6 +34,10 @@ _SECRET_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
 def validate_ingress(metadata: Metadata, spec: IngressSpec) -> Iterator[Violation]:
     yield from validate_metadata(metadata)
     yield from _spec(spec)
+    if (count := len(spec.share_hosts_with)) > SHARERS_MAX:
+        yield Violation("spec.shareHostsWith", f"{count} namespaces are too many", f"use at most {SHARERS_MAX}")
+    for index, namespace in enumerate(spec.share_hosts_with[:SHARERS_MAX]):
+        yield from validate_name(namespace, f"spec.shareHostsWith[{index}]")
 
 
 def host_problem(host: str) -> tuple[str, str] | None:

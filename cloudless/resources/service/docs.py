@@ -25,6 +25,19 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "all_ports": "Whether the virtual IP also forwards every unlisted port to the same port of a replica.",
         "publish_not_ready": "Whether running replicas receive traffic and DNS records before they are ready.",
         "external_name": "A DNS name that the service's name is an alias (CNAME) of, instead of backends.",
+        "in_app": "Names and networks of a service of a Compose app. `compose up` writes it; no effect outside an app.",
+    },
+    service.ServiceInApp: {
+        "aliases": "DNS names of the service that only the replicas of its app resolve.",
+        "reserved": "Names that the app's replicas never resolve to a service outside the app.",
+        "networks": "Networks that the service is on. Replicas of other apps reach it only over one of them.",
+    },
+    service.AppNetwork: {
+        "name": "Name of the network in the namespace, such as shop_default.",
+        "aliases": "DNS names of the service for the other apps on the network.",
+        "namespaces": 'Other namespaces whose apps may join the network if they list this one; "*" for all.',
+        "external": "Whether another project defines the network.",
+        "named": "Whether the app gives the network a name of its own, for other projects to use.",
     },
     service.ServiceBackend: {
         "workload": "Name of the backend's workload.",

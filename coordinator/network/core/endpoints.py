@@ -28,6 +28,9 @@ from cloudless.core.service import (
 )
 from cloudless.core.spec import Protocol, WorkloadSpec, running_containers
 from cloudless.core.syntax.label_matching import replica_labels
+from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.core.translated.compose_names import dns_label
+from cloudless.resources.service.networks import app_of
 
 _Labels: TypeAlias = frozenset[tuple[str, str]]
 _ANY_ORDINAL: Final = (ORDINAL_LABELS[0], "*")  # in the index, stands for the labels that differ by replica
@@ -190,6 +193,7 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
     if service.spec.node_selector and not entrances:
         ports = tuple(replace(port, node_port=0) for port in ports)
     bound = tuple(port.node_port if port.node_address else 0 for port in ports)
+    project = service.metadata.labels.get(COMPOSE_PROJECT, "")
     return CatalogueService(
         namespace=service.metadata.namespace,
         name=service.metadata.name,
@@ -207,6 +211,10 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
         publish_not_ready=service.spec.publish_not_ready,
         external_name=service.spec.external_name.lower().removesuffix("."),
         bound_node_ports=bound if any(bound) else (),
+        app=app_of(service.metadata),
+        compose_project=project and dns_label(project),
+        compose_service=service.metadata.labels.get(COMPOSE_SERVICE, ""),
+        in_app=service.spec.in_app,
     )
 
 

@@ -1,4 +1,4 @@
-"""Prepares network policies for the nodes, which evaluate them.
+"""Prepares network policies and the members of apps for the nodes, which evaluate them.
 
 Nodes get the policies as written, and each replica's labels with the entry of its node. The catalog therefore grows
 with policies plus replicas, not with their product, and a node knows its own replicas before they have an address.
@@ -20,8 +20,10 @@ from cloudless.core.ordinals import ORDINAL_LABELS
 from cloudless.core.service import CatalogueReplica
 from cloudless.core.spec import ContainerPort, LabelSelector, Metadata, WorkloadSpec, running_containers
 from cloudless.core.syntax.label_matching import replica_labels, selects
+from cloudless.core.syntax.labels import APP, COMPOSE_SERVICE
 from cloudless.resources.networkpolicy.matching import admits_anyone
 from cloudless.resources.networkpolicy.model import FEATURE, NetworkPolicy, NetworkPolicyRule
+from cloudless.resources.service.networks import app_of
 
 KIND: Final = "networkpolicy"  # of a `Change`
 
@@ -32,6 +34,9 @@ class ReferencedNames:
 
     labels: frozenset[str]
     ports: frozenset[str]
+
+
+_NOTHING: Final = ReferencedNames(frozenset(), frozenset())
 
 
 def policies_of(state: State) -> Iterable[NetworkPolicy]:
@@ -55,19 +60,40 @@ def referenced_names(state: State) -> ReferencedNames | None:
     )
 
 
-def members_of(state: State, node_id: str, referenced: ReferencedNames) -> tuple[CatalogueReplica, ...]:
-    """The replicas of a node, oldest first."""
+def members_of(state: State, node_id: str, referenced: ReferencedNames | None) -> tuple[CatalogueReplica, ...]:
+    """The replicas of a node, oldest first. Without policies, only those of Compose apps."""
     replicas = sorted(state.replicas_on(node_id), key=lambda replica: (replica.created_at_ms, replica.id))
-    return tuple(_member(state, replica, referenced) for replica in replicas)
+    newest = {replica.status.address: replica.id for replica in replicas}
+    return tuple(
+        _member(state, replica, referenced or _NOTHING, is_newest=newest[replica.status.address] == replica.id)
+        for replica in replicas
+        if referenced is not None or _app(state, replica)
+    )
 
 
-def _member(state: State, replica: Replica, referenced: ReferencedNames) -> CatalogueReplica:
+def runs_apps(state: State, node_id: str) -> bool:
+    return any(_app(state, replica) for replica in state.replicas_on(node_id))
+
+
+def _app(state: State, replica: Replica | None) -> str:
+    record = None if replica is None else state.workloads.get((replica.namespace, replica.workload))
+    return "" if record is None else app_of(record.metadata)
+
+
+def _member(state: State, replica: Replica, referenced: ReferencedNames, *, is_newest: bool) -> CatalogueReplica:
+    """`is_newest`: no later replica reports the same address."""
+    app, labels = _app(state, replica), labels_of(state, replica)
+    service = state.workloads[replica.namespace, replica.workload].metadata.labels[COMPOSE_SERVICE] if app else ""
+    if app:  # adoption must not change a template's `replicaLabels`
+        labels = {**labels, APP: app}
     return CatalogueReplica(
         id=replica.id,
         namespace=replica.namespace,
-        address=replica.status.address if has_address(state.nodes[replica.node_id], replica) else "",
-        labels={key: value for key, value in labels_of(state, replica).items() if key in referenced.labels},
+        address=replica.status.address if is_newest and has_address(state.nodes[replica.node_id], replica) else "",
+        labels={key: value for key, value in labels.items() if key in referenced.labels},
         ports=tuple(port for port in _named_ports(state.spec_of(replica)) if port.name in referenced.ports),
+        app=app,
+        compose_service=service,
     )
 
 
@@ -81,7 +107,9 @@ def _named_ports(spec: WorkloadSpec | None) -> Iterator[ContainerPort]:
 def members_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[str]:
     """The nodes whose members may differ between two states with the same policies, besides `nodes_touched`."""
     touched: set[str] = set()
-    for change in changes if has_policies(after) else ():
+    for change in changes:
+        if not has_policies(after) and not _is_of_app(before, after, change):
+            continue
         if change.kind == "replica":
             places = {_place(before, change.key), _place(after, change.key)}
             touched.update(node_id for node_id, _ in (places if len(places) == 2 else ()))
@@ -90,9 +118,19 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
     return frozenset(touched - {""})
 
 
+def _is_of_app(before: State, after: State, change: Change) -> bool:
+    key = (change.namespace, change.key if change.kind == "workload" else change.workload)
+    return any(app_of(state.workloads[key].metadata) for state in (before, after) if key in state.workloads)
+
+
 def _place(state: State, replica_id: str) -> tuple[str, int]:
     replica = state.replicas.get(replica_id)
     return ("", 0) if replica is None else (replica.node_id, replica.generation)
+
+
+def is_in_app(metadata: Metadata, spec: WorkloadSpec) -> bool:
+    """Whether a replica that runs `spec` needs a node that knows the names and networks of apps."""
+    return bool(app_of(metadata)) and _has_own_network(spec)
 
 
 def is_restricted(state: State, metadata: Metadata, spec: WorkloadSpec) -> bool:

@@ -1,4 +1,7 @@
-"""A host belongs to the namespace whose ingress named it first, until no ingress names it. Pure; apply calls it."""
+"""A host belongs to the namespace whose ingress named it first, until no ingress names it. Pure; apply calls it.
+
+Two namespaces share a host if each of their ingresses for it lists the other namespace.
+"""
 
 from __future__ import annotations
 
@@ -35,15 +38,20 @@ def check_claim(ingresses: Mapping[Key, Ingress], key: Key, spec: IngressSpec) -
     for other_key in sorted(rivals):  # the message is replicated, and a map's order is not
         other_spec = ingresses[other_key].spec
         if other_key[0] != key[0]:
-            _refuse_hosts(hosts, hosts_of(other_spec))
-            continue
+            theirs = hosts_of(other_spec)
+            agree = other_key[0] in spec.share_hosts_with and key[0] in other_spec.share_hosts_with
+            shared = {*hosts} & {*theirs} - {""} if agree else set()
+            # A shared host may still be under a wildcard of the other side, or be a wildcard over one of its names.
+            _refuse_hosts(tuple(host for host in hosts if host not in shared), theirs)
+            _refuse_hosts(hosts, tuple(host for host in theirs if host not in shared))
+        owner = other_key[1] if other_key[0] == key[0] else "/".join(other_key)
         for route in routes_of(other_spec):
             if route.key in routes:
                 what = "a default backend" if route.fallback else f"the path {route.path} ({route.path_type})"
                 raise AlreadyExists(
-                    f"ingress {other_key[1]} already has {what} for {route.host or 'all other hosts'}",
+                    f"ingress {owner} already has {what} for {route.host or 'all other hosts'}",
                     reason="RouteTaken",
-                    remedy=f"remove it from ingress {other_key[1]} first",
+                    remedy=f"remove it from ingress {owner} first",
                 )
 
 

@@ -10,6 +10,7 @@ from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.certificates import serving
+from cloudless.coordinator.network.certificates.state import find
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, services_touched
 from cloudless.coordinator.network.ingress.policies import decide_hosts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
@@ -81,7 +82,7 @@ class Statuses:
             replace(status, issuer=status.issuer or source.issuer)
             for host, source in tls_of(ingress.spec).items()
             if source.issuer != NONE
-            for status in (serving.status_of(self.state, key[0], host, now_ms=self._now_ms),)
+            for status in (serving.status_of(self.state, self._certifier(key[0], host), host, now_ms=self._now_ms),)
         )
         problems += _certificate_problems(ingress, certificates)
         ranked = sorted(dict.fromkeys(problems), key=lambda problem: problem.warning)
@@ -96,6 +97,12 @@ class Statuses:
                 for node_id, fault in faults.items()
             ),
         )
+
+    def _certifier(self, namespace: str, host: str) -> str:
+        """The namespace whose certificate serves a host of `namespace`: another one if the two share the host."""
+        record = find(self.state, host)
+        owner = record and self.state.table(Ingress).get((record.namespace, record.ingress))
+        return owner.metadata.namespace if owner and namespace in owner.spec.share_hosts_with else namespace
 
     def _backend_problem(self, namespace: str, route: Route) -> IngressProblem | None:
         name, key = route.service, (namespace, route.service)

@@ -22,13 +22,13 @@ class TlsHost:
 
 
 def tls_hosts(state: State) -> dict[str, TlsHost]:
-    """A host has one certificate. Where the ingresses of its namespace disagree, a stated source wins over the default,
+    """A host has one certificate. Where its ingresses disagree, a stated source wins over the default,
     then a secret over ACME over the fabric's CA, then the first name. Only a secret can serve the empty host."""
-    best: dict[str, tuple[tuple[bool, int, str], TlsHost]] = {}
+    best: dict[str, tuple[tuple[bool, int, str, str], TlsHost]] = {}
     for (namespace, name), ingress in state.table(Ingress).items():
         for host, source in tls_of(ingress.spec).items():
             if source.issuer != NONE:
-                rank = (not source.explicit, _RANKS.get(source.issuer, len(_RANKS)), name)
+                rank = (not source.explicit, _RANKS.get(source.issuer, len(_RANKS)), name, namespace)
                 if host not in best or rank < best[host][0]:
                     best[host] = rank, TlsHost(namespace, name, source.issuer, source.secret)
     return {host: best[host][1] for host in sorted(best)}

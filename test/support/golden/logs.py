@@ -72,6 +72,7 @@ from cloudless.resources import KINDS, Kind
 from cloudless.testing.fakes import fabric_model
 from cloudless.testing.fakes.fabric_model import service
 from cloudless.testing.fakes.job_fabric import job
+from cloudless.testing.golden import app_networks as golden_app_networks
 from cloudless.testing.golden import audit as golden_audit
 from cloudless.testing.golden import authority as golden_authority
 from cloudless.testing.golden import certificates as golden_certificates
@@ -192,6 +193,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "certificates": lambda: _encoded(golden_certificates.commands()),
     "image_digests": lambda: _encoded(golden_image_digests.commands()),
     "stops": lambda: _encoded(golden_stops.commands()),
+    "app_networks": lambda: _encoded(golden_app_networks.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),

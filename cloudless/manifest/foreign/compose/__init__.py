@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.core.syntax.labels import COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
-from cloudless.manifest.foreign.compose import fields, sharing
+from cloudless.manifest.foreign.compose import app_names, fields, sharing
 from cloudless.manifest.foreign.compose.binds import local_path
 from cloudless.manifest.foreign.compose.build import built
 from cloudless.manifest.foreign.compose.configs import granted
@@ -19,7 +19,15 @@ from cloudless.manifest.foreign.compose.dependencies import Need, check_needs, c
 from cloudless.manifest.foreign.compose.deploying import deployed
 from cloudless.manifest.foreign.compose.files.loading import load_project
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of
-from cloudless.manifest.foreign.compose.networks import Attachment, Member, connected, isolate, networks_of, resolver
+from cloudless.manifest.foreign.compose.networks import (
+    Attachment,
+    Member,
+    Networks,
+    connected,
+    isolate,
+    networks_of,
+    resolver,
+)
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
@@ -64,6 +72,7 @@ class _Service:
     mounts: dict[str, Mount]
     needs: dict[str, Need] = field(default_factory=dict)
     aliases: dict[str, At] = field(default_factory=dict)
+    everywhere: dict[str, At] = field(default_factory=dict)  # those of `aliases` that hold on each of its networks
     is_headless: bool = False
     labels: dict[str, tuple[str, At]] = field(default_factory=dict)
     routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses route to
@@ -86,17 +95,17 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     root.take("name")
     project.sections = {key: root.take(key) for key in ("volumes", "configs", "secrets")}
     defined = root.detached("services")
+    declared = list(defined.names())
     enabled = dict(_enabled(defined, project))
     used = {"default", *(name for each in enabled.values() for name in _networks(each))}
-    external: dict[str, str] = {}
-    networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, external)
+    networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, of_app=bool(project.app))
     root.close()
     services: dict[str, _Service] = {}
     short = short_names(list(enabled))
     for name, label in project.resource_names(list(enabled)).items():
         source, ports = enabled[name], ports_of(enabled[name])
         workload = document("Workload", label, source.at)
-        attachment = connected(source, workload, networks, ports, external)
+        attachment = connected(source, workload, networks, ports)
         mounts = {target: replace(mount, owner=name) for target, mount in mounts_of(source).items()}
         services[name] = _Service(name, label, short[name], source, workload, attachment, ports, mounts)
     if not _relate(project, services, defined):
@@ -115,8 +124,10 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     for name, numbers in _routes(project, services).items():
         services[name].routed = numbers
         members[project.workloads[name]].routed.update(numbers)
-    isolate(project, list(members.values()), external)
-    made = [each.workload.node for each in hosts.values()] + [_service(project, each) for each in services.values()]
+    isolate(project, list(members.values()), networks)
+    made = [each.workload.node for each in hosts.values()]
+    reserved = app_names.reserved([*declared, *(name for each in services.values() for name in each.aliases)])
+    made += [_service(project, each, networks, reserved) for each in services.values()]
     return made + [each.node for each in project.documents.values()]
 
 
@@ -231,13 +242,15 @@ def _workload(project: Project, service: _Service) -> None:
 def _names(service: _Service) -> None:
     """In Docker, a container's names resolve to its own address, to which programs can bind."""
     source = service.source
-    own = {service.name: source.at, **strings(source, "container_name"), **service.attachment.aliases}
+    service.everywhere = {service.name: source.at, **strings(source, "container_name")}
+    own = service.everywhere | service.attachment.aliases
     own = {name: at for name, at in own.items() if name and (name != service.name or _DNS_NAME.fullmatch(name))}
     if own and written(service.workload, "spec.securityContext.hostNetwork") is None:
         row = {"ip": "self", "hostnames": [native(name, at) for name, at in own.items()]}
         append(service.workload, "spec.hostAliases", row, source.at)
     if _DNS_NAME.fullmatch(hostname := source.peek("hostname")) and hostname != "localhost":
         own.setdefault(hostname, source.place("hostname"))
+        service.everywhere.setdefault(hostname, own[hostname])
     service.aliases = own | service.aliases
 
 
@@ -246,7 +259,7 @@ def _label(project: Project, service: _Service, target: Writer) -> None:
     set_entry(target, "metadata.labels", COMPOSE_SERVICE, label_value(service.name), service.source.at)
 
 
-def _service(project: Project, service: _Service) -> Mapping:
+def _service(project: Project, service: _Service, networks: Networks, reserved: list[str]) -> Mapping:
     at = service.source.at
     target = Writer(at)
     (target.node,) = service_of(service.source, service.label, service.ports, at, project.workloads[service.name])
@@ -255,7 +268,11 @@ def _service(project: Project, service: _Service) -> Mapping:
             append(target, "spec.ports", {"name": f"{ROUTED_PORT}{port}", "port": port}, place)
     _label(project, service, target)
     aliases = {name.lower(): place for name, place in service.aliases.items() if name.lower() != service.label}
-    put(target, "spec.aliases", [native(name, place) for name, place in aliases.items()], at)
+    if service.label == service.short:  # also in an app: the namespace may rely on the names of an adopted service
+        put(target, "spec.aliases", [native(name, place) for name, place in aliases.items()], at)
+    if project.app:
+        names = app_names.Names(service.name, {service.short: at, **service.aliases}, service.everywhere)
+        put(target, "spec.inApp", app_names.in_app(project, names, service.attachment, networks, reserved), at)
     if service.is_headless:
         target.switch("spec.allPorts", on=False, at=at)
         target.switch("spec.headless", on=True, at=at)

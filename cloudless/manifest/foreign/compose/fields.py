@@ -27,6 +27,9 @@ ENV_FILE: Final = _table("env_file", {}, "path", "format", "required")
 ULIMIT: Final = _table("ulimits", {}, "soft", "hard")
 EXTERNAL: Final = _table("external", {}, "name")
 OWN_VOLUME: Final = Table("volume x-cloudless", {"size": honoured("a fixed size, such as 10Gi"), "node": honoured()})
+OWN_NETWORK: Final = Table(
+    "network x-cloudless", {"namespaces": honoured("other namespaces whose apps may join, if they list this one")}
+)
 BUILD_SECRET: Final = _table(
     "build secrets",
     dict.fromkeys(("uid", "gid", "mode"), ignored("the Dockerfile's RUN --mount decides it")),
@@ -252,16 +255,17 @@ SERVICE: Final = _table(
 NETWORK: Final = _table(
     "network",
     {
-        "name": satisfied("all networks are part of the namespace's"),
+        "name": honoured("the apps of a namespace that use one name share the network"),
         "driver": honoured("bridge, overlay and host; a replica cannot have an address on the LAN"),
         "driver_opts": honoured("encrypted always holds, enable_icc=false is refused, and others give a warning"),
         "ipam": ignored("the fabric assigns the addresses, from its own subnets"),
-        "external": honoured("it stands for the other workloads of the namespace", of=EXTERNAL),
+        "external": honoured("it joins the apps that name it, and the projects of `apply`", of=EXTERNAL),
         "internal": honoured("a service with only internal networks cannot connect outside the fabric"),
         "enable_ipv4": ignored("every replica has an IPv4 address", unless=("true",)),
         "enable_ipv6": ignored("service names resolve to IPv4 addresses", unless=_OFF),
         "attachable": satisfied("any workload of the namespace can join"),
         "labels": satisfied("they are for Docker's tools"),
+        "x-cloudless": honoured(of=OWN_NETWORK),
     },
 )
 VOLUME: Final = _table(

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from itertools import combinations
 from typing import Final
 
-from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_upgrade import DOCKER_RESOLVER
 from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.files.merging import hosts_as_list
@@ -26,12 +26,27 @@ from cloudless.manifest.foreign.compose.values import (
     switch,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer
+from cloudless.resources.networkpolicy.model import NAMESPACE_LABEL
 
-Networks = Mapping[str, bool]  # by name: whether it is internal, and has no route outside
 _DEFAULT: Final = "default"
 _MEMBER: Final = "network.compose.cloudless.dev/"  # + a policy's name: the label of the replicas that it selects
 _ICC: Final = "com.docker.network.bridge.enable_icc"
+_AS_APP: Final = "deploy the projects with `cloudlessctl compose up`"
+_ACROSS: Final = f"for other namespaces, list them in x-cloudless.namespaces and {_AS_APP}"
 _COMPARED_MAX: Final = 200  # distinct sets of networks; with more, policies are made without comparing them all
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    """`stated` is its name outside the project, if the file gives it one."""
+
+    is_internal: bool = False  # it has no route outside
+    is_external: bool = False
+    stated: str = ""
+    namespaces: Mapping[str, At] = field(default_factory=dict)  # others whose apps may join
+
+
+Networks = Mapping[str, Network]
 
 
 @dataclass(slots=True)
@@ -41,22 +56,28 @@ class Attachment:
     at: At
     networks: dict[str, At] = field(default_factory=dict)
     aliases: dict[str, At] = field(default_factory=dict)
+    aliases_on: dict[str, dict[str, At]] = field(default_factory=dict)  # by network
     addresses: dict[str, At] = field(default_factory=dict)  # static ones, which are not assigned
     guest_of: str = ""
     is_cut_off: bool = False
 
 
-def networks_of(source: Reader, used: set[str] | None = None, external: dict[str, str] | None = None) -> Networks:
-    """Takes the definitions, or only the `used` ones. Adds the real name of each external one to `external`."""
+def networks_of(source: Reader, used: set[str] | None = None, *, of_app: bool = False) -> Networks:
+    """Takes the definitions, or only the `used` ones."""
     found = {}
     for name in source.names():
         if used is not None and name not in used:
             continue
         network = source.inner(name, fields.NETWORK)
-        found[name] = switch(network, "internal")
         outside, driver = external_name(network, name), network.word("driver")
-        if external is not None and (outside or driver == "host"):
-            external[name] = outside or "host"
+        outside, own = outside or ("host" if driver == "host" else ""), network.inner("x-cloudless")
+        if "namespaces" in own and not of_app:
+            own.warn("namespaces", "ignored: only apps share a network across namespaces", _AS_APP)
+        elif outside not in ("", "host") and not of_app:
+            network.warn("external", "it joins the other projects of this namespace, and no others", _ACROSS)
+        stated = network.word("name")
+        found[name] = Network(switch(network, "internal"), bool(outside), outside or stated, strings(own, "namespaces"))
+        own.close()
         if driver not in ("", "bridge", "overlay", "host", _DEFAULT):
             what = f"the driver {driver[:60]!r} is not supported: a replica has no address on the LAN"
             network.refuse("driver", what, "publish ports, or use network_mode: host")
@@ -70,15 +91,13 @@ def networks_of(source: Reader, used: set[str] | None = None, external: dict[str
     return found
 
 
-def connected(
-    source: Reader, target: Writer, networks: Networks, ports: Ports, external: Mapping[str, str] | None = None
-) -> Attachment:
+def connected(source: Reader, target: Writer, networks: Networks, ports: Ports) -> Attachment:
     """Takes a service's networks and shared namespaces. Clears `ports` that Docker would not publish."""
     attachment = _attachment(source, networks)
     at, mode = source.place("network_mode"), source.word("network_mode")
     if mode and attachment.networks:
         source.refuse("network_mode", "it cannot be combined with networks", "remove one of the two")
-    if any((external or {}).get(name) == "host" for name in attachment.networks):
+    if any(each.is_external and each.stated == "host" for each in definitions(attachment, networks).values()):
         mode = "host"
     unpublished = ""
     if mode == "host":
@@ -92,7 +111,7 @@ def connected(
         attachment.networks[_DEFAULT] = attachment.at
         if mode not in ("", "bridge", _DEFAULT):
             source.warn("network_mode", "ignored: the service is on the project's default network")
-    if attachment.networks and all(networks.get(name) for name in attachment.networks):
+    if attachment.networks and all(each.is_internal for each in definitions(attachment, networks).values()):
         unpublished = "as in Docker, a service with only internal networks publishes no ports"
     if unpublished and mode != "host":
         put(target, "spec.egress", {}, attachment.at)
@@ -106,6 +125,11 @@ def connected(
     return attachment
 
 
+def definitions(attachment: Attachment, networks: Networks) -> Networks:
+    """The networks of a service. `default` needs no definition."""
+    return {name: networks.get(name, Network()) for name in attachment.networks}
+
+
 def _attachment(source: Reader, networks: Networks) -> Attachment:
     found, listed = Attachment(source.place("networks")), keyed(source, "networks")
     for name in listed.names():
@@ -113,7 +137,8 @@ def _attachment(source: Reader, networks: Networks) -> Attachment:
         terms = listed.inner(name, fields.ATTACHMENT)
         if name not in networks and name != _DEFAULT:
             listed.refuse(name, f"{name[:60]!r} is not defined", "add it under the top-level key networks")
-        found.aliases |= strings(terms, "aliases")
+        found.aliases_on[name] = strings(terms, "aliases")
+        found.aliases |= found.aliases_on[name]
         for key in ("ipv4_address", "ipv6_address"):
             found.addresses |= strings(terms, key)
         terms.close()
@@ -157,7 +182,7 @@ class Member:
     routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses route to
 
 
-def isolate(project: Project, members: list[Member], external: Mapping[str, str]) -> None:
+def isolate(project: Project, members: list[Member], networks: Networks) -> None:
     """Declares a policy for each network, if some services share none.
 
     Policies select by their own labels, so a policy left over from an earlier version of the project selects nothing.
@@ -171,24 +196,28 @@ def isolate(project: Project, members: list[Member], external: Mapping[str, str]
         for key, value in ((COMPOSE_PROJECT, project.name), (COMPOSE_SERVICE, member.service)):
             if value:
                 set_entry(member.workload, "spec.replicaLabels", key, label_value(value), at)
-        for name, rules in _policies(project, member, external):
+        for name, rules in _policies(project, member, networks):
             set_entry(member.workload, "spec.replicaLabels", _MEMBER + name, "member", at)
             policy = project.declare("NetworkPolicy", name, at)
             put(policy, "spec", {"selector": {"matchLabels": {_MEMBER + name: "member"}}, **rules}, at)
 
 
-def _policies(project: Project, member: Member, external: Mapping[str, str]) -> Iterator[tuple[str, dict[str, object]]]:
+def _policies(project: Project, member: Member, networks: Networks) -> Iterator[tuple[str, dict[str, object]]]:
     def named(text: str, kind: str) -> str:
         return dns_label(project.scoped(text), unique_by=f"{kind} {project.name} {text}")
 
     if member.attachment.is_cut_off:
         yield named("none", "mode"), {"ingress": {"allow": []}, "egress": {"allow": []}}
-    for network in member.attachment.networks:
+    others = {"key": COMPOSE_PROJECT, "operator": "NotIn", "values": [label_value(project.name)]}
+    for network, definition in definitions(member.attachment, networks).items():
         name = named(network, "network")
         peers: list[object] = [{"replicas": {"matchLabels": {_MEMBER + name: "member"}}}]
-        if network in external:
-            others = {"key": COMPOSE_PROJECT, "operator": "NotIn", "values": [label_value(project.name)]}
+        if definition.is_external:
             peers.append({"replicas": {"matchExpressions": [others]}})
+        if project.app:  # of the other apps, the nodes admit only those that are on the network
+            apps = [others, *({"key": key, "operator": "Exists"} for key in (APP, COMPOSE_PROJECT))]
+            anywhere = {"matchExpressions": [{"key": NAMESPACE_LABEL, "operator": "Exists"}]}
+            peers.append({"replicas": {"matchExpressions": apps}, "namespaces": anywhere})
         yield name, {"ingress": {"allow": [{"peers": peers}]}}
     if member.ports.published:
         rule = {"peers": [{"cidr": "0.0.0.0/0"}, {"cidr": "::/0"}], "ports": _ranges(member.ports)}

@@ -15,13 +15,14 @@ from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value
 from cloudless.manifest.foreign.compose.traefik_routers import Labelled, Router, routers_of
-from cloudless.manifest.foreign.compose.values import put, set_entry
+from cloudless.manifest.foreign.compose.values import native, put, set_entry
 from cloudless.manifest.foreign.reading import Translation
 from cloudless.manifest.foreign.traefik_rules import Match, both
 from cloudless.resources.ingress.hosts import wildcard_of
 from cloudless.resources.ingress.model import EXACT, H2C, NONE, STRING_PREFIX
 
 ROUTES_MAX: Final = 500  # per project; routes are compared pairwise
+_SHARE_HOSTS: Final = "cloudless.dev/share-hosts-with"  # a service's label: namespaces, separated by commas
 
 
 @dataclass(slots=True)
@@ -52,7 +53,7 @@ def routed(project: Project, services: Mapping[str, Labelled], names: Mapping[st
     _compare_priorities(translation, routes)
     ports: dict[str, dict[int, At]] = {}
     for route in routes:
-        _declare(project, route, names[route.router.service])
+        _declare(project, route, names[route.router.service], services[route.router.service])
         ports.setdefault(route.router.service, {}).setdefault(route.router.port, route.router.at)
     return ports
 
@@ -134,7 +135,7 @@ def _compare_priorities(translation: Translation, routes: list[_Route]) -> None:
             translation.warn(tfallbacks.at, "", what)
 
 
-def _declare(project: Project, route: _Route, service: str) -> None:
+def _declare(project: Project, route: _Route, service: str, labelled: Labelled) -> None:
     match, router, at = route.match, route.router, route.router.at
     effects = router.effects
     name = dns_label(f"{match.host or project.name}{match.path}", unique_by=f"{project.name} {tuple(match)}")
@@ -156,6 +157,9 @@ def _declare(project: Project, route: _Route, service: str) -> None:
         put(target, "spec.tls", [{"issuer": NONE}], at)
     put(target, "spec.maxBodySize", effects.body_bytes, at)
     put(target, "spec.allowFrom", list(effects.networks), at)
+    sharers, place = labelled.labels.get(_SHARE_HOSTS, ("", at))
+    project.translation.count(place, sharers)
+    put(target, "spec.shareHostsWith", [native(each, place) for each in sharers.replace(",", " ").split()], place)
     if effects.users:
         project.translation.count(at, effects.users)
         secret = project.declare("Secret", name, at)

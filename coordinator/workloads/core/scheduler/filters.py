@@ -33,6 +33,7 @@ from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.core.syntax import quantity
 from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
+from cloudless.resources.service.networks import FEATURE as APP_NETWORKS_FEATURE
 from cloudless.workflow.engine import builtin
 
 _RUNTIMES_FOR: Final = {
@@ -72,7 +73,8 @@ def static_filters(spec: WorkloadSpec, namespace: str, *, features: Sequence[str
 
 def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
     """The features that other resources require of the workload's nodes."""
-    return (NETWORK_POLICY_FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
+    restricted = (NETWORK_POLICY_FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
+    return (*restricted, APP_NETWORKS_FEATURE) if policies.is_in_app(record.metadata, record.spec) else restricted
 
 
 def condition_filters(namespace: str | None) -> tuple[Filter, ...]:

@@ -1,0 +1,47 @@
+"""Decides which services of Compose apps share a network, for coordinators and agents alike.
+
+A replica is on the networks of the Service that has its workload's app and Compose service. The workload's template
+says nothing of them, so a change of networks, or the adoption of a project, restarts nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from cloudless.core.service import EVERYBODY, AppNetwork, CatalogueReplica, CatalogueService
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP, COMPOSE_SERVICE
+
+FEATURE: Final = "containerd.app-networks"  # of a node that keeps the names and connections of apps apart
+
+
+def app_of(metadata: Metadata) -> str:
+    """The Compose app of a workload or Service; empty if it has none."""
+    return metadata.labels.get(APP, "") if COMPOSE_SERVICE in metadata.labels else ""
+
+
+def are_joined(namespace: str, network: AppNetwork, other_namespace: str, other: AppNetwork) -> bool:
+    """Whether two services' networks are the same one. Across namespaces, each must list the other's."""
+    return network.name == other.name and (
+        namespace == other_namespace or (_admits(network, other_namespace) and _admits(other, namespace))
+    )
+
+
+def _admits(network: AppNetwork, namespace: str) -> bool:
+    return namespace in network.namespaces or EVERYBODY in network.namespaces
+
+
+class AppReplicas:
+    """The replicas of Compose apps in a catalog, and their networks."""
+
+    def __init__(self, services: Iterable[CatalogueService] = (), replicas: Iterable[CatalogueReplica] = ()) -> None:
+        self.by_id = {each.id: each for each in replicas if each.app}
+        self._networks = {
+            (each.namespace, each.app, each.compose_service): each.in_app.networks
+            for each in services
+            if each.in_app is not None
+        }
+
+    def networks_of(self, replica: CatalogueReplica) -> tuple[AppNetwork, ...]:
+        return self._networks.get((replica.namespace, replica.app, replica.compose_service), ())
