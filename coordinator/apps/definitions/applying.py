@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import app_pb2 as pb
@@ -15,8 +16,11 @@ from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.rpc.backend import refuse_violations
+from cloudless.coordinator.rpc.call import current as current_call
 from cloudless.coordinator.rpc.staging import Stage
+from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata
@@ -69,6 +73,8 @@ class Applying:
             raise
         await self._add_revision()
         await self._remove_configuration(left)
+        may_see = partial(current_call().caller.may, Role.VIEWER)
+        outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
         if self._stage.commands:
             outcome.changed = "created" if self._before is None else "updated"
         return outcome

@@ -28,10 +28,16 @@ from cloudless.core import allowance
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
+from cloudless.errors import AlreadyExists
+from cloudless.resources.ingress.hosts import hosts_of
 from cloudless.resources.ingress.model import Ingress, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress
 
 T = TypeVar("T")
+_SHARING: Final = (
+    "To share a host, the ingresses of both namespaces must list each other in shareHostsWith, or in a Compose file "
+    "in the label cloudless.dev/share-hosts-with"
+)
 
 
 class Ingresses(KindHandlers[Ingress, IngressSpec]):
@@ -57,15 +63,24 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         stored = {at: each.spec for at, each in self._backend.state.table(Ingress).items()}
         check_shares(stored | dict(self._writing), key, spec)
         if request.dry_run:
-            return await super().write(request, metadata, spec)
+            return await self._write(request, metadata, spec)
         self._writing.append((key, spec))
         try:
-            result, state = await super().write(request, metadata, spec)
+            result, state = await self._write(request, metadata, spec)
         finally:
             self._writing.remove((key, spec))
         if audits and result.changed != "unchanged":
             await self._admissions.report_audits(f"ingress/{key[0]}/{key[1]}", key[0], audits)
         return result, state
+
+    async def _write(self, request: PutRequest, metadata: Metadata, spec: IngressSpec) -> tuple[ApplyResult, State]:
+        try:
+            return await super().write(request, metadata, spec)
+        except AlreadyExists as error:
+            if error.reason != "HostTaken" or not all(hosts_of(spec)):
+                raise
+            # Not in `apply`, whose texts are part of the replicated state.
+            raise AlreadyExists(error.message, reason=error.reason, remedy=f"{error.remedy}. {_SHARING}") from None
 
     def renderer(self, state: State) -> Callable[[Ingress], Message]:
         statuses = self._statuses_of(state)

@@ -14,6 +14,7 @@ from cloudless.agent.network.isolation import AttachedReplica, Isolation, Remote
 from cloudless.api.v1 import session_pb2
 from cloudless.compose_settings import ComposeSettings
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
+from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.network.core.policies import members_touched
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions.service_catalog import Catalogue
@@ -206,6 +207,19 @@ def test_a_network_spans_namespaces_only_if_both_agree(world, of_shop, of_edge, 
     assert world.reaches("edge/edge-nginx", "shop/shop-web") is joined
     assert world.reaches("shop/shop-web", "edge/edge-nginx") is joined
     assert not world.reaches("edge/edge-nginx", "shop/shop-db")
+
+
+def test_an_external_network_without_another_member_is_reported(world):
+    def warnings(*visible):
+        return "".join(lone_networks(world.fabric.state, "shop", "shop", visible.__contains__))
+
+    world.up("shop", behind(), "shop")
+    assert "no other app is on the external network proxy" in warnings("shop", "edge")
+    world.up("edge", proxy(), "edge")
+    assert "{namespaces: [edge]}" in warnings("shop", "edge")
+    assert "edge" not in warnings("shop")
+    world.up("edge", proxy(), "shop")
+    assert not warnings("shop", "edge")
 
 
 def test_a_replica_stays_in_its_app_when_the_catalog_drops_it(world):

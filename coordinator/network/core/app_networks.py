@@ -1,0 +1,37 @@
+"""Explains why an app's external network joins it with no other app."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.core.service import Service
+from cloudless.resources.service.networks import app_of, are_joined
+
+_NAMED_MAX: Final = 5
+
+
+def lone_networks(state: State, namespace: str, app: str, may_see: Callable[[str], bool]) -> Iterator[str]:
+    """A warning for each such network. It names only the namespaces that the caller `may_see`."""
+    members = [
+        (key[0], app_of(service.metadata), network)
+        for key, service in state.table(Service).items()
+        if service.spec.in_app is not None and app_of(service.metadata)
+        for network in service.spec.in_app.networks
+    ]
+    own = {each.name: each for home, owner, each in members if (home, owner) == (namespace, app) and each.external}
+    for name, network in sorted(own.items()):
+        others = [
+            (home, each) for home, owner, each in members if each.name == name and (home, owner) != (namespace, app)
+        ]
+        if any(are_joined(namespace, network, *other) for other in others):
+            continue
+        what = f"no other app is on the external network {name}"
+        if homes := ", ".join(sorted(filter(may_see, {home for home, _ in others}))[:_NAMED_MAX]):
+            yield (
+                f"{what} here; it has members in namespace {homes}. To join them, give the network "
+                f"`x-cloudless: {{namespaces: [{homes}]}}` in this file, and list {namespace} in theirs"
+            )
+        else:
+            yield f"{what} yet; an app in namespace {namespace} joins it by naming it too"
