@@ -406,6 +406,7 @@ class Workload:
     runs: tuple[JobRun, ...] = ()
     next_run_at_ms: int = 0
     stopped_by: tuple[str, ...] = ()
+    image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
 
 @quick_frozen

@@ -7,7 +7,7 @@ only if it already runs a replica that uses them. These functions work on any co
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -44,14 +44,24 @@ class PullReport:
 
 
 async def resolve_images(
-    backend: Backend, namespace: str, specs: Iterable[WorkloadSpec], *, fresh: bool
+    backend: Backend,
+    namespace: str,
+    specs: Iterable[WorkloadSpec],
+    *,
+    fresh: bool,
+    only: Collection[str] | None = None,
+    timeout_s: float | None = None,
 ) -> tuple[dict[str, str], dict[str, str]]:
     """The digest of each tag of the specs, and the problem of each tag that could not be resolved, both by reference.
 
     Without `fresh`, a digest that a node has cached wins, and the registry is asked only for other tags. With `fresh`,
-    only the registry counts. An imported image has neither a digest nor a problem. Returns within about 20 s.
+    only the registry counts. An imported image has neither a digest nor a problem. `only` selects tags.
+    Returns within `timeout_s`, by default 15 s with `fresh` and 8 s without.
     """
     wanted = {tag: spec for spec in specs for tag in pinnable_tags(spec) if tag != builtin.IMAGE}
+    if only is not None:
+        wanted = {tag: spec for tag, spec in wanted.items() if tag in only}
+    timeout_s = timeout_s or (_FRESH_S if fresh else _CACHE_S + _REGISTRY_S)
     digests: dict[str, str] = {}
     problems = dict.fromkeys(wanted, "no node or registry answered in time")
     slots = asyncio.Semaphore(_AT_ONCE)
@@ -68,7 +78,7 @@ async def resolve_images(
             digests[tag] = digest
 
     try:
-        async with asyncio.timeout(_FRESH_S if fresh else _CACHE_S + _REGISTRY_S), asyncio.TaskGroup() as group:
+        async with asyncio.timeout(timeout_s), asyncio.TaskGroup() as group:
             for tag, spec in wanted.items():
                 group.create_task(resolve(tag, spec))
     except TimeoutError:

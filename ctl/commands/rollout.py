@@ -23,6 +23,7 @@ from cloudless.errors import FailedPrecondition, NotFound
 
 rollout = group("rollout", "Show, pause, promote, undo or restart rollouts.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
+_DIGEST_SHOWN: Final = len("sha256:") + 12
 _DONE: Final = {"Pause": "paused", "Resume": "resumed", "Promote": "promoted", "Undo": "rolled back"}
 
 
@@ -39,6 +40,8 @@ def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
 @command("restart")
 def restart(app: App, *, names: _Names, erase_data: options.EraseData = False) -> None:
     """Replace all replicas with a new rollout.
+
+    Image tags are resolved again according to the pull policy, so `:latest` gets the registry's current image.
 
     \b
     cloudlessctl rollout restart web
@@ -148,11 +151,16 @@ def _print_history(app: App, revisions: list[Any], workload: Any, no_headers: bo
             marks.append("now")
         if kept.generation == workload.rollout.stable_generation:
             marks.append("stable")
-        images = ", ".join(map(source, kept.spec.containers))
+        images = ", ".join(_with_digest(each, kept.image_digests) for each in kept.spec.containers)
         rows.append(
             [str(kept.generation), age(kept.created_at_ms, now_ms), images, kept.change_cause or "-", " ".join(marks)]
         )
     table.show(app, ["GENERATION", "AGE", "RUNS", "CAUSE", ""], rows, show_header=not no_headers)
+
+
+def _with_digest(container: Any, digests: Any) -> str:
+    digest = digests.get(container.image, "")
+    return f"{source(container)}@{digest[:_DIGEST_SHOWN]}" if digest else source(container)
 
 
 def _control(

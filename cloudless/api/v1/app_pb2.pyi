@@ -87,7 +87,14 @@ class AppStatus(_message.Message):
     def __init__(self, phase: _Optional[str] = ..., message: _Optional[str] = ..., workloads: _Optional[int] = ..., ready_workloads: _Optional[int] = ..., orphans: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ...) -> None: ...
 
 class App(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "history", "update", "git", "status")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "history", "update", "git", "status", "pulled_images")
+    class PulledImagesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -97,6 +104,7 @@ class App(_message.Message):
     UPDATE_FIELD_NUMBER: _ClassVar[int]
     GIT_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
+    PULLED_IMAGES_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: AppSpec
     revision: int
@@ -106,7 +114,8 @@ class App(_message.Message):
     update: _app_update_pb2.AppUpdateState
     git: _app_git_pb2.AppGitState
     status: AppStatus
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., history: _Optional[_Iterable[_Union[AppRevision, _Mapping]]] = ..., update: _Optional[_Union[_app_update_pb2.AppUpdateState, _Mapping]] = ..., git: _Optional[_Union[_app_git_pb2.AppGitState, _Mapping]] = ..., status: _Optional[_Union[AppStatus, _Mapping]] = ...) -> None: ...
+    pulled_images: _containers.ScalarMap[str, str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., history: _Optional[_Iterable[_Union[AppRevision, _Mapping]]] = ..., update: _Optional[_Union[_app_update_pb2.AppUpdateState, _Mapping]] = ..., git: _Optional[_Union[_app_git_pb2.AppGitState, _Mapping]] = ..., status: _Optional[_Union[AppStatus, _Mapping]] = ..., pulled_images: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class AppSource(_message.Message):
     __slots__ = ("type", "origin", "files", "variables", "arguments")
@@ -266,6 +275,32 @@ class GetAppContentResponse(_message.Message):
     content: AppContent
     def __init__(self, revision: _Optional[_Union[AppRevision, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ...) -> None: ...
 
+class PullAppImagesRequest(_message.Message):
+    __slots__ = ("namespace", "name", "workloads")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    workloads: _containers.RepeatedCompositeFieldContainer[_control_pb2.WorkloadManifest]
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., workloads: _Optional[_Iterable[_Union[_control_pb2.WorkloadManifest, _Mapping]]] = ...) -> None: ...
+
+class PullAppImagesResponse(_message.Message):
+    __slots__ = ("reference", "digest", "node_id", "message", "done", "failed")
+    REFERENCE_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    reference: str
+    digest: str
+    node_id: str
+    message: str
+    done: bool
+    failed: bool
+    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., node_id: _Optional[str] = ..., message: _Optional[str] = ..., done: bool = ..., failed: bool = ...) -> None: ...
+
 class PutAppRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
     METADATA_FIELD_NUMBER: _ClassVar[int]
@@ -379,6 +414,23 @@ class AddAppRevision(_message.Message):
     name: str
     revision: AppRevision
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., revision: _Optional[_Union[AppRevision, _Mapping]] = ...) -> None: ...
+
+class RecordPulledImages(_message.Message):
+    __slots__ = ("namespace", "name", "digests")
+    class DigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    digests: _containers.ScalarMap[str, str]
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class DeleteApp(_message.Message):
     __slots__ = ("namespace", "name")

@@ -49,6 +49,11 @@ class AppServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_app__pb2.GetAppContentRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_app__pb2.GetAppContentResponse.FromString,
                 _registered_method=True)
+        self.PullAppImages = channel.unary_stream(
+                '/cloudless.api.v1.AppService/PullAppImages',
+                request_serializer=cloudless_dot_api_dot_v1_dot_app__pb2.PullAppImagesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_app__pb2.PullAppImagesResponse.FromString,
+                _registered_method=True)
         self.PutApp = channel.unary_unary(
                 '/cloudless.api.v1.AppService/PutApp',
                 request_serializer=cloudless_dot_api_dot_v1_dot_app__pb2.PutAppRequest.SerializeToString,
@@ -95,6 +100,14 @@ class AppServiceServicer(object):
 
     def GetAppContent(self, request, context):
         """Returns the source and the resources of a revision, with their secrets.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PullAppImages(self, request, context):
+        """Pulls the newest image of each tag onto the nodes that need it, and streams the progress. The app's next apply
+        switches to those images. An image that cannot be pulled is reported in the stream.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -150,6 +163,11 @@ def add_AppServiceServicer_to_server(servicer, server):
                     servicer.GetAppContent,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_app__pb2.GetAppContentRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_app__pb2.GetAppContentResponse.SerializeToString,
+            ),
+            'PullAppImages': grpc.unary_stream_rpc_method_handler(
+                    servicer.PullAppImages,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_app__pb2.PullAppImagesRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_app__pb2.PullAppImagesResponse.SerializeToString,
             ),
             'PutApp': grpc.unary_unary_rpc_method_handler(
                     servicer.PutApp,
@@ -258,6 +276,33 @@ class AppService(object):
             '/cloudless.api.v1.AppService/GetAppContent',
             cloudless_dot_api_dot_v1_dot_app__pb2.GetAppContentRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_app__pb2.GetAppContentResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PullAppImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/cloudless.api.v1.AppService/PullAppImages',
+            cloudless_dot_api_dot_v1_dot_app__pb2.PullAppImagesRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_app__pb2.PullAppImagesResponse.FromString,
             options,
             channel_credentials,
             insecure,

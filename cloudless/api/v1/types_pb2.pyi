@@ -650,7 +650,14 @@ class JobRun(_message.Message):
     def __init__(self, number: _Optional[int] = ..., generation: _Optional[int] = ..., scheduled_at_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., phase: _Optional[_Union[RunPhase, str]] = ..., succeeded: _Optional[int] = ..., failed: _Optional[int] = ..., reason: _Optional[str] = ..., manual: bool = ...) -> None: ...
 
 class Workload(_message.Message):
-    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "status", "rollout", "runs", "next_run_at_ms", "stopped_by")
+    __slots__ = ("metadata", "spec", "generation", "revision", "created_at_ms", "updated_at_ms", "deleting", "status", "rollout", "runs", "next_run_at_ms", "stopped_by", "image_digests")
+    class ImageDigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -663,6 +670,7 @@ class Workload(_message.Message):
     RUNS_FIELD_NUMBER: _ClassVar[int]
     NEXT_RUN_AT_MS_FIELD_NUMBER: _ClassVar[int]
     STOPPED_BY_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _spec_pb2.WorkloadSpec
     generation: int
@@ -675,7 +683,8 @@ class Workload(_message.Message):
     runs: _containers.RepeatedCompositeFieldContainer[JobRun]
     next_run_at_ms: int
     stopped_by: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ...) -> None: ...
+    image_digests: _containers.ScalarMap[str, str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class WorkloadStatus(_message.Message):
     __slots__ = ("phase", "desired", "ready", "running", "pending", "updated", "message", "completed", "failed", "exit_code", "reason")

@@ -75,6 +75,7 @@ class App:
     update: AppUpdateState | None = None
     git: AppGitState | None = None
     status: AppStatus | None = None  # computed when read
+    pulled_images: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the next apply switches to these
 
     @property
     def current(self) -> AppRevision:

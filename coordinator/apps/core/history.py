@@ -41,7 +41,10 @@ def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
     if revision.number != app.current.number + 1:
         raise Conflict(f"app {app.metadata.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")
     added = replace(revision, created_at_ms=t.now_ms, actor=revision.actor or t.actor)
-    app = replace(app, history=(*app.history, added)[-REVISIONS_MAX:], updated_at_ms=t.now_ms)
+    before = app.current.images
+    # A pulled image waits only while the revisions keep the digest that it is newer than.
+    pulled = {tag: each for tag, each in app.pulled_images.items() if added.images.get(tag) in (None, before.get(tag))}
+    app = replace(app, history=(*app.history, added)[-REVISIONS_MAX:], pulled_images=pulled, updated_at_ms=t.now_ms)
     t.put(TABLE, app)
     emit(t, app, "applied", f"revision {added.number}" + (f": {added.cause}" if added.cause else ""))
     return app

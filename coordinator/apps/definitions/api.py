@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
 from functools import cache, partial
 from typing import Any, Final
 
@@ -18,6 +19,7 @@ from cloudless.coordinator.apps.core.status import app_status, apps_touched
 from cloudless.coordinator.apps.definitions import contents
 from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
 from cloudless.coordinator.apps.definitions.deleting import delete_app
+from cloudless.coordinator.apps.definitions.images import pull_app_images
 from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
@@ -76,6 +78,13 @@ class Apps(KindHandlers[App, AppSpec]):
 
         return pb.RollbackAppResponse(**await self._change(key, roll_back, dry_run=request.dry_run))
 
+    async def PullAppImages(
+        self, request: pb.PullAppImagesRequest, context: Any
+    ) -> AsyncIterator[pb.PullAppImagesResponse]:
+        async with aclosing(pull_app_images(self._backend, request)) as reports:
+            async for each in reports:
+                yield each
+
     async def GetAppContent(self, request: pb.GetAppContentRequest, context: Any) -> pb.GetAppContentResponse:
         state = self._backend.state
         app = self.find(state, request)
@@ -103,6 +112,7 @@ SERVICERS: Final = (
     Apps.servicer(
         Method("ApplyApp", operate(in_metadata), WRITE, "POST /v1/apps/{name}:apply"),
         Method("RollbackApp", operate(in_namespace), WRITE, "POST /v1/apps/{name}:rollback"),
+        Method("PullAppImages", operate(in_namespace), WRITE, "POST /v1/apps/{name}/images:pull"),
         Method("GetAppContent", operate(in_namespace), READ, "GET /v1/apps/{name}/content", audit=Audit.SECRET),
     ),
 )

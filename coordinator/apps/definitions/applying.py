@@ -12,8 +12,10 @@ from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app
+from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import contents, resources
+from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.network.core.app_networks import lone_networks
@@ -177,6 +179,8 @@ class Applying:
                 changes[name] = await resources.put(stage, name, self._labelled(name))
             elif name not in changes:
                 puts = await resources.workload_commands(stage, workloads)
+                puts, warnings = await with_digests(stage, self._app, puts, self._request, self._earlier)
+                self._outcome.warnings += warnings
                 changes |= await resources.put_workloads(stage, puts, erase_data=self._request.erase_data)
         for name in self._wanted.keys() - written - self._existing.keys() if not self._request.dry_run else ():
             if name[0] in leftovers.CONFIGURATION:
@@ -197,11 +201,13 @@ class Applying:
             name: known.get(name, each) if each.HasField("stored") else each for name, each in self._wanted.items()
         }
         content = pb.AppContent(source=request.content.source, resources=whole.values())
+        deployed = members.workloads_of(self._stage.state, self._metadata)
         revision = replace(
             current,
             source_type=content.source.type,
             origin=content.source.origin[:_TEXT_MAX],
             members=tuple(AppMember(*name, stored=each.HasField("stored")) for name, each in whole.items()),
+            images=agreed(each for each in deployed if ("Workload", each.metadata.name) in whole),
             commit=self._commit(),
         )
         if revision == current and content == before:

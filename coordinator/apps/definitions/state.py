@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+from collections.abc import Mapping
 from typing import Final
 
 from cloudless.coordinator.apps.core import history
@@ -14,7 +16,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.resources.app.model import App, AppRevision, AppSpec
+from cloudless.resources.app.model import MEMBERS_MAX, App, AppRevision, AppSpec
 
 
 @quick_frozen
@@ -32,6 +34,15 @@ class AddAppRevision(Command):
 
 
 @quick_frozen
+class RecordPulledImages(Command):
+    """Makes the app's next apply switch to these digests."""
+
+    namespace: str = ""
+    name: str = ""
+    digests: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+
+@quick_frozen
 class DeleteApp(Command):
     namespace: str = ""
     name: str = ""
@@ -46,9 +57,20 @@ def add_app_revision(t: Transition, command: AddAppRevision) -> ApplyResult:
     return t.accepted("updated")
 
 
+def record_pulled_images(t: Transition, command: RecordPulledImages) -> ApplyResult:
+    app = history.find_app(t.state, command.namespace, command.name)
+    every = {**app.pulled_images, **command.digests} if len(app.pulled_images) < MEMBERS_MAX else command.digests
+    pulled = {tag: digest for tag, digest in sorted(every.items()) if app.current.images.get(tag) != digest}
+    if pulled == app.pulled_images:
+        return t.accepted("unchanged", revision=app.revision)
+    t.put(TABLE, replace(app, pulled_images=pulled))
+    return t.accepted("updated")
+
+
 _KIND: Final = PlainKind(TABLE, "app", "apps", prepare=_with_history)
 COMMANDS: Final = (
     CommandType(PutApp, _KIND.put, since=17),
     CommandType(AddAppRevision, add_app_revision, since=17),
+    CommandType(RecordPulledImages, record_pulled_images, since=17),
     CommandType(DeleteApp, _KIND.delete, since=17),
 )

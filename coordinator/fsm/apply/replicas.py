@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.apps.core import images as app_images
 from cloudless.coordinator.core import lifecycle, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportedReplica, ReportReplicas
@@ -56,7 +57,8 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
         )
     )
     _emit(t, replica, report.status)
-    image_digests.learn(t, replica, report.status)
+    if image_digests.learn(t, replica, report.status):
+        app_images.share(t, t.state.workloads[replica.namespace, replica.workload])
     return ""
 
 

@@ -62,8 +62,8 @@ def set_digests(t: Transition, namespace: str, name: str, digests: Mapping[str, 
     return True
 
 
-def learn(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
-    """Records the digests that a replica reports, if they are its generation's first. `replica` has the earlier status.
+def learn(t: Transition, replica: Replica, status: ReplicaStatus) -> bool:
+    """Records the digests that a replica reports, and returns whether one was new. `replica` has the earlier status.
 
     Nodes that start at the same time may resolve a tag differently. The replica that reports later is then replaced.
     One that was already running, as after an upgrade, continues until its next start.
@@ -71,7 +71,7 @@ def learn(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
     reported = [each for each in status.containers if is_digest(each.tag_digest)]
     spec = t.state.spec_of(replica) if reported else None
     if spec is None or replica.stopping or spec.type is WorkloadType.CRON or spec.step is not None:
-        return
+        return False
     record = t.state.workloads[replica.namespace, replica.workload]
     digests, tags = dict(digests_of(record, replica.generation)), pinnable_tags(spec)
     images = {each.name: each.image for each in all_containers(spec) if each.image in tags}
@@ -84,6 +84,7 @@ def learn(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
     stored = t.state.replicas[replica.id]
     if deviates and spec.type not in runs.RUN_TYPES and not stored.finished:  # a job's work is not interrupted
         t.put_replica(replace(stored, stopping=True, stop_reason="Replaced"))
+    return digests != digests_of(record, replica.generation)
 
 
 def _record(t: Transition, record: WorkloadRecord, generation: int, digests: Mapping[str, str]) -> None:

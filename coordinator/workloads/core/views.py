@@ -42,6 +42,7 @@ def workload_view(state: State, record: WorkloadRecord) -> Workload:
         runs=run_views.runs_view(state, record) if record.runs else (),
         next_run_at_ms=run_views.next_run_at_ms(record) if record.spec.schedule else 0,
         stopped_by=record.stopped_by,
+        image_digests=record.history[-1].image_digests if record.history else {},
     )
 
 

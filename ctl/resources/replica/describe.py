@@ -75,6 +75,8 @@ def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Itera
             yield from sources(container)
         if status.image_digest:
             yield pair("digest", status.image_digest, 2)
+        if status.tag_digest not in ("", status.image_digest):
+            yield pair("index", status.tag_digest, 2)
         state = status.state + (f" ({status.reason})" if status.reason and status.reason != status.state else "")
         if status.state == "exited":
             state += f", exit code {status.exit_code}"

@@ -87,6 +87,10 @@ def spec_and_status(item: Any, now_ms: int) -> Iterator[str]:
     if spec.init_containers:
         yield from block("Init containers", _templates(spec.init_containers))
     yield from block("Containers", _templates(spec.containers))
+    if item.image_digests:
+        yield from block(
+            "Pinned images", rows(["TAG", "DIGEST"], [list(each) for each in sorted(item.image_digests.items())])
+        )
     yield from configuration.volumes(spec)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.apps.definitions.state import PutApp, RecordPulledImages
 from cloudless.coordinator.core.commands import (
     Command,
     CreateToken,
@@ -29,3 +30,5 @@ def commands() -> Iterator[tuple[str, Command]]:
     yield "node/pi", EnrollNode("join", "pi", "key")
     status = ReplicaStatus(ReplicaPhase.READY, containers=(ContainerStatus("main", tag_digest=new),))
     yield "node/pi", ReportReplicas("pi", (ReportedReplica("web-1", status),))  # ignored: there is no such replica
+    yield "user/alice", PutApp(Metadata("shop", "default"))
+    yield "user/alice", RecordPulledImages("default", "shop", {"web": new})

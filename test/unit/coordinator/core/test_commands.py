@@ -22,6 +22,7 @@ def test_tags_are_permanent():
     numbers = {f.name: f.number for f in log_pb2.RaftEntry.DESCRIPTOR.oneofs_by_name["command"].fields}
     assert numbers == {
         "change_objects": 120, "empty_object_trash": 121, "purge_bucket_rows": 122, "set_expiry_time": 123,
+        "record_pulled_images": 270,
         "no_op": 10, "create_token": 11, "revoke_token": 12, "enroll_node": 13, "renew_certificate": 14,
         "update_node": 15, "remove_node": 16, "report_node": 17, "put_workload": 18, "scale_workload": 19,
         "delete_workload": 20, "apply_plan": 21, "report_replicas": 22, "put_user": 23, "revoke_user": 24,
