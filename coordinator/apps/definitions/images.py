@@ -22,8 +22,8 @@ from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core.image_digests import used_by
 from cloudless.coordinator.workloads.image_resolution import PullReport, pull_images, resolve_images
 from cloudless.core.replacing import replace
-from cloudless.core.rules.image import pinnable_tags
-from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.rules.image import pinnable_tags, pull_policy
+from cloudless.core.spec import ImagePullPolicy, Metadata, WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.resources.app.model import App, AppRevision
@@ -44,7 +44,7 @@ async def with_digests(
         app = replace(app, pulled_images=earlier.images)
     shared = images.agreed(workloads_of(state, app.metadata))
     digests: dict[str, dict[str, str]] = {}  # by workload
-    fresh, new = set[str](), set[str]()
+    fresh, new, guarded = set[str](), set[str](), set[str]()
     for put in puts:
         stored = state.workloads.get((namespace, put.metadata.name))
         known = digests[put.metadata.name] = images.kept(app, put.spec, stored, shared)
@@ -53,6 +53,8 @@ async def with_digests(
             fresh |= tags if request.pull == "always" else tags & images.always_pulled(put.spec)
         if not request.dry_run:  # what a deployed workload runs is known only to its nodes, which report it
             new |= tags - known.keys() - set(pinnable_tags(stored.spec) if stored else ())
+        # With Always, a cache must not answer in place of the registry, which checks the workload's credentials.
+        guarded |= {each.image for each in all_containers(put.spec) if pull_policy(each) is ImagePullPolicy.ALWAYS}
     newest: Mapping[str, str] = {}
     problems: Mapping[str, str] = {}
     cached: Mapping[str, str] = {}
@@ -61,7 +63,7 @@ async def with_digests(
         timeout_s = None if request.pull == "always" else _POLICY_S
         (newest, problems), (cached, _) = await asyncio.gather(
             resolve_images(backend, namespace, specs, fresh=True, only=fresh, timeout_s=timeout_s),
-            resolve_images(backend, namespace, specs, fresh=False, only=new - fresh),
+            resolve_images(backend, namespace, specs, fresh=False, only=new - fresh - guarded),
         )
     stale = sorted(tag for tag in problems if any(tag in each for each in digests.values()))
     if stale and request.pull == "always":

@@ -232,7 +232,7 @@ SERVICE: Final = _table(
         "pre_start": honoured("as init containers, which run for each new replica", of=PRE_START),
         "pre_stop": honoured(of=HOOK),
         "provider": refused("it needs a Docker plugin on the local machine", "run the dependency as a service"),
-        "pull_policy": honoured("daily, weekly and every_* check the registry at each start"),
+        "pull_policy": honoured("daily, weekly and every_* check the registry at each `compose up`"),
         "pull_refresh_after": ignored("pull_policy alone decides when the registry is checked"),
         "restart": honoured("the service runs once when left out"),
         "runtime": honoured("runc, crun, runsc and kata; nvidia asks for all GPUs through CDI"),
