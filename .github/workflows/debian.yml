@@ -40,6 +40,7 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade test builds the last release from the history
           persist-credentials: false
+      - uses: azure/setup-helm@v4 # Debian has no Helm
       - name: make ${{ inputs.target }}
         shell: bash
         env:

@@ -110,6 +110,8 @@ def run(
             app.note(f"node/{each.metadata.name} stays; to remove it: cloudlessctl node remove {each.metadata.name}")
     else:
         chosen = selected(app, what, selector, confirmed=yes) if many else _named(app, what)
+    if volumes and (apps := [name for resource, _, name in chosen if resource.kind.name == "App"]):
+        raise usage("--volumes does not apply to apps here", f"use `cloudlessctl app delete {apps[0]} --volumes`")
     planned = deletion.plan(app, chosen, from_files=bool(files), by_selector=many, with_volumes=volumes, confirmed=yes)
     # A selected resource that is gone by now was deleted concurrently.
     remove = partial(_delete, app, force=force, ignore_not_found=ignore_not_found or many, notes=planned.destroyed)

@@ -35,6 +35,7 @@ EXPECTED = {
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
         GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems
+        GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
@@ -49,6 +50,7 @@ EXPECTED = {
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         GenerateAccessToken ListAccessTokens RevokeAccessToken
+        PutApp DeleteApp ApplyApp RollbackApp GetAppContent
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey GetStepLogs
         Infer StopWorkloads StartWorkloads
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables

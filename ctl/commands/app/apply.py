@@ -1,0 +1,137 @@
+"""`app apply` and `app delete`: apps from manifests or a Helm chart."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import app_pb2
+from cloudless.compose_settings import ComposeSettings
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.app import charts
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources import manifests
+from cloudless.ctl.resources.app import changes
+from cloudless.ctl.resources.schema_check import check_coordinators
+from cloudless.request_size import check_request_size
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Source
+
+_NOTHING = "; nothing was applied"
+_Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("app"))]
+_DryRun = Annotated[bool, typer.Option("--dry-run", help="Only report what would change.")]
+
+
+@command("apply")
+def apply(
+    app: App,
+    *,
+    name: _Name,
+    files: options.Manifests = (),
+    recursive: options.Recursive = False,
+    chart: Annotated[
+        str, typer.Option("--chart", metavar="CHART", help="A Helm chart: a directory, REPOSITORY/NAME or a URL.")
+    ] = "",
+    values: Annotated[tuple[str, ...], options.path("--values", help="Values of the chart; repeatable.")] = (),
+    sets: Annotated[
+        tuple[str, ...], typer.Option("--set", metavar="KEY=VALUE", help="A value of the chart; repeatable.")
+    ] = (),
+    version: Annotated[str, typer.Option("--version", metavar="VERSION", help="The chart's version.")] = "",
+    repository: Annotated[str, typer.Option("--repo", metavar="URL", help="The chart's repository.")] = "",
+    dry_run: _DryRun = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until the workloads are available.")] = False,
+    timeout: options.Timeout = "5m",
+    take_over: Annotated[
+        bool, typer.Option("--take-over", help="Adopt resources of the same name, such as those of `apply -f`.")
+    ] = False,
+    erase_data: options.EraseData = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Create or update an app from manifests or a Helm chart.
+
+    The change is applied whole or not at all. What is no longer in the source is deleted, except volumes and buckets.
+    A chart is rendered by your own `helm`, and the passwords that it generates keep their first values. Give all
+    values each time. For a Compose project, use `cloudlessctl compose up`.
+
+    \b
+    cloudlessctl app apply shop -f deploy/ --wait
+    cloudlessctl app apply db --chart ./postgresql --values prod.yaml
+    """
+    from cloudless.client._apps import app_request
+    from cloudless.manifest import Source
+
+    timeout_ms = duration_ms(timeout, "--timeout")
+    if bool(files) == bool(chart):
+        raise usage("give either -f or --chart", "the values files of a chart go with --values")
+    if files and (values or sets or version or repository):
+        raise usage("--values, --set, --version and --repo need --chart")
+    if chart:
+        given = {"--set": sets, "--version": [version], "--repo": [repository]}
+        flags = [f"{flag}={value}" for flag, each in given.items() for value in each if value]
+        source, stored = charts.render(app, name, charts.Chart(chart, values, flags))
+        sources = [Source(charts.RENDERED, source.files[charts.RENDERED])]
+    else:
+        sources, stored = list(manifests.sources_of(app, files, recursive=recursive)), []
+        source = _source(files, sources)
+    read = manifests.read_sources(app, sources, manifests.workstation(app, ComposeSettings()), consequence=_NOTHING)
+    if read.projects:
+        raise usage("this is a Compose project", "run `cloudlessctl compose up -d` in its directory")
+    check_coordinators(app, read.documents, consequence=_NOTHING)
+    request, uploads = app_request(name, app.namespace, read.documents, source, stored=stored)
+    request.MergeFrom(app_pb2.ApplyAppRequest(cause="app apply", take_over=take_over, erase_data=erase_data))
+    check_request_size(request)
+    answer = _send(app, request, uploads, dry_run=dry_run)
+    changes.report(app, answer, format, dry_run=dry_run)
+    if wait and not dry_run:
+        changes.await_workloads(app, answer.app, timeout_ms=timeout_ms)
+
+
+def _source(files: Sequence[str], sources: Sequence[Source]) -> app_pb2.AppSource:
+    def text(path: str) -> str:  # a path need not be UTF-8
+        return path.encode(errors="replace").decode()
+
+    return app_pb2.AppSource(
+        type="manifests",
+        origin="stdin" if files[0] == "-" else text(str(Path(files[0]).resolve())),
+        files={text(each.name): each.data if isinstance(each.data, bytes) else each.data.encode() for each in sources},
+    )
+
+
+def _send(app: App, request: Any, uploads: Sequence[Any], *, dry_run: bool) -> Any:
+    if uploads and not dry_run:
+        _send(app, request, (), dry_run=True)
+        for upload in uploads:
+            app.client.call("ConfigMap", "PutConfigMap", upload, write=True)
+    request.dry_run = dry_run
+    return app.client.call("App", "ApplyApp", request, write=True)
+
+
+@command("delete")
+def delete(
+    app: App,
+    *,
+    name: _Name,
+    volumes: Annotated[bool, typer.Option("--volumes", help="Also destroy the app's volumes and their data.")] = False,
+    dry_run: _DryRun = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Delete an app, with its resources and revisions.
+
+    Its volumes are kept unless --volumes is given. Buckets, snapshots, and volumes that other workloads use are always
+    kept.
+
+    \b
+    cloudlessctl app delete shop
+    cloudlessctl app delete shop --volumes --dry-run
+    """
+    request = app_pb2.DeleteAppRequest(namespace=app.namespace, name=name, volumes=volumes, dry_run=dry_run)
+    answer = app.client.call("App", "DeleteApp", request, write=True)
+    said = [*(f"{each.kind.lower()}/{each.name} {each.changed}" for each in answer.changes), f"app/{name} deleted"]
+    formats.print_result(app, format, formats.plain(answer), *(each + " (dry run)" * dry_run for each in said))

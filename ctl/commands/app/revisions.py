@@ -1,0 +1,116 @@
+"""`app history`, `app diff` and `app rollback`."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import app_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.resources.app import changes, contents
+from cloudless.ctl.resources.app.resource import HISTORY_HEADINGS, STUB, current, history_rows
+from cloudless.errors import NotFound
+
+Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("app"))]
+
+
+@command("history")
+def history(
+    app: App, *, name: Name, format: options.DataOutput = "table", no_headers: options.NoHeaders = False
+) -> None:
+    """List the revisions of an app. The last one is current.
+
+    \b
+    cloudlessctl app history shop
+    """
+    item = STUB.get(app, app.namespace, name)
+    if format == "table":
+        table.show(app, HISTORY_HEADINGS, history_rows(item, app.clock.now_ms()), show_header=not no_headers)
+    else:
+        formats.print_data(app, format, {"items": [formats.plain(each) for each in item.history]})
+
+
+@command("diff")
+def diff(
+    app: App,
+    *,
+    name: Name,
+    old: Annotated[int, typer.Argument(metavar="[FROM]", min=0, help="Default: the previous revision.")] = 0,
+    new: Annotated[int, typer.Argument(metavar="[TO]", min=0, help="Default: the current revision.")] = 0,
+) -> int:
+    """Show how two revisions of an app differ.
+
+    Compares their resources and image digests; the values of secrets are not shown. Exits with status 0 if nothing
+    differs, and 1 if something does. To compare a file with the fabric, use `cloudlessctl diff -f`.
+
+    \b
+    cloudlessctl app diff shop
+    cloudlessctl app diff shop 3 5
+    """
+    new = new or current(STUB.get(app, app.namespace, name)).number
+    if not old and new < 2:
+        raise NotFound(f"app {name} has no earlier revision", reason="RevisionNotKept")
+    numbers = old or new - 1, new
+    before, after = (_compared(app, contents.fetch(app, name, number)) for number in numbers)
+    lines = [
+        line for key in sorted({*before, *after}) for line in _lines(key, before.get(key), after.get(key), numbers)
+    ]
+    app.print_lines(map(table.safe, lines))
+    return int(bool(lines))
+
+
+def _compared(app: App, found: Any) -> dict[str, Any]:
+    return contents.manifests(app, found.content) | {"images": dict(sorted(found.revision.images.items()))}
+
+
+def _lines(key: str, before: Any, after: Any, numbers: tuple[int, int]) -> Iterator[str]:
+    if key.startswith("secret/"):
+        earlier = before["data"] if before else {}
+        before = before and before | {"data": dict.fromkeys(earlier, "(hidden)")}
+        marks = (
+            {k: "(hidden)" if earlier.get(k, v) == v else "(changed)" for k, v in after["data"].items()}
+            if after
+            else {}
+        )
+        after = after and after | {"data": marks}
+    old, new = (formats.to_yaml(each).splitlines() if each else [] for each in (before, after))
+    first, second = (f"{key} in revision {number}" for number in numbers)
+    return difflib.unified_diff(old, new, first, second, lineterm="")
+
+
+@command("rollback")
+def rollback(
+    app: App,
+    *,
+    name: Name,
+    revision: Annotated[int, typer.Argument(metavar="[REVISION]", min=0, help="Default: the previous one.")] = 0,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only report what would change.")] = False,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the workloads are available.")] = True,
+    timeout: options.Timeout = "5m",
+    erase_data: options.EraseData = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Return to the resources and images of an earlier revision.
+
+    The rollback is a new revision. Volumes keep their present data, which an older version may not be able to read;
+    `cloudlessctl volume restore` takes data back.
+
+    \b
+    cloudlessctl app rollback shop
+    cloudlessctl app rollback shop 3 --dry-run
+    """
+    timeout_ms = duration_ms(timeout, "--timeout")
+    request = app_pb2.RollbackAppRequest(
+        namespace=app.namespace, name=name, number=revision, dry_run=dry_run, erase_data=erase_data
+    )
+    answer = app.client.call("App", "RollbackApp", request, write=True)
+    changes.report(app, answer, format, dry_run=dry_run)
+    if wait and not dry_run:
+        changes.await_workloads(app, answer.app, timeout_ms=timeout_ms)

@@ -1,0 +1,36 @@
+"""Reports a change of an app, and waits for it."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources.app.resource import current
+from cloudless.ctl.resources.workload import wait as waiting
+
+_WORDS: Final = {"updated": "configured", "kept": "kept: it is no longer in the app, and may hold data"}
+
+
+def report(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
+    """`answer` is the response of ApplyApp or RollbackApp."""
+    for warning in answer.warnings:
+        app.note(f"warning: {warning}")
+    suffix, number = " (dry run)" if dry_run else "", current(answer.app).number
+    lines = [
+        f"{each.kind.lower()}/{each.name} {_WORDS.get(each.changed, each.changed)}{suffix}"
+        for each in answer.changes
+        if each.changed != "unchanged"
+    ]
+    name = answer.app.metadata.name
+    lines.append(f"app/{name} {_WORDS.get(answer.changed, answer.changed)}, revision {number}{suffix}")
+    result = {"name": name, "changed": answer.changed, "revision": number}
+    formats.print_result(app, format, result | {"changes": [formats.plain(each) for each in answer.changes]}, *lines)
+
+
+def await_workloads(app: App, item: Any, *, timeout_ms: int) -> None:
+    """Raises CloudlessError if a workload of the current revision fails, or is not available in time."""
+    keys = [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Workload"]
+    if keys:
+        waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda _: None)
+    app.note(f"app/{item.metadata.name} is ready")

@@ -1,0 +1,162 @@
+"""`cloudlessctl app` with manifests and with the real `helm`, against a coordinator without nodes."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import stat
+from pathlib import Path
+
+import pytest
+
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.core.secret import SecretRecord
+from cloudless.manifest.foreign.compose.files.dotenv import parse_dotenv
+from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import in_thread
+from cloudless.testing.missing import missing
+
+MANIFESTS = """
+apiVersion: v1
+kind: Secret
+metadata: {{name: login}}
+stringData: {{password: {password}}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: data}}
+spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}
+---
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {{name: {name}}}
+spec: {{containers: [{{name: main, image: "web:{version}", envFrom: [{{secretRef: {{name: login}}}}]}}]}}
+"""
+TEMPLATE = """
+{{- $password := .Values.password | default (randAlphaNum 16) }}
+{{- $ca := genSelfSignedCert "db" nil nil 365 }}
+apiVersion: v1
+kind: Secret
+metadata: {name: db}
+data:
+  password: {{ $password | b64enc }}
+  url: {{ printf "postgres://app:%s@%s/app" $password .Values.host | b64enc }}
+  certificate: {{ $ca.Cert | b64enc }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata:
+      labels: {app: db}
+      annotations: {checksum/secret: {{ $password | sha256sum }}}
+    spec: {containers: [{name: main, image: "db:1", envFrom: [{secretRef: {name: db}}]}]}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: erase, annotations: {helm.sh/hook: pre-delete}}
+spec: {template: {spec: {restartPolicy: Never, containers: [{name: main, image: "db:1"}]}}}
+"""
+
+
+class Fabric:
+    def __init__(self, running):
+        self.running = running
+
+    async def ctl(self, *arguments, code=0, **options):
+        done = await in_thread(self.running.admin_context, *map(str, arguments), **options)
+        assert done.code == code, done
+        return done.out + done.err
+
+    @property
+    def workloads(self):
+        return {name: record for (_, name), record in self.running.store.snapshot.state.workloads.items()}
+
+    def secret(self, name, namespace="default"):
+        record = self.running.store.snapshot.state.table(SecretRecord)[namespace, name]
+        return Envelope.of(self.running.coordinator.keyring).open(record)
+
+
+@pytest.fixture
+async def fabric(tmp_path):
+    async with running_coordinator(tmp_path) as running:
+        yield Fabric(running)
+
+
+@pytest.fixture
+def chart(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", f"{os.environ['PATH']}:{Path(__file__).parents[2]}/build/helm/bin")
+    if shutil.which("helm") is None:
+        missing("helm is not installed; run scripts/setup --dev --system")
+    (tmp_path / "chart/templates").mkdir(parents=True)
+    (tmp_path / "chart/Chart.yaml").write_text("{apiVersion: v2, name: db, version: 1.0.0}")
+    (tmp_path / "chart/values.yaml").write_text("{host: one, password: ''}")
+    (tmp_path / "chart/templates/all.yaml").write_text(TEMPLATE)
+    return tmp_path / "chart"
+
+
+async def test_revisions_are_listed_compared_rolled_back_and_exported(fabric, tmp_path):
+    async def apply(**values):
+        (tmp_path / "shop.yaml").write_text(MANIFESTS.format(**values))
+        return await fabric.ctl("app", "apply", "shop", "-f", tmp_path / "shop.yaml")
+
+    assert "app/shop created, revision 1" in await apply(name="web", version=1, password="first-one")
+    assert await apply(name="web", version=1, password="first-one") == "app/shop unchanged, revision 1\n"
+    assert "workload/web deleted" in await apply(name="front", version=2, password="second-one")
+    assert (await fabric.ctl("get", "apps")).splitlines()[1].split()[:5] == [
+        "shop",
+        "Progressing",
+        "0/1",
+        "2",
+        "manifests",
+    ]
+    assert "workload/front" in await fabric.ctl("describe", "app", "shop")
+    differences = await fabric.ctl("app", "diff", "shop", code=1)
+    assert {"+  password: (changed)", "-  name: web", "+  name: front"} <= set(differences.splitlines())
+    assert await fabric.ctl("app", "diff", "shop", "2", "2") == ""
+
+    await fabric.ctl("app", "rollback", "shop", "--no-wait")
+    assert (list(fabric.workloads), fabric.secret("login")) == (["web"], {"password": b"first-one"})
+    listed = json.loads(await fabric.ctl("app", "history", "shop", "-o", "json"))["items"]
+    assert [each["cause"] for each in listed] == ["app apply", "app apply", "rollback to 1"]
+
+    await fabric.ctl("app", "export", "shop", tmp_path / "out", "--revision", "2")
+    assert stat.S_IMODE((tmp_path / "out/resources.yaml").stat().st_mode) == 0o600
+    assert "second-one" in next((tmp_path / "out/source").rglob("shop.yaml")).read_text()
+    assert "is not empty" in await fabric.ctl("app", "export", "shop", tmp_path / "out", code=1)
+    await fabric.ctl("app", "apply", "shop", "-n", "staging", "-f", tmp_path / "out/resources.yaml")
+    assert fabric.secret("login", "staging") == {"password": b"second-one"}
+
+    assert "app delete shop --volumes" in await fabric.ctl("delete", "app", "shop", "--volumes", code=2)
+    assert "volume/data kept" in await fabric.ctl("app", "delete", "shop")
+    assert "volume/data deleted" in await fabric.ctl("app", "delete", "shop", "-n", "staging", "--volumes")
+
+
+def test_exported_variables_are_read_back_as_they_were():
+    from cloudless.ctl.commands.app.export import dotenv
+
+    variables = {"A": "a\"b\\n$HOME ${X} #c\n\r'", "B": "", "C": " \\"}
+    assert {name: value for name, (value, _) in parse_dotenv(dotenv(variables), lambda _: None).items()} == variables
+
+
+async def test_a_chart_keeps_its_generated_values(fabric, chart):
+    apply = ("app", "apply", "db", "--chart", chart)
+    await fabric.ctl(*apply)
+    first = fabric.secret("db")
+    assert (len(first["password"]), list(fabric.workloads)) == (16, ["db"])
+    assert await fabric.ctl(*apply) == "app/db unchanged, revision 1\n"
+
+    await fabric.ctl(*apply, "--set", "host=two")
+    assert fabric.secret("db") == first | {"url": b"postgres://app:%s@two/app" % first["password"]}
+    assert fabric.workloads["db"].generation == 2
+
+    await fabric.ctl("app", "delete", "db")  # its volumes would stay, and need the password
+    assert "secret/db stays as it is" in await fabric.ctl(*apply)
+    assert "app/db unchanged" in await fabric.ctl(*apply)
+    assert fabric.secret("db")["password"] == first["password"]
+
+    (chart / "templates/all.yaml").write_text('{{ fail "no licence" }}')
+    assert "no licence" in await fabric.ctl(*apply, code=2)
