@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from cloudless.core.model import ConfigMapData, Feature, PortBinding, RuntimeInfo, SignatureDemand, VolumeAttachment
-from cloudless.core.spec import Container, HealthCheck, WorkloadSpec
+from cloudless.core.spec import Container, HealthCheck, SecurityContext, WorkloadSpec
 from cloudless.core.translated.image_volumes import REQUESTED
 from cloudless.errors import FailedPrecondition, Unavailable
 
@@ -138,6 +138,10 @@ class ExecRequest:
     rows: int = 24
     env: Mapping[str, str] = field(default_factory=dict)
     kill_descendants: bool = False  # closing the session before its exit also kills the processes that it started
+    # Only containerd supports these.
+    security: SecurityContext | None = None  # the container's whole context, with another user; None: its own user
+    working_dir: str = ""
+    entrypoint: bool = False  # `command` takes the place of the image's CMD, as a container's `args` do
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,15 +1,18 @@
 """Serves the channels that a coordinator requests: logs, exec, ports, files, usage and images.
 
 The agent dials each channel itself, alongside its session, so a node needs no open port. Every channel ends with a
-ChannelEnd that carries the result, unless the peer disconnected. In every case, the process of an exec is terminated
-and the file of an import is deleted. Sending waits for the transport, which provides back-pressure: a slow reader slows
-the log read or the program's output, and nothing is buffered here.
+ChannelEnd that carries the result, unless the peer disconnected. In every case, the process of an exec that is not
+detached is terminated, and the file of an import is deleted.
+
+Sending waits for the transport, which provides back-pressure: a slow reader slows the log read or the program's
+output, and nothing is buffered here.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import signal
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
@@ -37,6 +40,7 @@ from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.rules.exec_user import context_as
 from cloudless.core.spec import running_containers
 from cloudless.errors import (
     CloudlessError,
@@ -55,6 +59,7 @@ _tracer = trace.get_tracer("cloudless.agent")
 SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 
 CHANNELS_AT_ONCE: Final = 128
+DETACHED_MAX: Final = 64
 _FRAME_BYTES: Final = 64 * 1024
 # How long to wait for output after the program exits, as a child may hold it open.
 _OUTPUT_GRACE_S: Final = 1.0
@@ -93,6 +98,7 @@ class ChannelServer:
 
     def __post_init__(self) -> None:
         self._tasks = TaskSet()
+        self._detached = TaskSet()  # commands that outlive their channel, until the agent stops
 
     def open(self, order: pb.OpenChannel, session: SessionStream) -> None:
         """Serves one channel in the background. Returns at once."""
@@ -100,6 +106,7 @@ class ChannelServer:
 
     async def close(self) -> None:
         await cancel_all(self._tasks)
+        await cancel_all(self._detached)
 
     async def _serve(self, order: pb.OpenChannel, session: SessionStream) -> None:
         kind = order.WhichOneof("open") or "unknown"
@@ -258,24 +265,47 @@ class ChannelServer:
 
     async def _exec(self, asked: pb.ExecOpen, stream: Stream) -> int:
         container = self._container(asked.replica_id, asked.container)
-        if not asked.command:
+        options, assignment = asked.options, self.replicas.assignment(asked.replica_id)
+        if assignment is None:
+            raise self._absent(asked.replica_id)
+        if options.signal:
+            await self._signal(asked.replica_id, container, options.signal)
+            return 0
+        if not (asked.command or options.command or options.entrypoint):
             raise InvalidArgument("no command was given", reason="NoCommand")
         request = ExecRequest(
             asked.replica_id,
             container,
-            tuple(asked.command),
+            tuple(asked.command or options.command),
             tty=asked.tty,
             stdin=asked.stdin,
             columns=asked.size.columns or 80,
             rows=asked.size.rows or 24,
+            env=dict(options.env),
+            security=context_as(assignment.spec, container, options.user) if options.user else None,
+            working_dir=options.working_dir,
+            entrypoint=options.entrypoint,
         )
+        if options.detach and len(self._detached) >= DETACHED_MAX:
+            what = f"this node is at its limit of {DETACHED_MAX} detached commands"
+            raise ResourceExhausted(what, reason="TooManyChannels")
         session = await self.runtime.exec(request)
         log.info("exec.started", replica=asked.replica_id, container=container, tty=asked.tty)
+        if options.detach:
+            self._detached.spawn(_discard_output(session))
+            return 0
         try:
             await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
             return await _Exec(session, stream).run()
         finally:
             await asyncio.shield(session.close())
+
+    async def _signal(self, replica_id: str, container: str, number: int) -> None:
+        pid = (await self.runtime.files(replica_id, container)).pid
+        with contextlib.suppress(ProcessLookupError):
+            if pid > 0:
+                return os.kill(pid, number)
+        raise FailedPrecondition("the container is not running", reason="ContainerNotRunning")
 
     async def _port(self, asked: pb.PortOpen, stream: Stream) -> None:
         if self.replicas.assignment(asked.replica_id) is None:
@@ -431,3 +461,13 @@ def _pull_secrets(named: pb.PullSecretNames) -> PullSecrets | None:
 
 async def _send_image(stream: Stream, image: Image) -> None:
     await send(stream, pb.ChannelRequest(image=to_proto(image, pb.ImageInfo)))
+
+
+async def _discard_output(session: ExecSession) -> None:
+    with contextlib.suppress(CloudlessError):
+        try:
+            async for _ in session.output():
+                pass
+            await session.wait()
+        finally:
+            await asyncio.shield(session.close())

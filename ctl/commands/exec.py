@@ -5,7 +5,7 @@ from __future__ import annotations
 import queue
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from typing import Annotated, Any, Final
 
@@ -21,19 +21,20 @@ from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
+User = Annotated[str, typer.Option("-u", "--user", metavar="USER[:GROUP]", help="Run as this user, by name or number.")]
 _QUEUE_MAX: Final = 64
 # A shell's exit statuses for a missing or non-executable program, for scripts that check only the status.
 _EXIT_CODES: Final = {"CommandNotFound": 127, "CommandNotExecutable": 126}
 
 
-class _ExecCommand(Command):
+class ExecCommand(Command):
     """Passes the words after the program's name to the program, even if `--` is omitted."""
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         return super().parse_args(ctx, with_separator(args, valued=self.valued_flags))
 
 
-@command("exec", cls=_ExecCommand, may_be_empty=("program",))
+@command("exec", cls=ExecCommand, may_be_empty=("program",))
 def exec_(
     app: App,
     *,
@@ -42,6 +43,7 @@ def exec_(
     container: options.Container = "",
     interactive: Annotated[bool, typer.Option("-i", "--stdin", help="Pass stdin to the program.")] = False,
     tty: Annotated[bool, typer.Option("-t", "--tty", help="Allocate a terminal.")] = False,
+    user: User = "",
 ) -> int:
     """Run a program in a replica.
 
@@ -51,6 +53,7 @@ def exec_(
     \b
     cloudlessctl exec workload/web -- ls -l /data
     cloudlessctl exec -it web-x7k2p -- sh
+    cloudlessctl exec -u www-data workload/web -- php occ status
     """
     if program and program[0] == "--":
         program = program[1:]
@@ -58,12 +61,24 @@ def exec_(
     if tty and not sys.stdin.isatty():
         app.note("warning: stdin is not a terminal, so no TTY is allocated; omit -t")
         tty = False
+    extras = session_pb2.ExecOptions(user=user)
+    return execute(app, replica, container, program, extras, interactive=interactive, tty=tty)
+
+
+def execute(
+    app: App, replica: Any, container: str, program: Sequence[str], extras: Any, *, interactive: bool, tty: bool
+) -> int:
+    """Returns the program's exit status. `extras` is an ExecOptions without a command. It is not sent if it is empty,
+    so that older coordinators and agents can run the program."""
+    is_plain = not extras.ByteSize()
+    extras.command.extend(program)
     columns, rows = terminal.size()
     start = control_pb2.ExecStart(
         namespace=replica.namespace,
         replica_id=replica.id,
         container=container,
-        command=program,
+        command=program if is_plain else (),
+        options=None if is_plain else extras,
         tty=tty,
         stdin=interactive,
         size=session_pb2.TerminalSize(columns=columns, rows=rows) if tty else None,
@@ -82,6 +97,9 @@ def exec_(
         try:
             return _output(messages)
         except InvalidArgument as error:
+            if error.reason == "FieldRequired" and not is_plain:
+                what = "the coordinator is too old for these options"
+                raise FailedPrecondition(what, reason="FeatureMissing", remedy="upgrade it") from None
             code = _EXIT_CODES.get(error.reason)
             if code is None:
                 raise

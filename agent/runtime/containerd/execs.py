@@ -67,6 +67,8 @@ class ContainerdExec:
         """`own`: the container's process. Raises InvalidArgument if the command cannot be run, FailedPrecondition if
         the container is not running."""
         process = spec.exec_process(own.spec, command=request.command, env=request.env, terminal=request.tty)
+        if request.working_dir:
+            process["cwd"] = spec.checked_directory(request.working_dir)
         if request.tty:
             process["consoleSize"] = {"width": request.columns, "height": request.rows}
         for attempt in range(1, _STARTS_MAX + 1):

@@ -21,9 +21,13 @@ _CAPABILITIES: Final = {
 }
 
 
+def is_on_host_kernel(record: containers_pb2.Container) -> bool:
+    return record.runtime.name.startswith(_HERE)
+
+
 def access(record: containers_pb2.Container, pid: int) -> FileAccess:
     """`pid` is the container's first process. Raises FailedPrecondition (`FeatureMissing`)."""
-    if not record.runtime.name.startswith(_HERE):
+    if not is_on_host_kernel(record):
         raise FailedPrecondition(
             f"cannot access the files of containers that {record.runtime.name} runs",
             reason="FeatureMissing",

@@ -40,6 +40,7 @@ from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.image_store.image_service import ImageService
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, this_platform
 from cloudless.agent.runtime.containerd.oci import apparmor, spec
+from cloudless.agent.runtime.containerd.oci.exec_users import read_account_file, with_user
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.planner import Planner
@@ -347,7 +348,26 @@ class ContainerdRuntime:
             record = await self._containers.record(request.replica_id, request.container)
             own = await asyncio.to_thread(self._planner.secret_wrapper.process, container_id)
             own = self._processes[container_id] = own or Process(json.loads(record.spec.value)["process"])
+        if request.security is not None or request.entrypoint:
+            own, request = await self._with_image(own, request)
         return await ContainerdExec.start(client, container_id, own, request, self._folders.fifos)
+
+    async def _with_image(self, own: Process, request: ExecRequest) -> tuple[Process, ExecRequest]:
+        """Applies the parts of an exec that depend on the container's image: its entrypoint and its accounts."""
+        record, task = await self._containers.running(request.replica_id, request.container)
+        store = self._images.store
+        image = await store.resolve(record.image)
+        if request.entrypoint:
+            wanted = Container(request.container, args=tuple(request.command))
+            request = replace(request, command=spec.arguments(wanted, image.config))
+        if request.security is None:
+            return own, request
+        root = f"/proc/{task.pid}/root" if files.is_on_host_kernel(record) else ""
+        found = [root and await asyncio.to_thread(read_account_file, root, name) for name in ("passwd", "group")]
+        if not all(found):
+            found = [live or kept for live, kept in zip(found, await store.account_files(image), strict=True)]
+        process = with_user(own.spec, request.security, passwd=found[0] or "", group=found[1] or "")
+        return replace(own, spec=process), request
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
         record, _ = await self._containers.running(replica_id, container)

@@ -678,7 +678,7 @@ class ExecRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[ExecStart, _Mapping]] = ..., stdin: _Optional[bytes] = ..., stdin_closed: bool = ..., resize: _Optional[_Union[_session_pb2.TerminalSize, _Mapping]] = ..., signal: _Optional[int] = ...) -> None: ...
 
 class ExecStart(_message.Message):
-    __slots__ = ("namespace", "replica_id", "container", "command", "tty", "stdin", "size")
+    __slots__ = ("namespace", "replica_id", "container", "command", "tty", "stdin", "size", "options")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
@@ -686,6 +686,7 @@ class ExecStart(_message.Message):
     TTY_FIELD_NUMBER: _ClassVar[int]
     STDIN_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     replica_id: str
     container: str
@@ -693,7 +694,8 @@ class ExecStart(_message.Message):
     tty: bool
     stdin: bool
     size: _session_pb2.TerminalSize
-    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: bool = ..., stdin: bool = ..., size: _Optional[_Union[_session_pb2.TerminalSize, _Mapping]] = ...) -> None: ...
+    options: _session_pb2.ExecOptions
+    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: bool = ..., stdin: bool = ..., size: _Optional[_Union[_session_pb2.TerminalSize, _Mapping]] = ..., options: _Optional[_Union[_session_pb2.ExecOptions, _Mapping]] = ...) -> None: ...
 
 class ExecResponse(_message.Message):
     __slots__ = ("stdout", "stderr", "exit_code", "started")

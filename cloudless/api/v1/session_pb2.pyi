@@ -716,20 +716,47 @@ class ContainerUsage(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., pids: _Optional[int] = ..., error: _Optional[str] = ..., image_volumes: _Optional[_Iterable[str]] = ..., unwritten_volumes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ExecOpen(_message.Message):
-    __slots__ = ("replica_id", "container", "command", "tty", "stdin", "size")
+    __slots__ = ("replica_id", "container", "command", "tty", "stdin", "size", "options")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     COMMAND_FIELD_NUMBER: _ClassVar[int]
     TTY_FIELD_NUMBER: _ClassVar[int]
     STDIN_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     container: str
     command: _containers.RepeatedScalarFieldContainer[str]
     tty: bool
     stdin: bool
     size: TerminalSize
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: bool = ..., stdin: bool = ..., size: _Optional[_Union[TerminalSize, _Mapping]] = ...) -> None: ...
+    options: ExecOptions
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: bool = ..., stdin: bool = ..., size: _Optional[_Union[TerminalSize, _Mapping]] = ..., options: _Optional[_Union[ExecOptions, _Mapping]] = ...) -> None: ...
+
+class ExecOptions(_message.Message):
+    __slots__ = ("command", "user", "working_dir", "env", "detach", "entrypoint", "signal")
+    class EnvEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    COMMAND_FIELD_NUMBER: _ClassVar[int]
+    USER_FIELD_NUMBER: _ClassVar[int]
+    WORKING_DIR_FIELD_NUMBER: _ClassVar[int]
+    ENV_FIELD_NUMBER: _ClassVar[int]
+    DETACH_FIELD_NUMBER: _ClassVar[int]
+    ENTRYPOINT_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    command: _containers.RepeatedScalarFieldContainer[str]
+    user: str
+    working_dir: str
+    env: _containers.ScalarMap[str, str]
+    detach: bool
+    entrypoint: bool
+    signal: int
+    def __init__(self, command: _Optional[_Iterable[str]] = ..., user: _Optional[str] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Mapping[str, str]] = ..., detach: bool = ..., entrypoint: bool = ..., signal: _Optional[int] = ...) -> None: ...
 
 class ImportOpen(_message.Message):
     __slots__ = ("reference",)

@@ -7,14 +7,18 @@ the channel closes and the node stops the operation.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any, Final
 
 import structlog
 
+from cloudless.aio import work_pool
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.access.core.policy.admission import Denied, admit_exec
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.coordinator.rpc.services.channels import (
     frames,
     raise_failure,
@@ -26,11 +30,14 @@ from cloudless.coordinator.rpc.services.replicas import Replicas
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import Replica
+from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 
 COMMAND_BYTES_MAX: Final = 128 * 1024
 ALL_LINES: Final = -1
+_OPTIONS_SCHEMA: Final = 17
+_SIGNAL_MAX: Final = 64
 
 ExecStream = GrpcMessageStream[pb.ExecResponse, pb.ExecRequest]
 
@@ -38,6 +45,8 @@ log = structlog.get_logger(__name__)
 
 
 class LogsAndExec(Replicas):
+    _admissions: Admissions
+
     async def Logs(self, request: pb.LogsRequest, context: Any) -> AsyncIterator[pb.LogsResponse]:
         if request.tail_lines < ALL_LINES or request.since_ms < 0:
             raise InvalidArgument("tail_lines must be -1 or more, and since_ms 0 or more", reason="BadLogsRequest")
@@ -77,9 +86,12 @@ class LogsAndExec(Replicas):
 
     async def Exec(self, stream: ExecStream, context: Any) -> None:
         start = await start_message(stream, "Exec")
-        if not start.command or sum(len(word) for word in start.command) > COMMAND_BYTES_MAX:
+        options = start.options if start.HasField("options") else None
+        if options is None and not 0 < sum(len(word) for word in start.command) <= COMMAND_BYTES_MAX:
             raise InvalidArgument(f"a command of 1 to {COMMAND_BYTES_MAX} bytes is required", reason="FieldRequired")
         replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
+        if options is not None:
+            await self._check_options(start, replica)
         opening = session_pb2.OpenChannel(
             exec=session_pb2.ExecOpen(
                 replica_id=replica.id,
@@ -88,14 +100,40 @@ class LogsAndExec(Replicas):
                 tty=start.tty,
                 stdin=start.stdin,
                 size=start.size if start.HasField("size") else None,
+                options=options,
             )
         )
-        log.info("exec.started", caller=current().caller.actor, replica=replica.id, tty=start.tty)
+        log.info(
+            "exec.started", caller=current().caller.actor, replica=replica.id, user=start.options.user, tty=start.tty
+        )
         async with (
             await self._backend.hub.open_channel(replica.node_id, opening) as channel,
             uploading(_to_node(stream, channel)),
         ):
             await _to_client(channel, stream)
+
+    async def _check_options(self, start: pb.ExecStart, replica: Replica) -> None:
+        state, options, caller = self._backend.state, start.options, current().caller
+        if start.command or options.ByteSize() > COMMAND_BYTES_MAX or not 0 <= options.signal <= _SIGNAL_MAX:
+            what = f"options need the command in them, at most {COMMAND_BYTES_MAX} bytes, and a valid signal"
+            raise InvalidArgument(what, reason="BadExecMessage")
+        if any(not name or "=" in name or "\0" in name + value for name, value in options.env.items()):
+            raise InvalidArgument("a variable has no name, or a character that is not allowed", reason="BadEnvironment")
+        spec = state.spec_of(replica) or WorkloadSpec()
+        if not all(each.image for each in spec.containers):
+            what = f"replica {replica.id} runs no image, so a command cannot have these options"
+            raise FailedPrecondition(what, reason="FeatureMissing", remedy="give only the command")
+        if state.nodes[replica.node_id].device.spec_schema < _OPTIONS_SCHEMA:
+            what = f"the agent of node {replica.node_id} is too old for these options"
+            raise FailedPrecondition(what, reason="FeatureMissing", remedy="upgrade it")
+        if options.user:
+            role = role_in(caller, replica.namespace)
+            check = partial(admit_exec, state, replica, start.container, options.user, actor=caller.actor, role=role)
+            try:
+                await work_pool.compute(replica.namespace, check)
+            except Denied as denial:
+                await self._admissions.report_denial(denial, replica.namespace)
+                raise
 
     def _log_location(self, namespace: str, text: str) -> tuple[str, str]:
         """The ids of the replica and of the node that has its log. A deleted replica needs its full id, and its last

@@ -256,17 +256,13 @@ def _process(
             raise InvalidArgument(
                 f"the environment variable {name!r} cannot be passed to the container", reason="BadEnvironment"
             )
-    cwd = container.working_dir or str(image_config.get("WorkingDir") or "/")
-    if not cwd.startswith("/"):
-        raise InvalidArgument(f"the working directory {cwd!r} is not absolute", reason="BadWorkingDirectory")
-    if os.path.normpath("/" + cwd.lstrip("/")).startswith("/proc/"):  # a runtime's own open files (CVE-2024-21626)
-        raise InvalidArgument(f"the working directory {cwd!r} is in /proc", reason="BadWorkingDirectory")
+    cwd = checked_directory(container.working_dir or str(image_config.get("WorkingDir") or "/"))
     granted = list(capabilities.granted)
     # A non-root program keeps only the explicitly added capabilities across execve.
     effective = granted if user.uid == 0 else list(capabilities.added)
     ambient = [] if user.uid == 0 else list(capabilities.added)
     return {
-        "args": _arguments(container, image_config),
+        "args": arguments(container, image_config),
         "env": [f"{name}={value}" for name, value in env.items()],
         "cwd": cwd,
         # Include the primary group, so that a set-group-id program cannot drop it (CVE-2022-36109).
@@ -281,19 +277,28 @@ def _process(
     }
 
 
-def _arguments(container: Container, image_config: Mapping[str, Any]) -> list[str]:
+def checked_directory(cwd: str) -> str:
+    """Returns a process's working directory. Raises InvalidArgument."""
+    if not cwd.startswith("/"):
+        raise InvalidArgument(f"the working directory {cwd!r} is not absolute", reason="BadWorkingDirectory")
+    if os.path.normpath("/" + cwd.lstrip("/")).startswith("/proc/"):  # a runtime's own open files (CVE-2024-21626)
+        raise InvalidArgument(f"the working directory {cwd!r} is in /proc", reason="BadWorkingDirectory")
+    return cwd
+
+
+def arguments(container: Container, image_config: Mapping[str, Any]) -> list[str]:
     """`command` replaces the image's entrypoint and arguments; `args` replaces only the arguments."""
     if container.command:
-        arguments = [*container.command, *container.args]
+        found = [*container.command, *container.args]
     else:
-        arguments = [*_strings(image_config, "Entrypoint"), *(container.args or _strings(image_config, "Cmd"))]
-    if not arguments:
+        found = [*_strings(image_config, "Entrypoint"), *(container.args or _strings(image_config, "Cmd"))]
+    if not found:
         raise InvalidArgument(
             f"the container {container.name} has no command, and neither has its image",
             reason="NoCommand",
             remedy="set command",
         )
-    return arguments
+    return found
 
 
 def _strings(document: Mapping[str, Any], key: str) -> list[str]:

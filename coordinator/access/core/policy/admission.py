@@ -10,12 +10,13 @@ from cloudless.coordinator.access.core.policy.placement import policies_of
 from cloudless.coordinator.core.commands import ControlRollout, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import rollouts
-from cloudless.core.model import RolloutAction, WorkloadRecord
+from cloudless.core.model import Replica, RolloutAction, WorkloadRecord
 from cloudless.core.policy import Admission, Policy
 from cloudless.core.quick import replace
+from cloudless.core.rules.exec_user import spec_as
 from cloudless.core.spec import WorkloadSpec
 
-__all__ = ["Denied", "admitted"]
+__all__ = ["Denied", "admit_exec", "admitted"]
 
 C = TypeVar("C")
 
@@ -65,6 +66,21 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
     if decision.denials:
         raise denied(metadata.namespace, metadata.name, decision.denials)
     return replace(command, admission=Admission(policies_revision, revision, decision.audits))
+
+
+def admit_exec(state: State, replica: Replica, container: str, user: str, *, actor: str, role: str) -> None:
+    """Raises Denied if policies forbid the container to run as `user`, and InvalidArgument if that is no user.
+    Findings that the replica has anyway, as under a later policy, do not count."""
+    metadata, spec = state.workloads[replica.namespace, replica.workload].metadata, state.spec_of(replica)
+    assert spec is not None
+    name, policies = container or spec.containers[0].name, policies_of(state)
+    before, after = (
+        policies.evaluate(metadata, spec_as(spec, name, each), actor=actor, role=role).denials for each in ("", user)
+    )
+    if found := tuple(each for each in after if each not in before):
+        error = denied(metadata.namespace, metadata.name, found)
+        error.remedy = "run the command as a user that the policy allows"
+        raise error
 
 
 def _undone(state: State, record: WorkloadRecord, to_generation: int, now_ms: int) -> tuple[int, WorkloadSpec] | None:
