@@ -61,6 +61,9 @@ def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) 
     With `of_runs`, so does a failed run of a cron.
     """
     name = workload.metadata.name
+    if "user" in workload.stopped_by:  # other stops end without a user
+        remedy = "start it with `cloudlessctl compose start`, or with the API's StartWorkloads"
+        return FailedPrecondition(f"workload/{name} is stopped", reason="WorkloadStopped", remedy=remedy)
     if has_runs(workload):
         run = newest_run(workload)
         counts = of_runs or workload.spec.type == spec_pb2.WORKLOAD_TYPE_JOB

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from cloudless.api.v1 import app_pb2 as pb
-from cloudless.api.v1 import app_pb2_grpc, configmap_pb2_grpc, control_pb2_grpc, secret_pb2_grpc
+from cloudless.api.v1 import app_pb2_grpc, configmap_pb2_grpc, control_pb2, control_pb2_grpc, secret_pb2_grpc
 from cloudless.api.v1.secret_pb2 import CreateSecretRequest, DeleteSecretRequest
 from cloudless.client._apps import app_request
 from cloudless.client._manifests import workload_batches
@@ -241,3 +241,14 @@ async def test_large_uploads_are_sent_apart_and_kept_for_a_rollback(apps):
     await apply("two")
     await apps.stub.RollbackApp(pb.RollbackAppRequest(name="shop"))
     assert apps.names() == {"workload/web", "configmap/one", "configmap/two"}
+
+
+async def test_only_an_apply_that_names_a_stopped_workload_starts_it(apps):
+    await apps.apply(SHOP)
+    stop = control_pb2.StopWorkloadsRequest(names=["web", "db"])
+    await control_pb2_grpc.WorkloadServiceStub(apps.channel).StopWorkloads(stop)
+    assert (await apps.apply(SHOP)).changed == "unchanged"
+    assert changes(await apps.apply(SHOP, start=["web"])) == {"workload/web": "started"}
+    assert [apps.state.workloads["default", name].stopped_by for name in ("web", "db")] == [(), ("user",)]
+    assert len((await apps.get()).history) == 1
+    assert "is no workload of the app" in await refusal(apps.apply(SHOP, start=["other"]))

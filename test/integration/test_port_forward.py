@@ -304,3 +304,19 @@ def test_interrupted_exec_and_copy_report_an_error(fabric: LocalFabric, work: Pa
     finally:
         fabric.start_coordinator("c1")
         fabric.wait_coordinator("c1")
+
+
+def test_a_port_of_a_service_reaches_its_target_port(fabric: LocalFabric) -> None:
+    spec = "{workload: web, ports: [{port: 80, targetPort: http}]}"
+    file = fabric.directory / "front.yaml"
+    file.write_text(f"apiVersion: cloudless.dev/v1\nkind: Service\nmetadata: {{name: front}}\nspec: {spec}\n")
+    here(fabric, "apply", "-f", str(file))
+    running = Forwarding(fabric, "service/front", ":80")
+    try:
+        with running.connect() as connection:
+            connection.sendall(b"echo")
+            assert connection.recv(4) == b"echo"
+        assert "has no TCP port '81'" in here(fabric, "port-forward", "service/front", ":81", check=False).stderr
+    finally:
+        running.close()
+        here(fabric, "delete", "service", "front")

@@ -12,6 +12,7 @@ APP: Final = "cloudless.dev/app"  # label: the app that owns a resource
 # Docker's own labels, set on resources translated from a Compose service.
 COMPOSE_PROJECT: Final = "com.docker.compose.project"
 COMPOSE_SERVICE: Final = "com.docker.compose.service"
+COMPOSE_ONE_OFF: Final = "com.docker.compose.oneoff"  # `True` on the job of a `compose run`
 COMPOSE_UNNAMED: Final = "compose.cloudless.dev/unnamed"  # annotation: the project has its directory's name
 COMPOSE_DIRECTORY: Final = "com.docker.compose.project.working_dir"  # annotation: the project's directory
 COMPOSE_RESTART_WITH: Final = "compose.cloudless.dev/restart-with"  # annotation: dependencies with `restart: true`

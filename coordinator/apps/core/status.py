@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from cloudless.coordinator.apps.core.members import Members, belongs, owned
+from cloudless.coordinator.apps.core.members import Members, belongs, owned, without_one_offs
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.views import workload_status
@@ -15,7 +15,7 @@ from cloudless.resources.app.model import App, AppMember, AppStatus
 
 def app_status(state: State, app: App, resources: Members) -> AppStatus:
     """`resources` are those of the app's namespace."""
-    own = owned(resources, app.metadata)
+    own = without_one_offs(owned(resources, app.metadata))
     wanted = [member.name for member in app.current.members if member.kind == "Workload"]
     orphans = tuple(AppMember(kind, name) for kind, name in own if kind == "Workload" and name not in wanted)
     records = {name: own["Workload", name] for name in wanted if ("Workload", name) in own}
@@ -40,15 +40,18 @@ def _is_ready(record: WorkloadRecord, status: WorkloadStatus) -> bool:
 
 
 def _summary(workloads: Sequence[tuple[WorkloadRecord, WorkloadStatus]]) -> tuple[str, str]:
-    waiting = [(record.metadata.name, status) for record, status in workloads if not _is_ready(record, status)]
+    active = [each for each in workloads if each[1].phase is not WorkloadPhase.STOPPED]
+    stopped = [record.metadata.name for record, status in workloads if status.phase is WorkloadPhase.STOPPED]
+    note = f"stopped: {', '.join(stopped[:5])}" if stopped else ""
+    waiting = [(record.metadata.name, status) for record, status in active if not _is_ready(record, status)]
     failing = [each for each in waiting if each[1].phase in (WorkloadPhase.DEGRADED, WorkloadPhase.FAILED)]
     if waiting:
         name, status = (failing or waiting)[0]
         return "Degraded" if failing else "Progressing", f"{name}: {status.message or str(status.phase).lower()}"
-    if not workloads or any(status.running or record.spec.type is WorkloadType.CRON for record, status in workloads):
-        return "Running", ""
+    if not workloads or any(status.running or record.spec.type is WorkloadType.CRON for record, status in active):
+        return "Running", note
     has_ended = all(status.completed or record.spec.type is WorkloadType.JOB for record, status in workloads)
-    return "Completed" if has_ended else "Stopped", ""
+    return "Completed" if has_ended and not stopped else "Stopped", ""
 
 
 def apps_touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[tuple[str, str]]:

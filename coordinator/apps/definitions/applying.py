@@ -18,10 +18,12 @@ from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.core.commands import StartWorkloads
 from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current as current_call
 from cloudless.coordinator.rpc.staging import Stage
+from cloudless.coordinator.workloads.core import stops
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
@@ -63,7 +65,8 @@ class Applying:
         request, outcome = self._request, self._outcome
         await self._put_app()
         self._check_owners()
-        left = {k: v for k, v in members.owned(self._existing, self._metadata).items() if k not in self._wanted}
+        own = members.without_one_offs(members.owned(self._existing, self._metadata))
+        left = {k: v for k, v in own.items() if k not in self._wanted}
         staying = (record for name, record in self._existing.items() if name[0] == "Workload" and name in self._wanted)
         orphans = leftovers.orphans(left, staying) if request.keep_orphans else set()
         await self._remove(left, orphans)  # first, so that a renamed service can have its ports and hosts
@@ -73,6 +76,7 @@ class Applying:
             if any(kind != "Workload" and f"/{name}" in error.message for kind, name in orphans):
                 error.remedy = "that is an orphan of this app; if you renamed its service, add --remove-orphans"
             raise
+        await self._start()
         await self._add_revision()
         await self._remove_configuration(left)
         may_see = partial(current_call().caller.may, Role.VIEWER)
@@ -186,6 +190,19 @@ class Applying:
             if name[0] in leftovers.CONFIGURATION:
                 what = f"{shown(name)} is part of this revision, and does not exist"
                 raise FailedPrecondition(what, reason="ContentMissing", remedy="apply the app from its source")
+
+    async def _start(self) -> None:
+        """In a later entry, a one-shot that this one creates might have finished already, and would run twice."""
+        stage, namespace, names = self._stage, self._metadata.namespace, tuple(self._request.start)
+        for name in (name for name in names if ("Workload", name) not in self._wanted):
+            refuse_violations([Violation("start", f"{name[:70]!r} is no workload of the app", "omit it")])
+        if names:
+            before = stage.state.workloads
+            await stage.backend.write(StartWorkloads(namespace, names, stops.USER, rerun=True))
+            for name in names:
+                is_started = stage.state.workloads[namespace, name] is not before[namespace, name]
+                if is_started and self._outcome.changes.get(("Workload", name), "unchanged") == "unchanged":
+                    self._outcome.changes["Workload", name] = "started"
 
     def _current_content(self) -> pb.AppContent:
         """Empty if there is none."""

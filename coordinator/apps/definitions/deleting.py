@@ -19,7 +19,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     volumes = members.volumes_of(stage.state, app.metadata)
     own = members.owned(members.resources_in(stage.state, namespace), app.metadata)
     current = {(each.kind, each.name) for each in app.current.members}
-    left = {name: record for name, record in own.items() if name not in current}
+    left = {name: record for name, record in members.without_one_offs(own).items() if name not in current}
     orphans = leftovers.orphans(left, ()) if request.keep_orphans else set()
 
     async def delete(name: members.Name) -> None:

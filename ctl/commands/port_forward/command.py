@@ -29,11 +29,13 @@ def port_forward(
     """Forward local TCP ports to a replica until you press Ctrl-C.
 
     REMOTE is a port number or a port name from the manifest. LOCAL defaults to the same number; 0 or an empty value
-    (`:80`) selects a free port. For a workload, the first ready replica is used, and another one if it terminates. If a
-    coordinator fails, its connections are closed and reported, and new connections use another coordinator.
+    (`:80`) selects a free port. For a workload or service, the first ready replica is used, and another one if it
+    terminates. For a service, REMOTE is one of the service's ports. If a coordinator fails, its connections are closed
+    and reported, and new connections use another coordinator.
 
     \b
     cloudlessctl port-forward workload/web 8080:80
+    cloudlessctl port-forward service/db 5432
     """
     target = Target(app, what)
     pairs = [_pair(text) for text in ports]

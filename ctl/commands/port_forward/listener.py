@@ -18,8 +18,10 @@ from typing import Any, Final
 
 from cloudless.aio.flow import Receipts, Window
 from cloudless.api.v1 import control_pb2
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
@@ -59,7 +61,7 @@ def listen(host: str, port: int) -> socket.socket:
 
 
 class Target:
-    """The destination of connections: one replica, or any replica of a workload. Thread-safe."""
+    """The destination of connections: one replica, or any replica of a workload or service. Thread-safe."""
 
     def __init__(self, app: App, word: str) -> None:
         """Raises NotFound, FailedPrecondition (`ReplicaNotRunning`)."""
@@ -71,7 +73,18 @@ class Target:
         self.name = str(self._replica.id) if self.single else f"{word} ({self._replica.id})"
 
     def port(self, text: str) -> int:
-        """The number of a port that is given by number or by its name in the manifest."""
+        """The number of a port that is given by number or by its name in the manifest. A service's own port stands for
+        its target port."""
+        kind, slash, name = self._word.partition("/")
+        if slash and (resource := resources.find(kind)).kind.name == "Service":
+            spec = resource.get(self._app, name).spec
+            ports = [each for each in spec.ports if field_word(each, "protocol").upper() != "UDP"]
+            port = next((each for each in ports if text in (each.name, str(each.port)) and not each.node_only), None)
+            if port is not None:
+                text = port.target_port or str(port.port)
+            elif ports and not spec.all_ports:
+                has = ", ".join(f"{each.port} {each.name}".strip() for each in ports[:16])
+                raise usage(f"service/{name} has no TCP port {text!r}", f"its ports: {has}")
         if text.isdigit():
             return int(text)
         spec = WORKLOAD.get(self._app, self._replica.workload).spec

@@ -16,8 +16,8 @@ from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 
 
 def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any], bool]:
-    """The replicas that `ID`, `replica/ID` or `workload/NAME` means, and whether one was named directly. `verb` is the
-    command that asks, for the hint.
+    """The replicas that `ID`, `replica/ID`, `workload/NAME` or `service/NAME` means, and whether one was named
+    directly. `verb` is the command that asks, for the hint.
 
     Raises NotFound where there are none, InvalidArgument for a prefix of several.
     """
@@ -41,8 +41,10 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
     resource = resources.find(kind)
     if resource is REPLICA:
         return [resource.get(app, name)], True
+    if resource.kind.name == "Service":
+        return _of_service(app, resource.get(app, name)), False
     if resource.kind is not kinds.WORKLOAD:
-        raise usage(f"{word} has no replicas", "name a replica, or workload/NAME")
+        raise usage(f"{word} has no replicas", "name a replica, workload/NAME or service/NAME")
     resource.get(app, name)
     return _some(_of_workload(app, name), f"workload/{name} has no replicas"), False
 
@@ -85,6 +87,14 @@ def _is_workload(app: App, name: str) -> bool:
 
 def _of_workload(app: App, name: str) -> list[Any]:
     return list_replicas(app, namespace=app.namespace, workload=name)
+
+
+def _of_service(app: App, service: Any) -> list[Any]:
+    """Its endpoints, or while it has none, the replicas of the workload that it names."""
+    ids, workload = {each.replica_id for each in service.endpoints}, service.spec.workload
+    found = list_replicas(app, namespace=app.namespace, workload=workload) if ids or workload else []
+    found = [each for each in found if not ids or each.id in ids]
+    return _some(found, f"service/{service.metadata.name} routes to no replica")
 
 
 def _some(found: list[Any], message: str) -> list[Any]:

@@ -17,7 +17,7 @@ from cloudless.ctl.resources.replica.calls import WatchedReplicas, list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
 from cloudless.ctl.resources.workload import stability
 from cloudless.ctl.resources.workload import status as verdicts
-from cloudless.errors import CloudlessError, DeadlineExceeded, NotFound, Unplaceable
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unplaceable
 from cloudless.wording import counted
 
 Key = tuple[str, str]  # namespace, name
@@ -48,6 +48,32 @@ def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
 def complete(app: App, key: Key, *, timeout_ms: int) -> None:
     """Waits until `verdicts.is_complete` holds. Raises as `available`."""
     _until(app, [key], verdicts.is_complete, timeout_ms=timeout_ms, done=lambda workload: None, of_runs=True)
+
+
+def stopped(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[Any], None]) -> None:
+    """Waits until no replica of these stopped workloads may still run. Raises DeadlineExceeded, and FailedPrecondition
+    if one is started meanwhile."""
+    left = dict.fromkeys(keys, "not seen")
+    with Progress(app) as progress:
+        try:
+            for message in _workloads(app, keys, timeout_ms, on_relist=lambda: None):
+                workload = message.workload
+                left.pop((message.deleted_namespace, message.deleted_name), None)
+                if (key := (workload.metadata.namespace, workload.metadata.name)) in left:
+                    left[key] = workload.status.message
+                    if not workload.stopped_by:
+                        raise FailedPrecondition(f"workload/{key[1]} was started meanwhile", reason="WorkloadStarted")
+                    if verdicts.status(workload) == "Stopped":
+                        del left[key]
+                        progress.clear()
+                        done(workload)
+                if not left:
+                    return
+                progress.show(f"stopping {', '.join(name for _, name in list(left)[:EXPLAINED_MAX])}")
+        except DeadlineExceeded:
+            still = "".join(f"\n  workload/{name}: {why}" for (_, name), why in list(left.items())[:EXPLAINED_MAX])
+            remedy = "the stop continues; an unreachable node stops its replicas when it reconnects"
+            raise DeadlineExceeded(f"not stopped yet:{still}", reason="NotStopped", remedy=remedy) from None
 
 
 def _until_stable(

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from graphlib import TopologicalSorter
 from typing import Final
 
-from cloudless.core.syntax.labels import COMPOSE_SERVICE, COMPOSE_UNNAMED
+from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
 from cloudless.manifest.foreign.compose import app_names, fields, sharing
 from cloudless.manifest.foreign.compose.binds import local_path
@@ -301,6 +301,10 @@ def _order(project: Project, services: dict[str, _Service], hosts: dict[str, _Se
         for other, need in needs.items():
             row = {"workload": other, "condition": need.condition, "optional": not need.required or None}
             append(hosts[name].workload, "spec.dependsOn", row, need.at)
+        # An annotation, because a new field of the spec would replace the replicas of an unchanged service.
+        if restarts := " ".join(other for other, need in needs.items() if need.restart):
+            host = hosts[name]
+            set_entry(host.workload, "metadata.annotations", COMPOSE_RESTART_WITH, restarts, host.source.at)
 
 
 def _check_addresses(project: Project, services: dict[str, _Service]) -> None:

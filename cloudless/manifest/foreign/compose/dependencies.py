@@ -22,6 +22,7 @@ class Need:
     at: At
     condition: str = "Started"
     required: bool = True
+    restart: bool = False
 
 
 def dependencies(source: Reader, needs: dict[str, Need] | None = None) -> list[tuple[str, At]]:
@@ -33,7 +34,8 @@ def dependencies(source: Reader, needs: dict[str, Need] | None = None) -> list[t
         condition = terms.word("condition") or "service_started"
         if condition not in _CONDITIONS:
             terms.refuse("condition", f"{condition[:60]!r} is not a condition", f"use one of {', '.join(_CONDITIONS)}")
-        needs[name] = Need(terms.at, _CONDITIONS.get(condition, "Started"), switch(terms, "required", default=True))
+        required, restart = switch(terms, "required", default=True), switch(terms, "restart")
+        needs[name] = Need(terms.at, _CONDITIONS.get(condition, "Started"), required, restart)
         terms.close()
         found.append((name, terms.at))
     for link, at in strings(source, "links").items():

@@ -115,7 +115,7 @@ _OWNER: Final = honoured("files belong to root; for another owner they are made 
 GRANT: Final = _table("service configs and secrets", {"uid": _OWNER, "gid": _OWNER}, "source", "target", "mode")
 DEPENDENCY: Final = _table(
     "depends_on",
-    {"restart": ignored("the service keeps running when its dependency is updated", unless=_OFF)},
+    {"restart": honoured("the service restarts when its dependency is updated, or with `compose restart`")},
     *("condition", "required"),
 )
 DEVICE: Final = _table("devices", {}, "source", "target", "permissions")
