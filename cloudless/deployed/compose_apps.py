@@ -117,13 +117,11 @@ def orphans(workloads: Iterable[Any], model: ComposeModel) -> list[Any]:
     return [each for each in workloads if service_of(each) not in defined and not is_one_off(each)]
 
 
-def note_orphans(deployed: Deployed, found: Iterable[Any], remedy: str) -> None:
-    for each in found:
-        name = each.metadata.name
-        deployed.note(
-            f"warning: workload/{name} is an orphan: the service {service_of(each)} is not in the project's files, and "
-            f"keeps its replicas and ports; {remedy.format(namespace=each.metadata.namespace, name=name)}"
-        )
+def orphan_warning(workload: Any, command: str) -> str:
+    return (
+        f"warning: workload/{workload.metadata.name} is an orphan: the service {service_of(workload)} is not in the "
+        f"project's files, and keeps its replicas and ports; to remove it: {command}"
+    )
 
 
 def stored_resources(deployed: Deployed, namespace: str, project: str) -> dict[Name, Any]:

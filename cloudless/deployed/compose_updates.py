@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UPLOAD
+from cloudless.core.translated.compose_names import label_value
 from cloudless.deployed import Deployed
+from cloudless.deployed.compose_apps import service_of
 from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
@@ -21,7 +23,7 @@ _SAME_SOURCE: Final = {
 }
 
 
-def check(deployed: Deployed, read: Parsed, *, consequence: str) -> None:
+def check(deployed: Deployed, read: Parsed, *, consequence: str, orphans_stay: bool = True) -> None:
     """Raises Conflict, which ends with `consequence`, if a service would lose its data.
     Warns about volumes and services that are left behind, and about workloads that an earlier release created."""
     ours = {each.key: each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
@@ -32,13 +34,14 @@ def check(deployed: Deployed, read: Parsed, *, consequence: str) -> None:
 
     listed = {_key(there): there for there in deployed.listed("Workload", ours, COMPOSE_SERVICE)}
     added = [mine for key, mine in ours.items() if key not in listed]
+    defined = {(label_value(each.name), label_value(name)) for each in read.projects for name in each.services}
     for key, there in listed.items():
         stored = from_proto(there.spec, WorkloadSpec)
         if (mine := ours.get(key)) is not None:
             _check_binds(mine, stored, consequence)
             _note_unmounted(deployed, mine, stored)
             _note_upgrade(deployed, mine, stored)
-        else:
+        elif orphans_stay and (there.metadata.labels.get(COMPOSE_PROJECT), service_of(there)) not in defined:
             _note_renamed(deployed, there, stored, added)
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
@@ -18,26 +19,25 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.cp import changed_files
+from cloudless.ctl.commands.compose import deploying
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
-from cloudless.ctl.resources.schema_check import check_coordinators
 from cloudless.ctl.resources.workload import image_volumes
-from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
-from cloudless.deployed import compose_updates, kubernetes_kinds
-from cloudless.errors import BY_CODE, CloudlessError, FailedPrecondition, Internal
+from cloudless.deployed import compose_updates
+from cloudless.errors import BY_CODE, CloudlessError, Internal, from_code
 from cloudless.request_size import check_request_size
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
 
 if TYPE_CHECKING:
+    from cloudless.manifest import Parsed
     from cloudless.resources.document import Document
 
 LINES_MAX: Final = 50  # above it a summary is shown instead of a line each
-_NOTHING: Final = "; nothing was applied"
+_NOTHING: Final = deploying.NOTHING
 _WORDS: Final = {"created": "created", "updated": "configured", "unchanged": "unchanged"}
 
 
@@ -80,7 +80,8 @@ def apply(
     """Create or update resources from manifests.
 
     Kubernetes manifests and Compose files are accepted too. A Compose service with `build:` is built by the local
-    docker, podman or buildah (CLOUDLESS_BUILDER chooses one), and its image is sent to the nodes.
+    docker, podman or buildah (CLOUDLESS_BUILDER chooses one), and its image is sent to the nodes. A project that
+    `compose up` has made an app is applied as that app.
 
     All documents are validated first. If one is invalid, every problem is printed and nothing is applied. Policies,
     secrets and services are applied before workloads. A Node manifest sets labels and taints, and keeps those that it
@@ -94,41 +95,45 @@ def apply(
     """
     timeout_ms = duration_ms(timeout, "--timeout")
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
-    read = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
+    read = manifests.read_all(
+        app, files, recursive=recursive, compose=compose, consequence=_NOTHING, offline=dry_run == "client"
+    )
     namespaces.note_no_action(app, read.namespaces)
     suffix = f" ({dry_run} dry run)" if dry_run != "none" else ""
     if dry_run == "client":
         _print_manifests(app, [each for each in read.documents if each.kind is not NAMESPACE], format, suffix)
         return 0
     server = dry_run == "server"
-    check_coordinators(app, read.documents, consequence=_NOTHING)
+    wanted = deploying.Options(
+        settings=compose,
+        timeout_ms=timeout_ms,
+        cause="apply",
+        dry_run=server,
+        build=not no_build,
+        take_over=take_over,
+        erase_data=erase_data,
+    )
     deployed = DeployedResources(app)
-    deployed.check_owners(read, consequence=_NOTHING, take_over=take_over)
-    kubernetes_kinds.check_kinds(deployed, read.manifests, consequence=_NOTHING, applying=True)
-    if read.builds:
-        from cloudless.ctl.commands.image import compose_builds
-
-        read = compose_builds.without_building(app, read) if no_build or server else compose_builds.build(app, read)
+    whole = deploying.prepare(app, read, wanted)
+    deployed.note_orphans(whole)
+    read, apps = _without_apps(app, whole, wanted)
     batches = list(workload_batches(read.manifests, dry_run=server, erase_data=erase_data))
     for batch in batches:  # before the first write
         check_request_size(batch)
-    compose_updates.check(deployed, read, consequence=_NOTHING)
-    if not erase_data and not server:
-        _refuse_erasure(app, [each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels])
-    changed_files.note_changes(app, read)
+    if not server:
+        _refuse_in_advance(app, read, erase_data=erase_data)
     superseded = compose_updates.superseded(deployed, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
     if server and any(change.is_due for change in changes):
         nodes.check_role(app)
     for change in changes:
         change.put_before_workloads(dry_run=server)
-    if read.uploads and not server:
-        from cloudless.ctl.commands.cp import volume_uploads
-
-        volume_uploads.upload_all(app, read, timeout_ms=timeout_ms)
+    deploying.upload(app, read, wanted)
     registered = [each for each in read.documents if each.kind in KINDS]
     before = _put(app, [each for each in registered if each.kind.apply_order < WORKLOAD.apply_order], dry_run=server)
-    outcomes = [
+    of_apps = [outcome for each in apps for outcome in _outcomes(app, each.send(), dry_run=server)]
+    before += [each for each in of_apps if each.kind not in ("Workload", "Ingress")]
+    outcomes = [each.outcome for each in of_apps if each.kind == "Workload"] + [
         outcome
         for batch in batches
         for outcome in app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
@@ -137,6 +142,7 @@ def apply(
     for change in changes:
         change.put_after_workloads(accepted=accepted, dry_run=server)
     after = _put(app, [each for each in registered if each.kind.apply_order >= WORKLOAD.apply_order], dry_run=server)
+    after += [each for each in of_apps if each.kind == "Ingress"]
     changed = [_ResourceOutcome("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
     published = _published(app, before) if not server else []
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
@@ -147,16 +153,17 @@ def apply(
     if wait and not suffix:
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:
-            waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda workload: _done(app, workload, format))
-        if services := {each.key for each in read.documents if COMPOSE_SERVICE in each.metadata.labels} & set(keys):
+            done = partial(waiting.print_available, app) if format == "table" else lambda _: None
+            waiting.available(app, keys, timeout_ms=timeout_ms, done=done)
+        if services := {each.key for each in whole.documents if COMPOSE_SERVICE in each.metadata.labels} & set(keys):
             image_volumes.warn_of_ephemeral(app, services)
         if ingresses := [(each.namespace, each.name) for each in after if each.kind == "Ingress"]:
             from cloudless.ctl.resources.ingress import wait as serving
 
             for ingress in serving.settled(app, ingresses, timeout_ms=timeout_ms):
                 serving.report(app, ingress, table=format == "table" and len(ingresses) <= LINES_MAX)
-    elif any(each.kind == "Ingress" and not each.record.status.nodes for each in after):
-        app.note("warning: no node is labelled for ingress, so no host answers; see `cloudlessctl describe ingress`")
+    elif any(each.kind == "Ingress" and each.record and not each.record.status.nodes for each in after):
+        app.note(deploying.NO_INGRESS_NODE)
     if format == "table":
         app.print_lines(published)
     if wait and published:
@@ -166,17 +173,40 @@ def apply(
     return failure
 
 
-def _refuse_erasure(app: App, workloads: Sequence[Document]) -> None:
+def _without_apps(app: App, read: Parsed, options: deploying.Options) -> tuple[Parsed, list[deploying.AppApply]]:
+    """A Compose project that is an app is applied as one."""
+    apps = []
+    for model in (each for each in read.projects if each.is_app):
+        own = deploying.documents_of(read, model)
+        apps.append(deploying.AppApply(app, deploying.only(read, own), model, options))
+        read = deploying.only(read, [each for each in read.documents if each not in own])
+    return read, apps
+
+
+def _outcomes(app: App, answer: Any, *, dry_run: bool) -> Iterator[_ResourceOutcome]:
+    for change in answer.changes:
+        if change.changed in _WORDS:
+            is_read = not dry_run and change.kind in ("Service", "Ingress")
+            record = resources.find(change.kind.lower()).get(app, change.name) if is_read else None
+            yield _ResourceOutcome(change.kind, (app.namespace, change.name), change.changed, 0, record=record)
+        elif change.changed == "deleted" and change.kind == "Ingress":
+            app.note(f"note: ingress/{change.name} is deleted, because no label defines its route any more")
+
+
+def _refuse_in_advance(app: App, read: Parsed, *, erase_data: bool) -> None:
     """The coordinator would refuse each such workload anyway, but only after the rest of its project was applied."""
+    workloads = [each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels]
+    may_allow = any(each.kind.name in ("Policy", "HostGrant") for each in read.documents)  # they are applied first
     refused = [
         outcome
-        for batch in workload_batches(workloads, dry_run=True)
+        for batch in workload_batches(workloads, dry_run=True, erase_data=erase_data)
         for outcome in app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
-        if outcome.error_reason == "DataAtStake"
+        if outcome.error_reason == "DataAtStake" or (outcome.error_reason == "PolicyDenied" and not may_allow)
     ]
     if refused:
+        first = refused[0]
         message = "; ".join(f"workload/{each.name}: {each.error_message}" for each in refused[:LINES_MAX])
-        raise FailedPrecondition(message + _NOTHING, reason=refused[0].error_reason, remedy=refused[0].error_remedy)
+        raise from_code(first.error_code, message + _NOTHING, reason=first.error_reason, remedy=first.error_remedy)
 
 
 def _published(app: App, applied: Sequence[_ResourceOutcome]) -> list[str]:
@@ -194,18 +224,6 @@ def _published(app: App, applied: Sequence[_ResourceOutcome]) -> list[str]:
         where = {"node": port.node, "address": port.address, "port": port.port, "protocol": port.protocol}
         services[port.namespace, port.service].published.append({**where, "targetPort": port.target_port})
     return list(published.summary(ports))
-
-
-def _done(app: App, workload: Any, format: str) -> None:
-    if format != "table":
-        return
-    name, status = f"workload/{workload.metadata.name}", workload.status
-    if verdicts.has_runs(workload):
-        app.print(f"{name} is {verdicts.status(workload).lower()}: {status.message}")
-    elif verdicts.is_complete(workload):
-        app.print(f"{name} has completed")
-    else:
-        app.print(f"{name} is available ({status.ready} of {status.desired} ready)")
 
 
 def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: str) -> None:

@@ -103,6 +103,7 @@ def run(
         if not (volumes or erase_data):
             deployed.refuse_erasure(found, consequence=_NOTHING)
         superseded = compose_updates.superseded(deployed, found, keep_used=False)
+        deployed.note_orphans(found)
         spaces = found.namespaces
         named = sorted((each for each in found.every if each.kind in kinds.APPLIED), key=lambda each: -each.rank())
         chosen = [(resources.load(each.kind), *each.key) for each in named]
@@ -114,7 +115,7 @@ def run(
         raise usage("--volumes does not apply to apps here", f"use `cloudlessctl app delete {apps[0]} --volumes`")
     planned = deletion.plan(app, chosen, from_files=bool(files), by_selector=many, with_volumes=volumes, confirmed=yes)
     # A selected resource that is gone by now was deleted concurrently.
-    remove = partial(_delete, app, force=force, ignore_not_found=ignore_not_found or many, notes=planned.destroyed)
+    remove = partial(delete_all, app, force=force, ignore_not_found=ignore_not_found or many, notes=planned.destroyed)
     code = remove(planned.others)
     if planned.volumes:
         code = remove(planned.volumes) or code
@@ -160,7 +161,7 @@ def _cause(target: Target, error: CloudlessError) -> str:
     return f"{resource.singular} {name!r} was not found" + (f" in namespace {namespace}" if namespace else "")
 
 
-def _delete(
+def delete_all(
     app: App, chosen: Sequence[Target], *, force: bool, ignore_not_found: bool, notes: Callable[[Target], Iterable[str]]
 ) -> int:
     """Deletes them concurrently and prints each result. Returns the exit status of the first failure, or 0."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -26,15 +27,27 @@ _NAMED_MAX: Final = 5
 
 
 def read_all(
-    app: App, files: Sequence[str], *, recursive: bool, consequence: str = "", compose: ComposeSettings | None = None
+    app: App,
+    files: Sequence[str],
+    *,
+    recursive: bool,
+    consequence: str = "",
+    compose: ComposeSettings | None = None,
+    offline: bool = False,
 ) -> Parsed:
-    """Parses all files. If there are problems, prints them and raises InvalidArgument with `consequence` appended."""
+    """Parses all files. If there are problems, prints them and raises InvalidArgument with `consequence` appended.
+    With `compose`, a project that is an app gets the names of that app, unless the fabric must not be asked."""
     files = files or compose_directories.listed_files(app.environment, Path())
     if not files:
         raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
     sources = list(sources_of(app, files, recursive=recursive))
     compose_directories.note_overrides(app, files)
-    return read_sources(app, sources, workstation(app, compose or ComposeSettings()), consequence=consequence)
+    local = workstation(app, compose or ComposeSettings())
+    if compose is not None and not offline:
+        from cloudless.ctl.resources.workload.deployed import DeployedResources
+
+        local = replace(local, app_names=DeployedResources(app).app_names)
+    return read_sources(app, sources, local, consequence=consequence)
 
 
 def workstation(app: App, compose: ComposeSettings) -> Workstation:
@@ -71,7 +84,12 @@ def read_sources(app: App, sources: Sequence[Source], workstation: Workstation, 
             reason="BadManifest",
             remedy="`cloudlessctl explain` lists the fields of a manifest",
         )
-    return parsed
+    given = {each.name: each.data if isinstance(each.data, bytes) else each.data.encode() for each in sources}
+    projects = (
+        replace(each, files={**each.files, **{workstation.resolve(name): given[name] for name in each.sources}})
+        for each in parsed.projects
+    )
+    return replace(parsed, projects=tuple(projects))
 
 
 def refuse_problems(app: App, problems: Sequence[Problem], consequence: str = "") -> None:

@@ -1,6 +1,10 @@
 """`compose`: Docker Compose's commands, on the app of the project in the working directory.
 
 project     finds the project's files and name, and its deployed services; every command starts with `Project.of`
+deploying   checks, builds and applies a project, for `up` and for `apply`
+started     waits until services have started
+
+The other modules have the commands.
 """
 
 from __future__ import annotations
@@ -16,9 +20,18 @@ from cloudless.ctl.cli.tree import Group, command
 
 _COMMANDS: Final = {
     "ps": ("compose.listing:ps", "List the project's replicas."),
+    "logs": ("compose.logs:logs", "Print the logs of services."),
+    "cp": ("compose.files:cp", "Copy files to or from a service."),
+    "pull": ("compose.images:pull", "Pull the newest images, for the next `up`."),
+    "build": ("compose.images:build", "Build images, and send them to the nodes."),
+    "config": ("compose.files:config", "Validate the project, and print it as one file."),
+    "ls": ("compose.listing:ls", "List the namespace's Compose projects."),
 }
 
 Services = Annotated[tuple[str, ...], typer.Argument(metavar="[SERVICE...]")]
+Index = Annotated[int, options.number("--index", "Only this replica of each service, from 1.", max=10**4)]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Report what would change, and change nothing.")]
+RemoveOrphans = Annotated[bool, typer.Option("--remove-orphans", help="Remove services that are not in the files.")]
 
 
 @command("compose")

@@ -1,26 +1,30 @@
-"""`compose ps`: lists replicas, with the columns and JSON keys of Docker Compose."""
+"""`compose ps` and `compose ls`: list replicas and projects, with the columns and JSON keys of Docker Compose."""
 
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Annotated, Any, Final, Literal
 
 import typer
 
 from cloudless.api.v1 import types_pb2
-from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import Services
-from cloudless.ctl.commands.compose.project import Project, Service
+from cloudless.ctl.commands.compose.project import Project, Service, ordered
 from cloudless.ctl.output import table
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.replica.calls import unready_nodes
 from cloudless.ctl.resources.replica.status import ENDED, replica_status
 from cloudless.ctl.resources.service.published import PublishedPort, host_port, published_ports
+from cloudless.ctl.resources.workload import status as verdicts
+from cloudless.ctl.resources.workload.deployed import DeployedResources
 
 Format = Annotated[Literal["table", "json"], typer.Option("--format", "-o", help="Output format.")]
 _PORTS_SHOWN: Final = 6
@@ -69,10 +73,51 @@ def ps(
         table.show(app, header, [[row[key] for key in keys] for row in rows])
 
 
+@command("ls")
+def ls(
+    app: App,
+    *,
+    every: Annotated[bool, typer.Option("-a", "--all", help="Also projects in which nothing runs.")] = False,
+    quiet: Annotated[bool, typer.Option("-q", "--quiet", help="Only the projects' names.")] = False,
+    format: Format = "table",
+) -> None:
+    """List the Compose projects of the namespace, also those that `apply` deployed.
+
+    \b
+    cloudlessctl compose ls -a
+    """
+    listed = partial(DeployedResources(app).listed, keys=[(app.namespace, "")], label=COMPOSE_PROJECT)
+    apps = [each for each in listed("App") if each.history]
+    origins = {each.metadata.labels[COMPOSE_PROJECT]: each.history[-1].origin for each in apps}
+    states: dict[str, Counter[str]] = {name: Counter() for name in origins}
+    for workload in (each for each in listed("Workload") if not each.deleting):
+        name, status = workload.metadata.labels[COMPOSE_PROJECT], workload.status
+        has_ended = workload.stopped_by or status.failed or verdicts.is_complete(workload) or not status.desired
+        state = "running" if status.running or status.ready else "exited" if has_ended else "created"
+        states.setdefault(name, Counter())[state] += 1
+        origins.setdefault(name, workload.metadata.annotations.get(COMPOSE_DIRECTORY, ""))
+    rows = [
+        (name, ", ".join(f"{state}({n})" for state, n in sorted(counts.items())) or "down", origins[name])
+        for name, counts in sorted(states.items())
+        if every or counts["running"] or counts["created"]
+    ]
+    if quiet:
+        app.print_lines(name for name, _, _ in rows)
+    elif format == "json":
+        app.print(json.dumps([dict(zip(("Name", "Status", "Origin"), row, strict=True)) for row in rows]))
+    else:
+        table.show(app, ("NAME", "STATUS", "ORIGIN"), rows)
+
+
 def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[dict[str, Any]]:
     records = project.listed("Service")
     ports = [each for each in published_ports(app, records) if not each.problem]
-    replicas = [(service, each) for service in services for each in project.replicas(service)]
+    every = ordered(project.all_replicas())
+    replicas = [
+        (service, each)
+        for service in services
+        for each in [each for each in every if each.workload == service.key[1]] or _placeholder(service.workload)
+    ]
     away = unready_nodes(app, {each.node_id for _, each in replicas})
     for service, replica in replicas:
         spec = next(each for each in service.workload.spec.containers if each.name == service.container)
@@ -83,6 +128,8 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
         state = _state(replica, container)
         is_probed = state == "running" and spec.HasField("readiness_probe")
         status = replica_status(replica, away)
+        if state == "exited":
+            status, published = f"Exited ({container.exit_code})" if replica.node_id else "Stopped", []
         yield {
             "ID": replica.id,
             "Name": replica.id,
@@ -94,13 +141,19 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
             "State": state,
             "Health": ("healthy" if container.ready else "starting") if is_probed else "",
             "ExitCode": container.exit_code,
-            "Status": f"Exited ({container.exit_code})" if state == "exited" else status,
+            "Status": status,
             "Ports": ", ".join(map(_port, published[:_PORTS_SHOWN])),
             "Publishers": [
                 {"URL": p.address, "TargetPort": _number(p), "PublishedPort": p.port, "Protocol": p.protocol.lower()}
                 for p in published
             ],
         }
+
+
+def _placeholder(workload: Any) -> list[Any]:
+    """A stopped workload has no replicas, while Docker still lists its container."""
+    stopped = types_pb2.Replica(id=workload.metadata.name, created_at_ms=workload.created_at_ms, finished=True)
+    return [stopped] if workload.stopped_by else []
 
 
 def _state(replica: Any, container: Any) -> str:

@@ -2,25 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from functools import cached_property
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, Any
 
 from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
-from cloudless.core.translated.compose_names import dns_label
+from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.resources import compose_directories, manifests
+from cloudless.ctl.resources import Query, compose_directories, manifests
 from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.deployed import DeployedResources
+from cloudless.deployed import compose_apps
 from cloudless.errors import NotFound
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
-    from cloudless.manifest import Source
+    from cloudless.manifest import Parsed, Source
     from cloudless.manifest.compose_model import ComposeModel
 
 
@@ -68,6 +70,32 @@ class Project:
         assert model is not None
         return model
 
+    def require(self, names: Sequence[str]) -> None:
+        """Raises NotFound unless the files have each of these services, in any profile."""
+        self._require(names, self.model.services)
+
+    def _require(self, names: Sequence[str], known: Collection[str]) -> None:
+        for name in names:
+            if name not in known:
+                hint = f"its services are {listed(sorted(known))}" if known else "`cloudlessctl compose ls` lists them"
+                what = f"has no service {name!r}" if known else f"is not deployed in namespace {self.key[0]}"
+                raise NotFound(f"the project {self.name!r} {what}", reason="NoSuchService", remedy=hint)
+
+    def render(
+        self, names: Sequence[str] = (), *, more: Sequence[Source] = (), offline: bool = False, consequence: str = ""
+    ) -> Parsed:
+        """The project's resources as an app. As in Compose, naming a service enables its profiles. `more` are override
+        files. With `offline`, deployed services may have other names."""
+        self.require(names)
+        profiles = tuple(sorted(self.model.profiles | self.model.profiles_of(names)))
+        local = manifests.workstation(self._app, replace(self.settings, profiles=profiles, app=True))
+        if not offline:
+            local = replace(local, app_names=partial(DeployedResources(self._app).app_names, adopting=True))
+        read = manifests.read_sources(self._app, [*self.sources, *more], local, consequence=consequence)
+        if read.projects[1:]:
+            raise usage("these files are separate projects, with different names", "give the files of one project")
+        return read
+
     @property
     def has_file(self) -> bool:
         """As in Compose, a command that can do without the file does not read it if only -p is given."""
@@ -88,14 +116,16 @@ class Project:
 
     def listed(self, kind: str) -> list[Any]:
         """The project's stored resources of a kind, read again on each call."""
-        from cloudless.manifest.foreign.compose.project import label_value
+        return compose_apps.of_project(DeployedResources(self._app), kind, self.key[0], self.name)
 
-        label = f"{COMPOSE_PROJECT}={label_value(self.name)}"
-        return list(DeployedResources(self._app).listed(kind, [self.key], label))
+    def all_replicas(self) -> list[Any]:
+        return REPLICA.items(self._app, Query(self.key[0], selector=f"{COMPOSE_PROJECT}={label_value(self.name)}"))[0]
 
     def deployed(self) -> list[Service]:
         """All deployed services, also orphans, each after those that it depends on. Read again on each call."""
-        workloads = {w.metadata.name: w for w in self.listed("Workload") if COMPOSE_SERVICE in w.metadata.labels}
+        workloads = {w.metadata.name: w for w in self.listed("Workload") if _is_service(w)}
+        if self.has_file:
+            DeployedResources(self._app).check_directory(self.model, workloads.values())
         found = {
             name: [Service(each.metadata.labels[COMPOSE_SERVICE], each, each.spec.containers[0].name)]
             for name, each in workloads.items()
@@ -115,13 +145,7 @@ class Project:
         profiles, or without a file all. Raises NotFound for a name that is neither in the file nor deployed."""
         deployed = self.deployed()
         known = {*(each.name for each in deployed), *(self.model.services if self.has_file else ())}
-        for name in names:
-            if name not in known:
-                remedy = (
-                    f"its services are {listed(sorted(known))}" if known else "`cloudlessctl compose ls` lists them"
-                )
-                what = f"has no service {name!r}" if known else f"is not deployed in namespace {self.key[0]}"
-                raise NotFound(f"the project {self.name!r} {what}", reason="NoSuchService", remedy=remedy)
+        self._require(names, known)
         wanted = names or (self.model.enabled if self.has_file else known)
         return [each for each in deployed if each.name in wanted]
 
@@ -134,5 +158,22 @@ class Project:
 
     def replicas(self, service: Service) -> list[Any]:
         """Oldest first, or by ordinal. Compose's `--index` counts them from 1."""
-        found = list_replicas(self._app, namespace=service.key[0], workload=service.key[1])
-        return sorted(found, key=lambda each: (each.stopping, each.ordinal, each.created_at_ms, each.id))
+        return ordered(list_replicas(self._app, namespace=service.key[0], workload=service.key[1]))
+
+
+def _is_service(workload: Any) -> bool:
+    return COMPOSE_SERVICE in workload.metadata.labels and not compose_apps.is_one_off(workload)
+
+
+def ordered(replicas: Sequence[Any]) -> list[Any]:
+    return sorted(replicas, key=lambda each: (each.stopping, each.ordinal, each.created_at_ms, each.id))
+
+
+def chosen_workloads(read: Parsed, names: Sequence[str], *, with_dependencies: bool) -> set[str]:
+    """The workloads of the named services, or all."""
+    needs = {each.metadata.name: [need.workload for need in each.spec.depends_on] for each in read.manifests}
+    labels = set(map(label_value, names))
+    found = [each.spec.workload for each in read.services if each.metadata.labels.get(COMPOSE_SERVICE) in labels]
+    for name in found if with_dependencies else ():  # the list grows
+        found += [each for each in needs[name] if each not in found]
+    return set(found if names else needs)

@@ -123,11 +123,11 @@ def logs(
         shown = prefix if prefix is not None else several and (all_containers or not single)
         readers.append(LogReader(app, replica, request, prefix=label if shown else ""))
     if several:
-        to = _write_sanitized if sys.stdout.isatty() else write
+        to = write_sanitized if sys.stdout.isatty() else write
         merge.together(readers, to, follow=follow, timestamps=timestamps)
     else:
         readers[0].run()
-    return _failures(app, readers, single=single and not several)
+    return failures(app, readers, single=single and not several)
 
 
 def _access_logs(app: App, ingress: Any, request: Any, *, prefix: bool | None) -> int:
@@ -140,8 +140,8 @@ def _access_logs(app: App, ingress: Any, request: Any, *, prefix: bool | None) -
         asked.MergeFrom(request)
         label = f"[{node}] " if (len(nodes) > 1 if prefix is None else prefix) else ""
         readers.append(LogReader(app, types_pb2.Replica(id=request.ingress, node_id=node), asked, prefix=label))
-    merge.together(readers, _write_sanitized if sys.stdout.isatty() else write, follow=request.follow, timestamps=True)
-    return _failures(app, readers, single=len(nodes) == 1, noun="nodes")
+    merge.together(readers, write_sanitized if sys.stdout.isatty() else write, follow=request.follow, timestamps=True)
+    return failures(app, readers, single=len(nodes) == 1, noun="nodes")
 
 
 def request_of(replica: Any, *, container: str, follow: bool, tail: int) -> Any:
@@ -276,11 +276,11 @@ def write(data: bytes) -> None:
     sys.stdout.buffer.flush()
 
 
-def _write_sanitized(lines: bytes) -> None:
+def write_sanitized(lines: bytes) -> None:
     write(terminal.sanitize_lines(lines))
 
 
-def _failures(app: App, readers: list[LogReader], *, single: bool, noun: str = "replicas") -> int:
+def failures(app: App, readers: list[LogReader], *, single: bool, noun: str = "replicas") -> int:
     """Reports each unreadable log with its node. Returns the exit status of the first failure, or 0."""
     failed = [(reader.replica, reader.error) for reader in readers if reader.error is not None]
     if not failed:

@@ -55,7 +55,7 @@ def _split(line: bytes, when: bytes) -> Line:
     return (found.group(), line[found.end() :]) if found else (when, line)
 
 
-def _read(source: Source, timestamps: bool, put: Callable[[Line | None], None]) -> None:
+def read_aside(source: Source, timestamps: bool, put: Callable[[Line | None], None]) -> None:
     """Passes each line to `put` on another thread, and None at the end."""
 
     def run() -> None:
@@ -71,7 +71,7 @@ def _read(source: Source, timestamps: bool, put: Callable[[Line | None], None]) 
 def _merge(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps: bool) -> None:
     queues: list[queue.Queue[Line | None]] = [queue.Queue(LINES_HELD) for _ in sources]
     for source, own in zip(sources, queues, strict=True):
-        _read(source, timestamps, own.put)
+        read_aside(source, timestamps, own.put)
     heads: list[tuple[bytes, int, bytes]] = []
     held, size = [], 0
 
@@ -96,7 +96,7 @@ def _merge(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps:
 def _follow(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps: bool) -> None:
     arrived: queue.Queue[Line | None] = queue.Queue(_BATCH_LINES)
     for source in sources:
-        _read(source, timestamps, arrived.put)
+        read_aside(source, timestamps, arrived.put)
     left = len(sources)
     while left:
         batch: list[Line] = []

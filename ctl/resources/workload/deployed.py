@@ -7,15 +7,17 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import control_pb2
-from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_SERVICE
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.deployed import compose_apps
 from cloudless.deployed.compose_projects import check_projects
 from cloudless.deployed.compose_routes import former_routes
 from cloudless.errors import FailedPrecondition, NotFound
@@ -23,6 +25,7 @@ from cloudless.resources import registered
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
+    from cloudless.manifest.compose_model import ComposeModel
 
 _REPLACED: Final = "compose.cloudless.dev/replaced"  # an annotation that no stored spec has
 
@@ -45,6 +48,9 @@ class DeployedResources:
 
     def check_owners(self, read: Parsed, *, consequence: str, deleting: bool = False, take_over: bool = False) -> None:
         """Raises Conflict."""
+        for model in read.projects:
+            if model.is_app and not take_over:
+                self.check_directory(model)
         check_projects(
             self,
             read.documents,
@@ -54,10 +60,38 @@ class DeployedResources:
             are_two_directories=_are_two_directories,
         )
 
+    def app_names(self, model: ComposeModel, *, adopting: bool = False) -> dict[str, str] | None:
+        """`Workstation.app_names`. With `adopting`, a project that is no app becomes one. Raises Conflict."""
+        namespace = self._app.namespace
+        found = compose_apps.find_app(self, namespace, model.name)
+        if not adopting and not compose_apps.is_app_of(found, model.name):
+            return None
+        compose_apps.check_app(found, model.name)
+        return compose_apps.adopted_names(self, namespace, model, found)
+
+    def check_directory(self, model: ComposeModel, stored: Iterable[Any] | None = None) -> None:
+        """Raises Conflict. `stored` are by default the project's workloads and volumes."""
+        if stored is None:
+            listed = (compose_apps.of_project(self, k, self._app.namespace, model.name) for k in ("Workload", "Volume"))
+            stored = chain.from_iterable(listed)
+        compose_apps.check_directory(model, stored, _are_two_directories)
+
+    def note_orphans(self, read: Parsed) -> None:
+        for model in read.projects:
+            workloads = compose_apps.of_project(self, "Workload", self._app.namespace, model.name)
+            for each in compose_apps.orphans(workloads, model):
+                recorded, name = each.metadata.annotations.get(COMPOSE_DIRECTORY), each.metadata.name
+                if model.is_named or not (recorded and _are_two_directories(recorded, str(model.directory))):
+                    remedy = f"cloudlessctl -n {self._app.namespace} delete workload/{name} service/{name}"
+                    self.note(compose_apps.orphan_warning(each, remedy))
+
     def refuse_erasure(self, read: Parsed, *, consequence: str) -> None:
-        """Raises FailedPrecondition (DataAtStake) if deleting the Compose services of `read` erases protected data.
-        A deletion has no dry run, so this tries an update that ends the same replicas."""
+        """Raises FailedPrecondition (DataAtStake) if deleting the Compose services of `read` erases protected data."""
         keys = {each.key for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
+        self.refuse_deletion(keys, consequence=consequence)
+
+    def refuse_deletion(self, keys: set[tuple[str, str]], *, consequence: str) -> None:
+        """A deletion has no dry run, so this tries an update that ends the same replicas."""
         requests = []
         for there in self.listed("Workload", keys, COMPOSE_SERVICE):
             if (there.metadata.namespace, there.metadata.name) in keys:

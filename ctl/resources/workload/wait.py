@@ -36,6 +36,16 @@ def available(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callabl
     _until_stable(app, keys, verdicts.is_available, timeout_ms=timeout_ms, done=done)
 
 
+def print_available(app: App, workload: Any) -> None:
+    name, status = f"workload/{workload.metadata.name}", workload.status
+    if verdicts.has_runs(workload):
+        app.print(f"{name} is {verdicts.status(workload).lower()}: {status.message}")
+    elif verdicts.is_complete(workload):
+        app.print(f"{name} has completed")
+    else:
+        app.print(f"{name} is available ({status.ready} of {status.desired} ready)")
+
+
 def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
     """Waits until the workload is available or its rollout needs manual action. Raises as `available`."""
 

@@ -204,4 +204,14 @@ def test_a_renamed_service_is_reported_to_run_twice(ctl: Ctl, mount: str, effect
     outcome = ctl("apply", "-f", "-", stdin=renamed)
     assert (outcome.code, effect in outcome.err) == (0, True), outcome.err
     assert "cloudlessctl -n default delete workload/db service/db" in outcome.err
-    assert "workload/db" not in ctl("apply", "-f", "-", stdin=renamed).err
+    assert effect not in ctl("apply", "-f", "-", stdin=renamed).err
+
+
+@pytest.mark.parametrize("verb", ["apply", "delete"])
+def test_a_service_that_left_the_file_is_named_and_one_of_another_profile_is_not(ctl: Ctl, verb: str) -> None:
+    kept = SHOP + b"  debug: {image: debug, profiles: [debug]}\n"
+    assert ctl("apply", "-f", "-", "--profile", "debug", stdin=kept + b"  admin: {image: admin}\n").code == 0
+    outcome = ctl(verb, "-f", "-", stdin=kept)
+    assert (outcome.code, "debug" in outcome.err) == (0, False)
+    assert "workload/admin is an orphan" in outcome.err
+    assert "cloudlessctl -n default delete workload/admin service/admin" in outcome.err

@@ -1,0 +1,107 @@
+"""`compose pull` and `compose build`: bring images to the nodes, and restart nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import app_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose import Services
+from cloudless.ctl.commands.compose.project import Project, chosen_workloads
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.stub import fill_spec
+from cloudless.ctl.resources.workload.deployed import DeployedResources
+
+_Quiet = Annotated[bool, typer.Option("-q", "--quiet", help="Print only errors.")]
+
+
+@command("pull")
+def pull(
+    app: App,
+    *,
+    names: Services = (),
+    include_deps: Annotated[bool, typer.Option("--include-deps", help="Also the services that these need.")] = False,
+    ignore_failures: Annotated[
+        bool, typer.Option("--ignore-pull-failures", help="Exit with status 0 even if a pull fails.")
+    ] = False,
+    ignore_buildable: Annotated[bool, typer.Option("--ignore-buildable", hidden=True)] = False,
+    quiet: _Quiet = False,
+) -> int:
+    """Pull the newest image of each tag onto the nodes. The next `up` switches to them.
+
+    Services with `build:` are left out.
+
+    \b
+    cloudlessctl compose pull && cloudlessctl compose up -d
+    """
+    project = Project.of(app)
+    read = project.render(names)
+    DeployedResources(app).check_directory(project.model)
+    chosen, built = chosen_workloads(read, names, with_dependencies=include_deps), {e.image for e in read.builds}
+    request = app_pb2.PullAppImagesRequest(namespace=project.key[0], name=project.key[1])
+    for manifest in read.manifests:
+        if manifest.metadata.name in chosen and built.isdisjoint(each.image for each in manifest.spec.containers):
+            fill_spec(manifest, request.workloads.add())
+    if not request.workloads:
+        app.note("note: none of these services has an image to pull")
+        return 0
+    messages, cancel = app.client.stream("App", "PullAppImages", request)
+    failed = False
+    try:
+        with Progress(app) as progress:
+            for message in messages:
+                failed |= message.failed
+                _report(app, progress, message, quiet=quiet)
+    finally:
+        cancel()
+    return int(failed and not ignore_failures)
+
+
+def _report(app: App, progress: Progress, message: Any, *, quiet: bool) -> None:
+    line = f"{message.reference}{message.node_id and f' on node/{message.node_id}'}: {message.message}"
+    progress.clear()
+    if message.failed:
+        app.note(f"error: {line}")
+    elif message.done and not quiet:
+        app.print(line + (f" ({message.digest[:19]})" if message.digest else ""))
+    elif not quiet:
+        progress.show(line)
+
+
+@command("build")
+def build(
+    app: App,
+    *,
+    names: Services = (),
+    arguments: Annotated[tuple[str, ...], typer.Option("--build-arg", hidden=True)] = (),
+    no_cache: Annotated[bool, typer.Option("--no-cache", help="Do not use the builder's cache.")] = False,
+    pull: Annotated[bool, typer.Option("--pull", help="Pull newer base images.")] = False,
+) -> None:
+    """Build the images of the services with `build:`, and send them to the nodes.
+
+    The local docker, podman or buildah builds them. `up` builds too, from the cache that this command leaves.
+
+    \b
+    cloudlessctl compose build --pull && cloudlessctl compose up -d
+    """
+    from cloudless.ctl.commands.image import compose_builds
+
+    if arguments:
+        remedy = "write it under build.args with a variable, as in VERSION: ${VERSION}"
+        raise usage("--build-arg is not supported, because the next `up` would build without it", remedy)
+    read = Project.of(app).render(names, offline=True)
+    flags = ("--no-cache",) * no_cache + ("--pull",) * pull
+    builds = tuple(
+        replace(each, options=(*each.options, *flags), may_pull=False)
+        for each in read.builds
+        if not names or each.service in names
+    )
+    if builds:
+        compose_builds.build(app, replace(read, builds=builds))
+    else:
+        app.note("note: none of these services has `build:`")

@@ -1,0 +1,163 @@
+"""`compose logs`: prints the logs of services, and follows them across replicas."""
+
+from __future__ import annotations
+
+import queue
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Annotated, Any, Final
+
+import typer
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose import Index, Services
+from cloudless.ctl.commands.compose.project import Project, Service, ordered
+from cloudless.ctl.commands.logs import command as plain
+from cloudless.ctl.commands.logs import merge
+from cloudless.ctl.resources.workload import status as verdicts
+from cloudless.errors import InvalidArgument
+
+NoPrefix = Annotated[bool, typer.Option("--no-log-prefix", help="Do not prefix lines with their service.")]
+NoColor = Annotated[bool, typer.Option("--no-color", hidden=True)]  # logs have no colours of ours
+_POLL_MS: Final = 500
+_LAST_LINES_MS: Final = 2_000  # after the last exit
+
+
+@command("logs")
+def logs(
+    app: App,
+    *,
+    names: Services = (),
+    follow: Annotated[bool, typer.Option("-f", "--follow", help="Stream new lines, also of new replicas.")] = False,
+    tail: Annotated[
+        str, typer.Option("-n", "--tail", metavar="LINES", help="Only the last lines of each replica.")
+    ] = "all",
+    since: Annotated[
+        str, typer.Option("--since", metavar="TIME", help="Only lines since 42m ago, or 2026-01-31T18:00:00Z.")
+    ] = "",
+    timestamps: Annotated[bool, typer.Option("-t", "--timestamps", help="Prefix each line with its time.")] = False,
+    index: Index = 0,
+    no_prefix: NoPrefix = False,
+    no_color: NoColor = False,
+) -> int:
+    """Print the logs of the project's services, merged by time.
+
+    As in Compose, -n is the number of lines here; give a namespace before the command.
+
+    \b
+    cloudlessctl compose logs -f --tail 20
+    cloudlessctl compose -n shop logs --since 1h db
+    """
+    if tail not in ("all", "-1") and not (tail.isascii() and tail.isdecimal() and len(tail) < 10):
+        raise usage(f"--tail: {tail!r} is not a number of lines", "write a number or all; a namespace goes before logs")
+    lines, project = -1 if tail == "all" else int(tail), Project.of(app)
+    reader = ServiceLogs(app, project, project.services(names), prefix=not no_prefix, timestamps=timestamps)
+    reader.since_ms, reader.index = _ago_ms(since, app.clock.now_ms()), index
+    if not reader.services:
+        app.note(f"note: no such service of the project {project.name!r} is deployed in namespace {app.namespace}")
+    return reader.follow(tail=lambda _: lines) if follow else reader.show(tail=lines)
+
+
+def _ago_ms(text: str, now_ms: int) -> int:
+    """0 means the whole log."""
+    if not text:
+        return 0
+    with suppress(InvalidArgument):
+        return max(1, duration_ms(text, "--since"))
+    try:
+        return max(1, now_ms - int(datetime.fromisoformat(text).timestamp() * 1000))
+    except (ValueError, OverflowError):
+        raise usage(f"--since: {text!r} is not a time", "write 42m, or 2026-01-31T18:00:00Z") from None
+
+
+class ServiceLogs:
+    """`show` and `follow` return the exit status."""
+
+    def __init__(
+        self, app: App, project: Project, services: Sequence[Service], *, prefix: bool, timestamps: bool
+    ) -> None:
+        self._app, self._project, self.services = app, project, services
+        self._prefix, self._timestamps = prefix, timestamps
+        self.since_ms = self.index = 0
+        self.exit_codes: dict[str, int] = {}  # of the services that have exited while followed, in that order
+        self._write = plain.write_sanitized if sys.stdout.isatty() else plain.write
+
+    def show(self, *, tail: int) -> int:
+        found = list(self._containers(self._project.all_replicas()))
+        if len(found) > plain.REPLICAS_MAX:
+            raise usage(f"{len(found)} logs exceed the limit of {plain.REPLICAS_MAX}", "name fewer services")
+        readers = [self._reader(*each, follow=False, tail=tail) for each in found]
+        merge.together(readers, self._write, follow=False, timestamps=self._timestamps)
+        return plain.failures(self._app, readers, single=False)
+
+    def follow(
+        self, *, tail: Callable[[Any], int], is_over: Callable[[Sequence[Any], Sequence[Any]], bool] | None = None
+    ) -> int:
+        """Until every service has exited or is stopped, or `is_over(workloads, replicas)`. `tail(replica)` applies to
+        the replicas that run at the start."""
+        clock, arrived = self._app.clock, queue.Queue[merge.Line | None](merge.LINES_HELD)
+        readers: dict[tuple[str, str], plain.LogReader] = {}
+        open_count, is_first, is_ending = 0, True, False
+        while not is_ending:
+            workloads, replicas = self._project.listed("Workload"), self._project.all_replicas()
+            for service, number, replica in self._containers(replicas):
+                if (replica.id, service.container) not in readers and open_count < plain.REPLICAS_MAX:
+                    reader = self._reader(service, number, replica, follow=True, tail=tail(replica) if is_first else -1)
+                    readers[replica.id, service.container] = reader
+                    merge.read_aside(reader, self._timestamps, arrived.put)
+                    open_count += 1
+            exited = self._exited(workloads, replicas)
+            self.exit_codes |= exited
+            is_ending = bool(is_over and is_over(workloads, replicas)) or len(exited) == len(self.services)
+            is_first, until_ms = False, clock.monotonic_ms() + (_LAST_LINES_MS if is_ending and exited else _POLL_MS)
+            while (left_ms := until_ms - clock.monotonic_ms()) > 0 and (open_count or not is_ending):
+                with suppress(queue.Empty):
+                    if (line := arrived.get(timeout=left_ms / 1000)) is None:
+                        open_count -= 1
+                        continue
+                    self._write(line[1])
+                    if len(exited) == len(self.services):  # nothing more is written, so all of it is read
+                        until_ms = clock.monotonic_ms() + _LAST_LINES_MS
+        code = plain.failures(self._app, list(readers.values()), single=False)
+        for each in readers.values():
+            each.stop()
+        return code
+
+    def _containers(self, replicas: Sequence[Any]) -> Iterator[tuple[Service, int, Any]]:
+        """Those that have a log, each with its number in its service."""
+        for service in self.services:
+            own = ordered([each for each in replicas if each.workload == service.key[1]])
+            for number, replica in enumerate(own, start=1):
+                ran = (
+                    c.started_at_ms or c.restart_count for c in replica.status.containers if c.name == service.container
+                )
+                if self.index in (0, number) and any(ran):
+                    yield service, number, replica
+
+    def _exited(self, workloads: Sequence[Any], replicas: Sequence[Any]) -> dict[str, int]:
+        found, by_name = {}, {each.metadata.name: each for each in workloads if not each.deleting}
+        for service in self.services:
+            workload = by_name.get(service.key[1])
+            own = [each for each in replicas if each.workload == service.key[1]]
+            if (
+                workload is None
+                or workload.stopped_by
+                or (verdicts.is_available(workload) and not workload.status.desired)
+            ):
+                if all(each.finished for each in own):
+                    found[service.name] = 0
+            elif verdicts.is_complete(workload) or (workload.status.failed and all(r.finished for r in own)):
+                codes = (c.exit_code for each in own for c in each.status.containers if c.name == service.container)
+                found[service.name] = max(codes, default=0)
+        return found
+
+    def _reader(self, service: Service, number: int, replica: Any, *, follow: bool, tail: int) -> plain.LogReader:
+        request = plain.request_of(replica, container=service.container, follow=follow, tail=tail)
+        request.since_ms = self.since_ms
+        width = max(len(each.name) for each in self.services) + len("-1 ")
+        prefix = f"{f'{service.name}-{number}':<{width}} | " if self._prefix else ""
+        return plain.LogReader(self._app, replica, request, prefix=prefix)

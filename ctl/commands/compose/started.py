@@ -1,0 +1,105 @@
+"""Waits until the services of a project have started, as `docker compose up -d` does, or reports why one cannot."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.compose.project import Project
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.replica.status import replica_status
+from cloudless.ctl.resources.workload import status as verdicts
+from cloudless.deployed.compose_apps import service_of
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unplaceable
+from cloudless.wording import span
+
+POLL_S: Final = 0.2
+BLOCKED_MS: Final = 10_000  # an obstacle may pass, such as a replica that still has the memory of its successor
+_BLOCKING: Final = ("Unplaceable", "QuotaExceeded", "ImagePullBackOff", "ImageNotFound", "ImageMissing")
+_GOES_ON: Final = "the app is applied, and the fabric keeps trying"
+
+
+class Watch:
+    """Judges successive listings of a project's workloads and replicas."""
+
+    def __init__(self, app: App, names: Collection[str]) -> None:
+        self._app, self.names = app, names
+        self._blocked_since_ms: dict[str, int] = {}
+
+    def pending(self, workloads: Sequence[Any], replicas: Sequence[Any]) -> list[str]:
+        """Describes each workload that has not started. Raises CloudlessError if one will not start by itself."""
+        by_name, now_ms = {each.metadata.name: each for each in workloads}, self._app.clock.monotonic_ms()
+        lines, blocked = [], {}
+        for name in sorted(self.names):
+            if (workload := by_name.get(name)) is None:
+                raise NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
+            own = [each for each in replicas if each.workload == name and not each.stopping]
+            if has_started(workload, own):
+                continue
+            if failure := verdicts.failure(workload):
+                raise failure
+            waiting = [each for each in own if not _has_run(each)]
+            lines.append(f"{service_of(workload)}: {_state(waiting[0]) if waiting else workload.status.message}")
+            if obstacle := _obstacle(workload, waiting, by_name):
+                blocked[name] = self._blocked_since_ms.get(name, now_ms)
+                if now_ms - blocked[name] >= BLOCKED_MS or obstacle.reason == "DependencyFailed":
+                    raise obstacle
+        self._blocked_since_ms = blocked
+        return lines
+
+
+def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int) -> None:
+    """A service that starts and then fails gets a warning. Raises CloudlessError."""
+    watch, end_ms = Watch(app, names), app.clock.monotonic_ms() + timeout_ms
+    with Progress(app) as progress:
+        while pending := watch.pending(workloads := project.listed("Workload"), project.all_replicas()):
+            if app.clock.monotonic_ms() >= end_ms:
+                message = f"not started after {span(timeout_ms)}:\n  " + "\n  ".join(pending)
+                raise DeadlineExceeded(message, reason="NotAvailable", remedy=_GOES_ON)
+            progress.show("; ".join(pending))
+            time.sleep(POLL_S)
+    for each in workloads:
+        if each.metadata.name in names and (each.status.failed or each.status.reason):
+            app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
+
+
+def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
+    if verdicts.is_available(workload) or workload.stopped_by or verdicts.pending_command(workload):
+        return True
+    current = [each for each in replicas if each.generation == workload.generation and _has_run(each)]
+    return len(current) >= max(1, workload.status.desired)
+
+
+def _has_run(replica: Any) -> bool:
+    containers = replica.status.containers
+    return replica.finished or (bool(containers) and all(c.started_at_ms or c.restart_count for c in containers))
+
+
+def _state(replica: Any) -> str:
+    why = replica.status.message or ("" if replica.node_id else replica.placement.summary)
+    return replica_status(replica) + (f": {why}" if why else "")
+
+
+def _see_logs(workload: Any) -> str:
+    return f"`cloudlessctl compose logs {service_of(workload)}` shows its output"
+
+
+def _obstacle(workload: Any, waiting: Sequence[Any], workloads: Mapping[str, Any]) -> CloudlessError | None:
+    cannot, name = f"the service {service_of(workload)} cannot start", workload.metadata.name
+    for replica in waiting:
+        reasons = {replica.status.reason, *(each.reason for each in replica.status.containers)}
+        if workload.status.reason or not reasons.isdisjoint(_BLOCKING):
+            cls = Unplaceable if "Unplaceable" in reasons else FailedPrecondition
+            remedy = f"`cloudlessctl describe workload {name}` shows details; {_GOES_ON}"
+            return cls(f"{cannot}: {_state(replica)}", reason="NotStarted", remedy=remedy)
+    for need in workload.spec.depends_on:
+        other = workloads.get(need.workload)
+        if other is not None and not need.optional and (other.status.failed or other.status.reason or other.stopped_by):
+            return FailedPrecondition(
+                f"{cannot}, because it depends on {service_of(other)}: {other.status.message}",
+                reason="DependencyFailed" if other.status.failed and waiting else "NotStarted",
+                remedy=f"{_see_logs(other)}; {_GOES_ON}",
+            )
+    return None
