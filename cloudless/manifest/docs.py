@@ -94,7 +94,8 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "security_context": "Security settings of this container, which override the workload's.",
         "image_pull_policy": (
             "When to pull the image: Always, IfNotPresent or Never. The default is Always for :latest and for a name "
-            "without a tag or digest, otherwise IfNotPresent. A cached image is used if the registry is unreachable."
+            "without a tag or digest, otherwise IfNotPresent. A cached image is used if the registry is unreachable. "
+            "A tag is resolved once for each generation."
         ),
         "module": (
             "WebAssembly module, by the name that it was imported under. A container may name an image, a module and "

@@ -113,7 +113,7 @@ def wait_until_running(fabric, name, digests):
 
     def found():
         replicas = [r for r in fabric.get("replicas") if r["workload"] == name]
-        ready = [r for r in replicas if r["status"].get("containers", [{}])[0].get("ready")]
+        ready = [r for r in replicas if any(c.get("ready") for c in r["status"].get("containers", ()))]
         reported = [r["status"]["containers"][0].get("tagDigest") for r in ready]
         return ready == replicas and reported == digests and replicas
 
@@ -127,8 +127,11 @@ def test_a_generation_keeps_its_digest_when_the_tag_moves(fabric, registry, newc
         fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=text)
         _, two = push_both(registry, "team/moving", "two")
 
+        first = replica_of(fabric, "moving")["nodeId"]
+        fabric.ctl("node", "cordon", first)
         fabric.ctl("scale", "workload", "moving", "--replicas", "2")
         replicas = wait_until_running(fabric, "moving", [one, one])
+        fabric.ctl("node", "uncordon", first)
         assert {r["nodeId"] for r in replicas} == {"n1", "n2"}
         assert [fabric.ctl("logs", r["id"]).stdout for r in replicas] == ["one", "one"]
         assert one in fabric.ctl("describe", "workload", "moving").stdout

@@ -92,10 +92,10 @@ class Node:
         await self.runtime.remove_sandbox("r1")
         return text
 
-    async def run(self, image, *, policy=None, keys=(), attempt=0):
+    async def run(self, image, *, policy=None, keys=(), attempt=0, digest=""):
         """As `output`; the replica stays, and may be started again with the next attempt."""
         container = Container(name="main", image=image, image_pull_policy=policy)
-        sandbox = sandbox_of(container, keys)
+        sandbox = dataclasses.replace(sandbox_of(container, keys), image_digests={image: digest} if digest else {})
         await self.runtime.prepare_image(sandbox, container, tell=self.tell)
         await self.runtime.ensure_sandbox(sandbox)
         await self.runtime.start_container(sandbox, container, attempt=attempt)
@@ -103,6 +103,13 @@ class Node:
             while (await self.runtime.list())[0].containers[0].state is not ContainerState.EXITED:
                 await asyncio.sleep(0.05)
         return self.runtime.log_path("r1", "main").read_text()
+
+    async def pinned(self, image, digest, **options):
+        """The program's output, and the digest that the node reports."""
+        text = await self.run(image, digest=digest, **options)
+        [sandbox] = await self.runtime.list()
+        await self.runtime.remove_sandbox("r1")
+        return text, sandbox.containers[0].tag_digest
 
 
 def sandbox_of(container, keys=()):
@@ -381,6 +388,44 @@ async def test_plain_http_and_unchecked_tls_only_when_stated(node, registry):
     refused = await refusal(node.prepare(name))
     assert refused.reason == "RegistryUnavailable"
     assert "registries.insecure" in refused.remedy
+
+
+async def test_a_pinned_digest_outlasts_its_tag_and_needs_no_registry(node, registry):
+    await node.open(insecure=(f"http://{registry.address}",))
+    one, two, signer = says("one"), says("two"), ImageSigner()
+    name = registry.push("team/pinned", "latest", one)
+    assert await node.pinned(name, "") == ("one", one.digest)
+    registry.push("team/pinned", "latest", two)
+    assert await node.runtime.resolve_tag(name, cached=True, secrets=None) == one.digest
+    assert await node.runtime.resolve_tag(name, cached=False, secrets=None) == two.digest
+    await node.runtime.pull_digest(name, two.digest, tell=node.tell, secrets=None)
+    assert (await refusal(node.pinned(name, one.digest, keys=[signer.public_pem]))).reason == "SignatureMissing"
+    gone = await refusal(node.pinned(name, says("deleted").digest))
+    assert (gone.reason, "rollout restart" in gone.message) == ("ImageNotFound", True)
+
+    await node.open()  # the registry has no TLS, so it is now unreachable
+    assert await node.runtime.prune_images(frozenset({name, f"{name}@{one.digest}"}), unused_for_ms=0) == []
+    assert await node.pinned(name, one.digest) == ("one", one.digest)
+    assert await node.pinned(name, two.digest) == ("two", two.digest)
+    [removed] = await node.runtime.prune_images(frozenset({name}), unused_for_ms=0)
+    assert removed.digest == one.digest
+
+
+async def test_imported_images_and_those_of_an_older_agent_keep_starting(node, registry, tmp_path):
+    await node.open(insecure=(f"http://{registry.address}",))
+    name, own, elsewhere = f"{registry.address}/team/own:1", says("own"), says("elsewhere").digest
+    registries.write_layout(tmp_path / "own.tar", {own.manifest: {}}, [own.manifest, *own.blobs.values()])
+    await node.runtime.import_image(tmp_path / "own.tar", reference=name)
+    assert await node.runtime.resolve_tag(name, cached=False, secrets=None) == ""
+    assert [await node.pinned(name, digest) for digest in ("", elsewhere)] == [("own", "")] * 2
+
+    await node.run(name)
+    node.place.ctr("images", "label", name, "cloudless.dev/origin=")  # as an older agent left image and container
+    await node.open(insecure=(f"http://{registry.address}",))
+    [adopted] = await node.runtime.list()
+    assert adopted.containers[0].tag_digest == own.digest
+    await node.runtime.remove_sandbox("r1")
+    assert await node.pinned(name, elsewhere) == ("own", "")
 
 
 async def test_unused_images_are_pruned_least_recently_used_first(node, registry):
