@@ -42,6 +42,7 @@ nav:
       - Deploy applications:
           - Deploy a Compose file: compose-files.md
           - Deploy Kubernetes manifests: kubernetes.md
+          - Apps, revisions and Helm charts: apps.md
           - Pull and import images: images.md
           - Configure an application: configuration.md
           - Use secrets: secrets.md
