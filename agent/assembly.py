@@ -205,6 +205,7 @@ class Agent:
         device.take_owner(owner)
         runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0
         runtimes.host_access.terms = lambda: owner.reported
+        runtimes.host_access.is_dedicated = lambda: owner.terms is not None and owner.terms.dedicated
         rules = OwnerRules(owner, supervisor)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)

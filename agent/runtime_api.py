@@ -21,6 +21,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, Protocol
 
+from cloudless.core.access.host_rights import NodeGrant
 from cloudless.core.model import ConfigMapData, Feature, PortBinding, RuntimeInfo, SignatureDemand, VolumeAttachment
 from cloudless.core.spec import Container, HealthCheck, SecurityContext, WorkloadSpec
 from cloudless.core.translated.image_volumes import REQUESTED
@@ -48,6 +49,9 @@ class Sandbox:
     volumes: tuple[VolumeAttachment, ...] = ()
     config_maps: tuple[ConfigMapData, ...] = ()
     image_digests: Mapping[str, str] = field(default_factory=dict)
+    host_grant: NodeGrant | None = field(default=None, kw_only=True)
+    granted_paths: tuple[str, ...] = field(default=(), kw_only=True)
+    more_capabilities: tuple[str, ...] = field(default=(), kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +81,7 @@ class ContainerView:
     tag_digest: str = field(default="", kw_only=True)  # as in ContainerStatus
     image_health_check: HealthCheck | None = None  # set for a running container that has a `health_check`
     volumes: tuple[ReplicaVolume, ...] = field(default=(), compare=False)  # from `list` only
+    missing_capability: str = ""  # one that its last output suggests it failed for, such as NET_ADMIN
 
 
 @dataclass(frozen=True, slots=True)

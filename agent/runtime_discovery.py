@@ -39,6 +39,15 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
+# The shims' sockets and containerd's state; and where the installer keeps settings, and a coordinator's keys.
+_NEVER_GRANTED = (
+    "/run/containerd",
+    "/var/lib/containerd",
+    "/etc/cloudless",
+    "/var/lib/cloudless",
+    "/var/lib/private/cloudless",
+)
+
 
 @dataclass(eq=False)
 class Runtimes:
@@ -70,7 +79,8 @@ class Runtimes:
                 terms_file(self.config),
                 pause_file(self.config),
                 Path(self.config.runtime.containerd_address),
-            ]
+            ],
+            owners_only=[Path(f"{self.config.runtime.containerd_address}.ttrpc"), *map(Path, _NEVER_GRANTED)],
         )
         self._used = self.config.data_dir / "runtimes"
         self._missing: dict[str, str] = {}  # the cause, by runtime name

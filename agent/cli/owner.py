@@ -41,6 +41,7 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner set --battery-floor-percent 40 --allow-metered false
   cloudless-agent owner set --disk 100Gi --object-disk 200Gi
   cloudless-agent owner set --host-paths /srv/media:ro,/srv/backup --devices '/dev/ttyUSB*'
+  cloudless-agent owner set --dedicated true
   cloudless-agent owner set --unset hours
   cloudless-agent owner pause --for 2h
   cloudless-agent owner resume
@@ -235,6 +236,7 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
         "objectDiskBytes": terms.object_disk_bytes,
         "hostPaths": terms.host_paths,
         "devices": terms.devices,
+        "dedicated": terms.dedicated,
     }
 
 
@@ -262,6 +264,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("battery", battery),
         ("metered link", "new work is accepted" if terms.allow_metered else "no new work"),
         ("namespaces", ", ".join(terms.namespaces) or "all"),
+        ("dedicated", "yes: an admin's grant is enough for host access" if terms.dedicated else "no, lent"),
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
         ("volumes", _volumes(terms)),
         ("objects", _objects(terms)),

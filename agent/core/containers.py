@@ -255,7 +255,7 @@ def _ended(
         tag_digest=view.tag_digest if view.image_digest else track.tag_digest,
         last_reason=reason,
         last_exit_code=view.exit_code,
-        message=_cause(track, spec, reason),
+        message=_cause(track, spec, reason) or _lacks(view.missing_capability),
         probes=probes.ContainerProbes(),
         **_NOT_STOPPING,
     )
@@ -308,6 +308,15 @@ def _cause(track: ContainerTrack, spec: WorkloadSpec | None, reason: str) -> str
         containers = all_containers(spec) if spec is not None else ()
         return _out_of_memory(next((c.resources for c in containers if c.name == track.name), Resources()))
     return ""
+
+
+def _lacks(capability: str) -> str:
+    if not capability:
+        return ""
+    return (
+        f"its output suggests that it lacks the capability {capability}; "
+        f"add `cap_add: [{capability}]` in Compose, or securityContext.capabilities.add"
+    )
 
 
 def _out_of_memory(resources: Resources) -> str:

@@ -43,6 +43,7 @@ class Terms:
     devices: tuple[str, ...] = ()
     allow_objects: bool = True
     object_disk_bytes: int = 0
+    dedicated: bool = False
 
     @property
     def limits_capacity(self) -> bool:

@@ -11,6 +11,7 @@ from cloudless.aio.clock import Clock, SystemClock
 from cloudless.build import version
 from cloudless.config import AgentConfig
 from cloudless.core.access import authority
+from cloudless.core.access.host_rights import DEDICATED_FEATURE
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument
@@ -71,6 +72,7 @@ def detect(
         runtimes=tuple(info for info, _ in runtimes),
         features=features.combined(
             (features.consent(allow_privileged=config.owner.allow_privileged),),
+            (Feature(DEDICATED_FEATURE, True, "an admin's grant is enough for host access"),) * config.owner.dedicated,
             features.device_features(system),
             (Feature(authority.FEATURE, available=True),),
             *(found for _, found in runtimes),

@@ -2,8 +2,8 @@
 
 While the terms allow nothing to run, the supervisor stops replicas gracefully and starts none. They resume afterwards,
 unless a coordinator has moved them. A replica is rejected permanently if the owner does not allow its namespace,
-privileged access, host paths or devices. It is also rejected if it no longer fits in the owner's share. The coordinator
-then places a replacement elsewhere.
+privileged access, host paths or devices; on a dedicated device, an admin's grant allows the last three. It is also
+rejected if it no longer fits in the owner's share. The coordinator then places a replacement elsewhere.
 """
 
 from __future__ import annotations
@@ -83,6 +83,8 @@ class OwnerRules:
             return ""
         if not terms.allows_namespace(assignment.namespace):
             return f"the owner of this device allows only the namespaces {', '.join(terms.namespaces)}"
+        if terms.dedicated and assignment.host_grant is not None:
+            return ""
         if not terms.allow_privileged and (what := reaches_out(assignment.spec)):
             return f"the owner of this device does not allow privileged access: {what}"
         return host_access_refusal(assignment.spec, host_paths=terms.host_paths, devices=terms.devices)

@@ -79,6 +79,7 @@ class OwnerWatch:
             cpu_millis=terms.cpu_millis,
             memory_bytes=terms.memory_bytes,
             allow_privileged=terms.allow_privileged,
+            dedicated=terms.dedicated,
         )
 
     def reload(self) -> None:

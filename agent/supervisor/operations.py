@@ -47,6 +47,9 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
         assignment.volumes,
         assignment.config_maps,
         image_digests=assignment.image_digests,
+        host_grant=assignment.host_grant,
+        granted_paths=assignment.granted_paths,
+        more_capabilities=assignment.more_capabilities,
     )
 
 

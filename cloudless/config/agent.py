@@ -59,6 +59,11 @@ class OwnerTermsConfig:
     devices: tuple[str, ...] = setting(
         (), "Device files and CDI devices that workloads may use: /dev/ttyUSB*, /dev/dri, nvidia.com/gpu=*."
     )
+    dedicated: bool = setting(
+        False,
+        "The device is the fabric's own, not lent: host access that an admin grants to an app needs no consent here. "
+        "The fabric's admins can then become root on it.",
+    )
 
 
 @dataclasses.dataclass(frozen=True)

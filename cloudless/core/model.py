@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated
 
+from cloudless.core.access.host_rights import NodeGrant
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since, members_since
 from cloudless.core.spec import Metadata, Protocol, ResourceAmounts, TaintEffect, WorkloadSpec
@@ -574,4 +575,7 @@ class Assignment:
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # set only if the downward API reads them
     volumes: tuple[VolumeAttachment, ...] = ()  # one for each persistent volume of the spec
     config_maps: tuple[ConfigMapData, ...] = ()  # the spec's config maps that exist
+    host_grant: NodeGrant | None = None  # an admin's grant on this node that has all the host access of the spec
+    granted_paths: tuple[str, ...] = ()  # with `host_grant`: the host paths of all grants on this node
+    more_capabilities: tuple[str, ...] = ()  # default capabilities beyond those of every container
     image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the generation's, by tag

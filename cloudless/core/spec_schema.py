@@ -6,6 +6,7 @@ from typing import Final
 
 from cloudless.core import spec as s
 from cloudless.core.references import environment_secrets
+from cloudless.core.rules.security import granted_sysctls
 from cloudless.core.rules.volume import mount_path_problem, volume_mount_problem
 from cloudless.core.since import schema_used
 
@@ -15,6 +16,8 @@ SPEC_SCHEMA: Final = 17  # the newest schema that this software understands
 def spec_schema_of(spec: s.WorkloadSpec) -> int:
     """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
     declared = schema_used(spec)
+    if declared < 17 and granted_sysctls(spec):  # older agents refuse them
+        return 17
     if declared < 15 and _has_secrets_without_image(spec):
         return 15
     return declared or (14 if _has_newer_mount_path(spec) else 0)

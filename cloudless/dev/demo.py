@@ -44,7 +44,7 @@ _AGENTS = tuple(
         index=index,
         region="home",
         zone=zone,
-        settings={"device-class": device, "owner-share": "0.25"},
+        settings={"device-class": device, "owner-share": "0.25", "owner-dedicated": "true"},
         labels=_GATEWAY_LABELS if name == "vps" else {},
     )
     for index, (name, zone, device) in enumerate(

@@ -27,6 +27,7 @@ from cloudless.core.policy import Policy
 from cloudless.core.references import reads_labels
 from cloudless.core.service import Service
 from cloudless.errors import Compacted, Unavailable, WatchLagged
+from cloudless.resources.hostgrant.model import HostGrant
 
 log = structlog.get_logger(__name__)
 
@@ -195,7 +196,7 @@ class Dispatcher:
 def _affects_no_session(changes: Sequence[Change], state: State) -> bool:
     """Whether a batch affects no session. Workload changes matter only through labels: services select by label, and
     running replicas depend on labels if policies or the downward API can read them."""
-    if state.table(Service) or has_policies(state):
+    if state.table(Service) or has_policies(state) or state.table(HostGrant):
         return False
     for change in changes:
         runs = (change.namespace, change.key) in state.replicas_by_workload

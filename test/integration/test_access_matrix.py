@@ -37,6 +37,7 @@ EXPECTED = {
         GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems
         GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
+        GetHostGrant ListHostGrants WatchHostGrants
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
         GetWorkflow ListWorkflows WatchWorkflows ListWorkflowVersions GetWorkflowVersion
@@ -63,7 +64,7 @@ EXPECTED = {
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
-        PutQuota DeleteQuota ResumeCollection
+        PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection
     """,
     "admin* certificate": """
         CreateToken PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation

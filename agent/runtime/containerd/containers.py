@@ -17,6 +17,7 @@ from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.api import containers_pb2, process_pb2
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import cgroups, spec
+from cloudless.agent.runtime.containerd.oci.missing_capability import last_output, missing_capability
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime_api import ContainerView, ReplicaVolume
 from cloudless.errors import FailedPrecondition, NotFound
@@ -58,10 +59,12 @@ class Containers:
         *,
         cgroup_prefix: str,
         lock: Callable[[str], asyncio.Lock],
+        log_of: Callable[[str, str], Path],
     ) -> None:
         self._tasks = tasks
         self._cgroup_prefix = cgroup_prefix
         self._lock = lock
+        self._log_of = log_of  # takes the replica id and the container name
         self._names = {  # values: (replica id, container name)
             record.id: (record.labels[labels.REPLICA], record.labels[labels.CONTAINER])
             for record in records
@@ -168,10 +171,22 @@ class Containers:
                 written = {**written, **labels.exit_labels(ended)}
                 if settle:
                     await self._settle(record.id, ended)
+                    if ended.code and not ended.oom_killed:
+                        written |= await self._diagnose(record)
             elif settle:
                 await self._tasks.delete_task(record.id)
             return labels.container_view(written)
         return labels.container_view(record.labels, pid=task.pid)
+
+    async def _diagnose(self, record: containers_pb2.Container) -> dict[str, str]:
+        """Records the capability that a failed container seems to have lacked, and returns the new labels."""
+        log_file = self._log_of(record.labels[labels.REPLICA], record.labels[labels.CONTAINER])
+        held = json.loads(record.spec.value).get("process", {}).get("capabilities", {}).get("permitted", ())
+        name = missing_capability(await asyncio.to_thread(last_output, log_file), held=held)
+        found = {labels.MISSING_CAPABILITY: name} if name else {}
+        if found:
+            await self._tasks.add_labels(record.id, found)
+        return found
 
     async def _end_of(self, container_id: str, task: process_pb2.Process) -> labels.Exit:
         kills = await asyncio.to_thread(cgroups.oom_kills, spec.cgroup_path(self._cgroup_prefix, container_id))

@@ -39,6 +39,7 @@ _STARTED_AT_MS = _PREFIX + "started-at-ms"
 _FINISHED_AT_MS = _PREFIX + "finished-at-ms"
 _EXIT_CODE = _PREFIX + "exit-code"
 _OOM_KILLED = _PREFIX + "oom-killed"
+MISSING_CAPABILITY = _PREFIX + "missing-capability"
 
 FILTER = f'labels."{REPLICA}"'  # containerd's filter syntax: everything that has the label
 # The exit code of a container whose exit was never observed, as after a power cut.
@@ -238,6 +239,7 @@ def container_view(labels: Mapping[str, str], *, pid: int | None = None, startin
         state=ContainerState.EXITED,
         exit_code=ended.code,
         oom_killed=ended.oom_killed,
+        missing_capability=labels.get(MISSING_CAPABILITY, ""),
         started_at_ms=started,
         finished_at_ms=max(started, ended.finished_at_ms),
     )

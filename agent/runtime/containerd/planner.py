@@ -137,7 +137,7 @@ class Planner:
             sandbox, container, replace(prepared, storage=storage), image, accounts, here, attempt=attempt
         )
         if container.devices:
-            plan = await self._with_devices(plan, container)
+            plan = await self._with_devices(plan, sandbox, container)
         if label := plan.spec["linux"].get("mountLabel"):
             shown = [path for name, path in storage.volumes.items() if name not in of_host]  # host paths keep labels
             shown += self.folders.mounted_files(sandbox.replica_id).values()
@@ -259,12 +259,12 @@ class Planner:
     async def _host_paths(self, sandbox: Sandbox, container: Container) -> dict[str, Path]:
         if not any(volume.host_path for volume in sandbox.spec.volumes):
             return {}
-        return await asyncio.to_thread(host_paths.pin, sandbox, container, self.host_access, self.sub_paths)
+        return await asyncio.to_thread(host_paths.pin, sandbox, container, self.host_access.of(sandbox), self.sub_paths)
 
-    async def _with_devices(self, plan: Plan, container: Container) -> Plan:
+    async def _with_devices(self, plan: Plan, sandbox: Sandbox, container: Container) -> Plan:
         cdi_dirs = [Path(directory) for directory in self.config.cdi_dirs]
         edited = await asyncio.to_thread(
-            with_devices, plan.spec, container.devices, access=self.host_access, cdi_dirs=cdi_dirs
+            with_devices, plan.spec, container.devices, access=self.host_access.of(sandbox), cdi_dirs=cdi_dirs
         )
         return replace(plan, spec=edited)
 

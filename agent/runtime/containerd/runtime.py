@@ -205,7 +205,9 @@ class ContainerdRuntime:
         self._connection = _Connection(
             client,
             tasks,
-            Containers(tasks, records, cgroup_prefix=self._config.cgroup_prefix, lock=self._lock),
+            Containers(
+                tasks, records, cgroup_prefix=self._config.cgroup_prefix, lock=self._lock, log_of=self._folders.log
+            ),
             ImageService(
                 client,
                 images,

@@ -267,6 +267,24 @@ class OwnerTerms(_message.Message):
     devices: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, share_percent: _Optional[int] = ..., hours: _Optional[_Iterable[str]] = ..., battery_floor_percent: _Optional[int] = ..., battery_resume_percent: _Optional[int] = ..., allow_metered: bool = ..., namespaces: _Optional[_Iterable[str]] = ..., accepting: bool = ..., not_accepting_reason: _Optional[str] = ..., evicting: bool = ..., volume_bytes: _Optional[int] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class NodeGrant(_message.Message):
+    __slots__ = ("node", "host_paths", "devices", "host_namespaces", "capabilities", "sysctls", "privileged")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    HOST_PATHS_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FIELD_NUMBER: _ClassVar[int]
+    HOST_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
+    SYSCTLS_FIELD_NUMBER: _ClassVar[int]
+    PRIVILEGED_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    host_paths: _containers.RepeatedScalarFieldContainer[str]
+    devices: _containers.RepeatedScalarFieldContainer[str]
+    host_namespaces: _containers.RepeatedScalarFieldContainer[str]
+    capabilities: _containers.RepeatedScalarFieldContainer[str]
+    sysctls: _containers.RepeatedScalarFieldContainer[str]
+    privileged: bool
+    def __init__(self, node: _Optional[str] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., host_namespaces: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ..., sysctls: _Optional[_Iterable[str]] = ..., privileged: bool = ...) -> None: ...
+
 class NodeUsage(_message.Message):
     __slots__ = ("cpu_millis", "memory_bytes", "storage_bytes", "battery_percent", "power_source", "metered", "rtt_us", "pressure")
     CPU_MILLIS_FIELD_NUMBER: _ClassVar[int]

@@ -48,6 +48,9 @@ DANGEROUS_CAPABILITIES: Final = {
     "AUDIT_READ": "reads the audit log",
 }
 
+# With the defaults of every container, these make Podman's `default_capabilities` (containers.conf(5)).
+COMPOSE_CAPABILITIES: Final = ("SETFCAP", "SETPCAP", "SYS_CHROOT")
+
 # The feature of a device whose owner lets workloads reach beyond their containers (`reaches_out`).
 PRIVILEGED_FEATURE: Final = "privileged"
 # The feature of a device that can give a replica its own user namespace (`hostUsers: false`).
@@ -57,6 +60,7 @@ USERS_OF_A_NAMESPACE: Final = 65_536  # the number of ids, starting at 0, as in 
 _PROFILE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _SELINUX_PART: Final = re.compile(r"[A-Za-z0-9_.]{1,128}")
 _SELINUX_LEVEL: Final = re.compile(r"s[0-9]{1,2}(-s[0-9]{1,2})?(:[c0-9.,]{1,200})?")
+_GRANTED_SYSCTL: Final = re.compile(r"(net|fs\.mqueue)(\.[a-z0-9_-]{1,64}){1,5}")  # the prefixes that Docker accepts
 _SYSCTL_VALUE: Final = re.compile(r"[0-9A-Za-z _.,:\t-]{1,1024}")
 
 # The namespaced sysctls that cannot harm the node, each with its namespace. Network sysctls apply to all containers of
@@ -98,8 +102,17 @@ def is_profile_name(name: str) -> bool:
 
 
 def sysctl_namespace(name: str) -> str | None:
-    """The sysctl's namespace, ipc or network; None if a workload may not change the sysctl."""
+    """The sysctl's namespace, ipc or network; None if a workload may not change the sysctl. One that is not in
+    `SYSCTLS` needs a host grant."""
+    if name not in SYSCTLS and _GRANTED_SYSCTL.fullmatch(name):
+        return "network" if name.startswith("net.") else "ipc"
     return SYSCTLS.get(name)
+
+
+def granted_sysctls(spec: WorkloadSpec) -> list[str]:
+    """The sysctls of the spec that need a host grant."""
+    contexts = filter(None, (spec.security_context, *(each.security_context for each in all_containers(spec))))
+    return [each.name for context in contexts for each in context.sysctls if each.name not in SYSCTLS]
 
 
 def merged(workload: SecurityContext | None, container: SecurityContext | None) -> SecurityContext:
@@ -143,6 +156,8 @@ def reaches_out(spec: WorkloadSpec) -> str:
             for name in context.capabilities.add:
                 if name in DANGEROUS_CAPABILITIES:
                     return f"the capability {name}"
+        if context.sysctls and (names := granted_sysctls(spec)):
+            return f"the sysctl {names[0]}"
     return ""
 
 
@@ -281,7 +296,11 @@ def _sysctl(sysctl: Sysctl, context: SecurityContext, path: str) -> Iterator[Vio
     space = sysctl_namespace(sysctl.name)
     if space is None:
         what = f"{sysctl.name[:80]!r} is not an allowed sysctl" if sysctl.name else "a name is required"
-        yield Violation(f"{path}.name", what, f"use one of {', '.join(SYSCTLS)}")
+        yield Violation(
+            f"{path}.name",
+            what,
+            "a container can set net.*, fs.mqueue.* and the kernel.* of IPC; set others on the node",
+        )
     elif (space == "network" and context.host_network) or (space == "ipc" and context.host_ipc):
         yield Violation(f"{path}.name", f"{sysctl.name} would change the host's own {space}", "remove it")
     yield from printable(sysctl.value, f"{path}.value")

@@ -14,6 +14,7 @@ from cloudless.api.v1 import policy_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.grants import with_grants
 from cloudless.coordinator.access.core.policy.placement import policies_of
 from cloudless.coordinator.access.core.policy.rules import policy_violations
 from cloudless.coordinator.access.core.policy.signing import signatures_of
@@ -101,7 +102,7 @@ class Policies(BaseHandlers):
             asked = await run_in_pool(PolicySet, (stored | given).values())
         workloads = [await read(message, _workload, f"workloads[{n}].") for n, message in enumerate(request.workloads)]
         asking = [(metadata, spec, *self._actor(request.actor, metadata)) for metadata, spec in workloads]
-        verdicts = await run_in_pool(_verdicts, asked, asking)
+        verdicts = await run_in_pool(_verdicts, state, asked, asking)
         return pb.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
 
     def _actor(self, asked: str, metadata: Metadata) -> tuple[str, str]:
@@ -121,10 +122,12 @@ class Policies(BaseHandlers):
         return asked[:200], "" if role is None else str(role)
 
 
-def _verdicts(policies: PolicySet, asking: list[tuple[Metadata, WorkloadSpec, str, str]]) -> list[pb.PolicyVerdict]:
+def _verdicts(
+    state: State, policies: PolicySet, asking: list[tuple[Metadata, WorkloadSpec, str, str]]
+) -> list[pb.PolicyVerdict]:
     verdicts = []
     for metadata, spec, actor, role in asking:
-        decision = policies.evaluate(metadata, spec, actor=actor, role=role)
+        decision = with_grants(state, metadata, spec, policies.evaluate(metadata, spec, actor=actor, role=role))
         verdicts.append(
             pb.PolicyVerdict(
                 namespace=metadata.namespace,

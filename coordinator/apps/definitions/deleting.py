@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cloudless.api.v1 import app_pb2 as pb
+from cloudless.coordinator.access.host_grants.state import DeleteHostGrant
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.history import find_app
 from cloudless.coordinator.apps.definitions import contents, resources
@@ -11,6 +12,7 @@ from cloudless.coordinator.apps.definitions.state import DeleteApp
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.core.replacing import replace
+from cloudless.resources.hostgrant.model import HostGrant
 
 
 async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest) -> Outcome:
@@ -49,4 +51,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
         await stage.backend.write(DeleteApp(namespace, request.name))
         for command in contents.unused(stage.state, app.metadata):
             await stage.backend.write(command)
+        if (namespace, request.name) in stage.state.table(HostGrant):  # the next app of this name is another
+            await stage.backend.write(DeleteHostGrant(namespace, request.name))
+            changes["HostGrant", request.name] = "deleted"
     return Outcome("deleted", changes)

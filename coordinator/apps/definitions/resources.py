@@ -90,7 +90,9 @@ async def put_workloads(stage: Stage, puts: Sequence[PutWorkload], *, erase_data
     for command in puts:
         name = ("Workload", command.metadata.name)
         try:
-            changed[name] = (await admissions.write(command, command.metadata.namespace, erase_data=erase_data)).changed
+            changed[name] = (
+                await admissions.write(command, command.metadata.namespace, erase_data=erase_data, beside=puts)
+            ).changed
         except Denied as denial:
             denials.append(denial)
         except CloudlessError as error:
@@ -106,7 +108,7 @@ def _all_denied(denials: Sequence[Denied]) -> Denied:
         what=denials[0].what,
         findings=[finding for each in denials for finding in each.findings],
         reason=DENIED,
-        remedy=denials[0].remedy,
+        remedy=max((each.remedy for each in denials), key=len),  # the one with the grant, if any is needed
     )
 
 

@@ -17,7 +17,7 @@ from cloudless.aio import work_pool
 from cloudless.coordinator.access.core.policy.admission import Denied, admitted
 from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.access.core.rbac import EVERYWHERE, highest
-from cloudless.coordinator.core.commands import RecordEvent
+from cloudless.coordinator.core.commands import PutWorkload, RecordEvent
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend, write_id
@@ -51,7 +51,15 @@ class Admissions:
         self._backend = backend
         self._reported_at_ms: dict[tuple[str, str], int] = {}
 
-    async def write(self, command: Any, namespace: str, *, suffix: str = "", erase_data: bool = False) -> Any:
+    async def write(
+        self,
+        command: Any,
+        namespace: str,
+        *,
+        suffix: str = "",
+        erase_data: bool = False,
+        beside: Sequence[PutWorkload] = (),
+    ) -> Any:
         """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it, and without `erase_data`
         FailedPrecondition (DataAtStake)."""
         call, store = current(), self._backend.store
@@ -61,7 +69,7 @@ class Admissions:
             state, decided = store.snapshot.state, command
             if state.results.get(request_id) is None:
                 try:
-                    decided = await self.decided(state, command, namespace)
+                    decided = await self.decided(state, command, namespace, beside)
                 except Denied as denial:
                     await self.report_denial(denial, namespace)
                     raise
@@ -74,13 +82,14 @@ class Admissions:
                     raise
         raise AssertionError("unreachable")
 
-    async def decided(self, state: State, command: Any, namespace: str) -> Any:
+    async def decided(self, state: State, command: Any, namespace: str, beside: Sequence[PutWorkload] = ()) -> Any:
         """Evaluates the state's policies for the current caller, and returns the command with its admission. Raises
-        Denied."""
+        Denied, whose remedy also covers the workloads `beside` it in the same request."""
         caller = current().caller
         try:
             role, now_ms = partial(role_in, caller, namespace), self._backend.store.now_ms
-            decide = partial(admitted, state, command, caller.actor, role, now_ms)
+            others = ((put.metadata, put.spec) for put in beside)
+            decide = partial(admitted, state, command, caller.actor, role, now_ms, others)
             done = await work_pool.compute(namespace, decide) if state.table(Policy) else decide()
         except Denied:
             EVALUATIONS.inc("denied")

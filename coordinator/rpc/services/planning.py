@@ -83,7 +83,7 @@ class Planning:
     async def PlanWorkloads(self, request: pb.PlanWorkloadsRequest, context: Any) -> pb.PlanWorkloadsResponse:
         inputs = self._inputs()
         asked = await read(request, puts_of, inputs.state)
-        puts = [await self._admissions.decided(inputs.state, put, put.metadata.namespace) for put in asked]
+        puts = [await self._admissions.decided(inputs.state, put, put.metadata.namespace, asked) for put in asked]
         volumes = _volume_puts(request.volumes)
         forecast = await work_pool.run(current().caller.share, _plan, inputs, volumes, puts)
         stakes = await forecast_stakes(self._backend, inputs.state, forecast, away=())

@@ -135,7 +135,8 @@ class Workloads(BaseHandlers):
             # A dependent that was written first would find the old generation of its dependency ready, and start.
             for wave in waves([(put.metadata, put.spec) for put in puts]):
                 writes = (
-                    self._apply(puts[number], suffix=f"/{number}", erase_data=request.erase_data) for number in wave
+                    self._apply(puts[number], puts, suffix=f"/{number}", erase_data=request.erase_data)
+                    for number in wave
                 )
                 for number, outcome in zip(
                     wave, await asyncio.gather(*await _start_tasks(writes), return_exceptions=True), strict=True
@@ -195,11 +196,15 @@ class Workloads(BaseHandlers):
             else:
                 yield pb.WatchWorkloadsResponse(**event.fields())
 
-    async def _apply(self, put: PutWorkload, *, suffix: str, erase_data: bool) -> pb.ApplyOutcome:
+    async def _apply(
+        self, put: PutWorkload, beside: list[PutWorkload], *, suffix: str, erase_data: bool
+    ) -> pb.ApplyOutcome:
         """Returns the outcome of one put. Raises Unavailable, after which the client retries the whole call and gets
         the cached results of the completed puts."""
         try:
-            result = await self._admissions.write(put, put.metadata.namespace, suffix=suffix, erase_data=erase_data)
+            result = await self._admissions.write(
+                put, put.metadata.namespace, suffix=suffix, erase_data=erase_data, beside=beside
+            )
         except Unavailable:
             raise
         except CloudlessError as error:
@@ -346,7 +351,7 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
 
     async def outcome(put: PutWorkload) -> pb.ApplyOutcome:
         try:
-            put = await admissions.decided(snapshot.state, put, put.metadata.namespace)
+            put = await admissions.decided(snapshot.state, put, put.metadata.namespace, puts)
             if not erase_data:
                 await refuse_erasure(backend, put)
         except CloudlessError as error:

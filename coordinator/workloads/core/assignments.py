@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from cloudless.coordinator.access.core.policy import grants
 from cloudless.coordinator.access.core.policy.placement import policies_of
 from cloudless.coordinator.access.core.policy.signing import asks_for_signatures, signatures_of
 from cloudless.coordinator.core.outcome import Change
@@ -22,12 +23,16 @@ from cloudless.core.policy import Policy
 from cloudless.core.references import reads_labels, secret_names
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
+from cloudless.core.rules.security import COMPOSE_CAPABILITIES
 from cloudless.core.spec import (
+    Metadata,
     Ordinals,
     Rollout,
     WorkloadSpec,
 )
 from cloudless.core.syntax.label_matching import replica_labels
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.resources.hostgrant.model import HostGrant
 
 
 def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
@@ -45,6 +50,9 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
         spec = with_volume_lease(state, replica, state.spec_of(replica) or WorkloadSpec())
         if replica.stop_reason == STOPPED:
             spec = _with_stop_grace(state.workloads[replica.namespace, replica.workload].stop_grace_ms, spec)
+        record = state.workloads.get((replica.namespace, replica.workload))
+        used = grants.grants_used(state, record.metadata, spec) if record else ()
+        grant = next((each for each in used if each.node == node_id), None)
         assignments.append(
             Assignment(
                 replica_id=replica.id,
@@ -60,6 +68,9 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 labels=_labels(state, replica, spec),
                 config_maps=config_maps_of(state, replica.namespace, spec),
                 image_digests=digests_of_replica(state, replica),
+                host_grant=grant,
+                granted_paths=_granted_paths(state, node_id) if grant else (),
+                more_capabilities=_more_capabilities(state, record.metadata, spec) if record else (),
             )
         )
     return tuple(assignments)
@@ -72,6 +83,18 @@ def _with_stop_grace(grace_ms: int, spec: WorkloadSpec) -> WorkloadSpec:
 @remembered  # the replicas of a generation then share one spec, which is compared and encoded once
 def _spec_for_node(spec: WorkloadSpec) -> WorkloadSpec:
     return replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals())
+
+
+def _granted_paths(state: State, node_id: str) -> tuple[str, ...]:
+    on_node = (each for grant in state.table(HostGrant).values() for each in grant.spec.nodes if each.node == node_id)
+    return tuple(sorted({path for each in on_node for path in each.host_paths}))
+
+
+def _more_capabilities(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[str, ...]:
+    """They are not in the spec, so that deployed projects get them without a new generation."""
+    return (
+        policies_of(state).addable(metadata, spec, COMPOSE_CAPABILITIES) if COMPOSE_SERVICE in metadata.labels else ()
+    )
 
 
 def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, str]:
@@ -127,8 +150,13 @@ def nodes_to_notify(before: State, after: State, changes: Sequence[Change]) -> t
         elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
             for replica_id in after.replicas_by_workload.get((change.namespace, change.key), ()):
                 nodes.add(after.replicas[replica_id].node_id)
-        elif change.kind == "policy" and _signatures_change(before, after, change):
+        elif change.kind == "policy" and _is_read_by_nodes(before, after, change):
             nodes.update(after.replicas_by_node)
+        elif change.kind == grants.KIND:
+            versions = (each.table(HostGrant).get((change.namespace, change.key)) for each in (before, after))
+            nodes.update(
+                each.node for grant in versions if grant for each in grant.spec.nodes if each.node in after.nodes
+            )
         elif change.kind == "volume":
             key = (change.namespace, change.key)
             nodes.update(nodes_holding(before, (key,)), nodes_holding(after, (key,)))
@@ -158,9 +186,10 @@ def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
     return all(now is None or now is was or _spec_for_node(now) == _spec_for_node(was) for was, now in specs)
 
 
-def _signatures_change(before: State, after: State, change: Change) -> bool:
+def _is_read_by_nodes(before: State, after: State, change: Change) -> bool:
     key = (change.namespace, change.key)
-    return asks_for_signatures(before.table(Policy).get(key)) or asks_for_signatures(after.table(Policy).get(key))
+    versions = filter(None, (before.table(Policy).get(key), after.table(Policy).get(key)))
+    return any(asks_for_signatures(each) or any(rule.capabilities for rule in each.spec.rules) for each in versions)
 
 
 def _same_assignment(before: Replica | None, after: Replica | None) -> bool:

@@ -57,9 +57,9 @@ def wanted(state: State, record: WorkloadRecord) -> int:
         return 0
     if record.spec.type is WorkloadType.SYSTEM:
         namespace, name = record.metadata.namespace, record.metadata.name
-        matching = set(matching_nodes(state, record.spec))
+        matching = set(matching_nodes(state, record.metadata, record.spec))
         present = {r.node_id for r in state.replicas_of(namespace, name) if not r.stopping and r.node_id in matching}
-        return len(present.union(eligible_nodes(state, record.spec, namespace=record.metadata.namespace)))
+        return len(present.union(eligible_nodes(state, record.metadata, record.spec)))
     return record.spec.replicas
 
 

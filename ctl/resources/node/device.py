@@ -52,6 +52,8 @@ def owner(device: Any) -> Pairs:
         yield "battery", f"stops below {terms.battery_floor_percent} %, resumes at {again} %"
     yield "metered link", "accepts new work" if terms.allow_metered else "no new work"
     yield "namespaces", ", ".join(terms.namespaces) or "all"
+    if any(feature.name == "dedicated" and feature.available for feature in device.features):
+        yield "dedicated", "yes: an admin's grant is enough for host access"
     if terms.host_paths:
         yield "host paths", ", ".join(terms.host_paths)
     if terms.devices:

@@ -18,6 +18,7 @@ from cloudless.coordinator.workloads.core.records import port_sharing, resources
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters, nominations, score
 from cloudless.coordinator.workloads.core.scheduler.affinity import Term, affinity_terms
 from cloudless.coordinator.workloads.core.scheduler.explain import obstacles
+from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.coordinator.workloads.core.scheduler.plan import CANDIDATES_SHOWN
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
 from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, required_about_others, selects
@@ -108,7 +109,12 @@ class PlainBoard:
             for i in sorted(state.nodes)
         ]
         self._volumes = volume_needs(state, record, ordinal)
-        own = filters.static_filters(record.spec, me[0], features=filters.imposed_features(state, record))
+        own = filters.static_filters(
+            record.spec,
+            me[0],
+            features=filters.imposed_features(state, record),
+            granted=grant_filters(state, record.metadata, record.spec),
+        )
         self._static = (*self._volumes.filters, *own)
         self._rooms = filters.capacity_filters(self._fragment)
         self._eligible = [c.node for c in self._candidates if all(self._objection(f, c) is None for f in self._static)]

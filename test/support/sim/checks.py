@@ -115,7 +115,7 @@ def missing_of(state: State, record: WorkloadRecord, wanted: int) -> str:
         left = [r.id for r in replicas if not runs.is_result(r)]
         return f"{left} are left of runs" if left else ""
     if spec.type is WorkloadType.SYSTEM:
-        wanted = len(eligible_nodes(state, spec, namespace=record.metadata.namespace))
+        wanted = len(eligible_nodes(state, record.metadata, spec))
     elif spec.replicas != wanted:
         return f"{spec.replicas} replicas are asked for, not {wanted}"
     ready = [r for r in replicas if r.status.phase is ReplicaPhase.READY and not r.stopping]

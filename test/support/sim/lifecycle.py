@@ -290,7 +290,7 @@ class Lifecycle:
         replaced = {s.replica_id for s in plan.stops if s.reason == "Replaced"} & (was_ready - now_ready)
         if not replaced:
             return
-        nodes = len(eligible_nodes(planned_on, record.spec, namespace=key[0]))
+        nodes = len(eligible_nodes(planned_on, record.metadata, record.spec))
         floor = nodes - max(1, record.spec.rollout.max_unavailable)
         assert len(now_ready) >= floor, f"{_name(key)}: {len(now_ready)} ready, and {floor} have to be: {replaced} stop"
 

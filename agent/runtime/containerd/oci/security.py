@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from cloudless.core.spec import Capabilities
 from cloudless.errors import InvalidArgument
@@ -34,18 +34,23 @@ ALL_CAPABILITIES = tuple(f"CAP_{name}" for name in _NAMES.split())
 class CapabilitySet:
     granted: tuple[str, ...]
     added: tuple[str, ...]  # the capabilities added by name; a non-root program also keeps them
+    # Only in the bounding set. The kernel refuses to execute a file whose capabilities are outside that set, and under
+    # no_new_privs it adds none, even for root. So `ping` with cap_net_raw=ep starts, and uses an ICMP datagram socket.
+    dormant: tuple[str, ...] = ()
 
 
-def effective_capabilities(wanted: Capabilities | None, *, host: Iterable[str], privileged: bool) -> CapabilitySet:
-    """Default list, minus `drop`, plus `add`; ALL is understood in both. Raises InvalidArgument for a name that does
-    not exist, or that this host cannot grant (the OCI runtimes ignore both silently)."""
+def effective_capabilities(
+    wanted: Capabilities | None, *, host: Iterable[str], privileged: bool, more: Sequence[str] = ()
+) -> CapabilitySet:
+    """Default list and `more`, minus `drop`, plus `add`; ALL is understood in both. Raises InvalidArgument for a name
+    that does not exist, or that this host cannot grant (the OCI runtimes ignore both silently)."""
     available = frozenset(host)
     if privileged:
         return CapabilitySet(tuple(name for name in ALL_CAPABILITIES if name in available), ())
     wanted = wanted or Capabilities()
     drop = {_canonical(name) for name in wanted.drop}
     add = {_canonical(name) for name in wanted.add}
-    granted = set() if "ALL" in drop else set(DEFAULT_CAPABILITIES) - drop
+    granted = set() if "ALL" in drop else {*DEFAULT_CAPABILITIES, *map(_canonical, more)} - drop
     added = set(ALL_CAPABILITIES) & available if "ALL" in add else add
     if refused := sorted(added - available):
         raise InvalidArgument(f"this node cannot grant {', '.join(refused)}", reason="CapabilityUnavailable")
@@ -53,6 +58,7 @@ def effective_capabilities(wanted: Capabilities | None, *, host: Iterable[str], 
     return CapabilitySet(
         tuple(name for name in ALL_CAPABILITIES if name in granted),
         tuple(name for name in ALL_CAPABILITIES if name in added),
+        tuple({"CAP_NET_RAW"} & available - granted - drop) if more and "ALL" not in drop else (),
     )
 
 

@@ -102,7 +102,9 @@ def build(
     node could start it."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     privileged = bool(context.privileged)
-    capabilities = security.effective_capabilities(context.capabilities, host=host.capabilities, privileged=privileged)
+    capabilities = security.effective_capabilities(
+        context.capabilities, host=host.capabilities, privileged=privileged, more=sandbox.more_capabilities
+    )
     process = _process(container, image_config, user, capabilities, provided)
     process["noNewPrivileges"] = not privileged
     process["oomScoreAdj"] = host.bounds.oom_score_adj(container.resources.limits.memory_bytes)
@@ -268,7 +270,7 @@ def _process(
         # Include the primary group, so that a set-group-id program cannot drop it (CVE-2022-36109).
         "user": {"uid": user.uid, "gid": user.gid, "additionalGids": [user.gid, *user.groups]},
         "capabilities": {
-            "bounding": granted,
+            "bounding": [*granted, *capabilities.dormant],
             "effective": effective,
             "permitted": effective,
             "inheritable": ambient,

@@ -19,7 +19,7 @@ _RUNTIMES: Final = {"runsc": "gvisor", "kata-runtime": "kata", "io.containerd.ru
 }
 _VENDORS: Final = {"": "nvidia.com/gpu", "nvidia": "nvidia.com/gpu", "amd": "amd.com/gpu"}
 _GPUS_MAX: Final = 64
-HOST_ACCESS: Final = "policies must allow it too"
+HOST_ACCESS: Final = "an admin allows that with `cloudlessctl app grant`"
 
 
 def privileges(source: Reader, target: Writer, container: Writer) -> None:
@@ -107,7 +107,7 @@ def add_device(source: Reader, container: Writer, device: dict[str, str | None],
     for row in getattr(there, "items", ()):
         if isinstance(cdi := row.items.get("cdi"), Scalar) and cdi.text == name:
             return
-    what = f"the service runs only on a node whose owner lists the device {name[:200]}"
+    what = f"the service runs only on a node where it may use the device {name[:200]}"
     source.translation.warn(at, "", what, HOST_ACCESS)
     append(container, "devices", device, at)
 

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from cloudless.coordinator.access.core.policy.messages import Denied, denied
+from cloudless.coordinator.access.core.policy import grants
+from cloudless.coordinator.access.core.policy.evaluation import Decision
+from cloudless.coordinator.access.core.policy.messages import REMEDY, Denied, denied
 from cloudless.coordinator.access.core.policy.placement import policies_of
 from cloudless.coordinator.core.commands import ControlRollout, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.core.access.host_rights import needs_of
 from cloudless.core.model import Replica, RolloutAction, WorkloadRecord
 from cloudless.core.policy import Admission, Policy
 from cloudless.core.quick import replace
@@ -21,14 +24,22 @@ __all__ = ["Denied", "admit_exec", "admitted"]
 C = TypeVar("C")
 
 
-def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_ms: Callable[[], int]) -> C:
+def admitted(
+    state: State,
+    command: C,
+    actor: str,
+    role: Callable[[], str],
+    now_ms: Callable[[], int],
+    beside: Iterable[grants.Workload] = (),
+) -> C:
     """Returns the command with its `Admission` attached. A command is returned unchanged if no policy covers it or it
     will be rejected for another reason. `role` returns the actor's highest role in the workload's namespace.
 
-    Raises Denied (reason PolicyDenied), which names policies, rules and fields.
+    Raises Denied (reason PolicyDenied), which names policies, rules and fields. Its remedy grants the host access that
+    the workload and those of its app in `beside` lack.
     """
     policies_revision = state.epoch(Policy)
-    if not policies_revision:
+    if not policies_revision and not (isinstance(command, PutWorkload) and needs_of(command.spec)):
         return command
     record = None
     match command:
@@ -63,8 +74,12 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
     decision = policies.of_spec(metadata.namespace, spec)
     if decision is None:
         decision = policies.evaluate(metadata, spec, actor=actor, role=role())
+    decision = grants.with_grants(state, metadata, spec, decision)
     if decision.denials:
-        raise denied(metadata.namespace, metadata.name, decision.denials)
+        remedy = _remedy(state, decision, (metadata, spec), beside)
+        raise denied(metadata.namespace, metadata.name, decision.denials, remedy=remedy)
+    if not policies_revision:
+        return command
     return replace(command, admission=Admission(policies_revision, revision, decision.audits))
 
 
@@ -75,12 +90,19 @@ def admit_exec(state: State, replica: Replica, container: str, user: str, *, act
     assert spec is not None
     name, policies = container or spec.containers[0].name, policies_of(state)
     before, after = (
-        policies.evaluate(metadata, spec_as(spec, name, each), actor=actor, role=role).denials for each in ("", user)
+        policies.evaluate(metadata, spec_as(spec, name, each), actor=actor, role=role).firm for each in ("", user)
     )
     if found := tuple(each for each in after if each not in before):
         error = denied(metadata.namespace, metadata.name, found)
         error.remedy = "run the command as a user that the policy allows"
         raise error
+
+
+def _remedy(state: State, decision: Decision, workload: grants.Workload, beside: Iterable[grants.Workload]) -> str:
+    if decision.denials == decision.firm or workload[1].step is not None:  # the name of a step's job is not known ahead
+        return REMEDY
+    firm = f"no grant lifts policy {decision.firm[0].policy}, so {REMEDY}. Besides, " if decision.firm else ""
+    return firm + grants.advice(state, workload, beside)
 
 
 def _undone(state: State, record: WorkloadRecord, to_generation: int, now_ms: int) -> tuple[int, WorkloadSpec] | None:

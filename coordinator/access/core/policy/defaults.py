@@ -66,5 +66,15 @@ def accepts_unlimited(policy: Policy, rule: PolicyRule) -> bool:
     return rule == _LIMITS and LABEL in policy.metadata.labels
 
 
+def is_lifted_by_grants(policy: Policy, rule: PolicyRule) -> bool:
+    """Whether this is an unchanged default rule against host access. Once an admin changes the rule or removes the
+    label, the denial is the admin's own."""
+    return LABEL in policy.metadata.labels and any(
+        (each.metadata.name, "", each.spec.rules) == (policy.metadata.name, policy.metadata.namespace, (rule,))
+        for each in default_policies()
+        if rule != _LIMITS
+    )
+
+
 def _policy(name: str, description: str, rule: PolicyRule) -> Policy:
     return Policy(Metadata(name, labels={LABEL: "true"}), PolicySpec(description, PRIORITY, rules=(rule,)))

@@ -14,13 +14,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final, TypeAlias
 
 from cloudless.coordinator.access.core.policy import cel
 from cloudless.coordinator.access.core.policy.conditions import Check, NotEvaluable, check_of
-from cloudless.coordinator.access.core.policy.defaults import accepts_unlimited
+from cloudless.coordinator.access.core.policy.defaults import accepts_unlimited, is_lifted_by_grants
 from cloudless.coordinator.access.core.policy.facts import Facts, Item
 from cloudless.coordinator.access.core.policy.patterns import Patterns
 from cloudless.core.policy import Policy, PolicyEffect, PolicyFinding, PolicyMatch, PolicyRule
@@ -39,6 +39,8 @@ class Decision:
 
     denials: tuple[PolicyFinding, ...] = ()
     audits: tuple[PolicyFinding, ...] = ()
+    # The denials that no host grant lifts. `denials` is cut at FINDINGS_MAX, and may lack them.
+    firm: tuple[PolicyFinding, ...] = field(default=(), compare=False)
 
     @property
     def allowed(self) -> bool:
@@ -54,6 +56,7 @@ class _Rule:
     effect: PolicyEffect
     check: Check | None  # None: the rule cannot be evaluated
     why_not: str = ""
+    is_liftable: bool = False  # by a host grant
 
 
 class _Compiled:
@@ -85,7 +88,7 @@ class _Compiled:
         self.actors = Patterns(match.actors) if match.actors else None
         self._roles = Patterns(match.roles) if match.roles else None
         self.applies_always = match == PolicyMatch()
-        self.rules = tuple(_compiled_rule(rule, accepts_unlimited(policy, rule)) for rule in policy.spec.rules)
+        self.rules = tuple(_compiled_rule(policy, rule) for rule in policy.spec.rules)
         self.signs = any(rule.signatures is not None for rule in policy.spec.rules)
 
     def applies(self, facts: Facts) -> bool:
@@ -167,6 +170,9 @@ class PolicySet:
         signing = {n: tuple(c for c in compiled if c.signs) for n, compiled in by_namespace.items()}
         self._signing = {namespace: compiled for namespace, compiled in signing.items() if compiled}
         self._about_hosts = [c for c in by_namespace.get("", ()) if any(r.rule.ingress_hosts for r in c.rules)]
+        self._about_capabilities = any(
+            each.rule.capabilities and not each.is_liftable for c in self._by_key.values() for each in c.rules
+        )
 
     def __len__(self) -> int:
         return len(self._by_key)
@@ -210,6 +216,16 @@ class PolicySet:
                 plan.add(compiled, for_ingress=True)
         return _decided([plan], facts)
 
+    def addable(self, metadata: Metadata, spec: WorkloadSpec, capabilities: tuple[str, ...]) -> tuple[str, ...]:
+        """Those of these harmless capabilities that no `capabilities` rule would deny the workload."""
+        if not self._about_capabilities:
+            return capabilities
+        facts = Facts(metadata, spec, actor=None, role="")
+        facts.capabilities = tuple(Item(name, (name, frozenset())) for name in capabilities)
+        denials = _decided(self._plans_for(metadata.namespace), facts).denials
+        denied = {finding.field for finding in denials}
+        return () if len(denials) == FINDINGS_MAX else tuple(name for name in capabilities if name not in denied)
+
     def of_spec(self, namespace: str, spec: WorkloadSpec) -> Decision | None:
         """The decision for every workload with this spec, or None if it depends on more than the spec."""
         return self._of_spec.get(namespace, self._of_spec[""])(spec)
@@ -237,6 +253,7 @@ class _Evaluation:
     def __init__(self, facts: Facts) -> None:
         self.facts = facts
         self._denials: list[tuple[Any, PolicyFinding]] = []
+        self._firm: list[tuple[Any, PolicyFinding]] = []
         self._audits: list[tuple[Any, PolicyFinding]] = []
         self._scope: Any = None
 
@@ -277,7 +294,7 @@ class _Evaluation:
     def decision(self) -> Decision:
         if not self._denials and not self._audits:
             return ALLOWED
-        return Decision(_sorted(self._denials), _sorted(self._audits))
+        return Decision(_sorted(self._denials), _sorted(self._audits), _sorted(self._firm))
 
     def _items(self, name: str) -> tuple[Item, ...]:
         if name != "cel":
@@ -330,14 +347,18 @@ class _Evaluation:
         finding = PolicyFinding(name.namespace, name.name, rule.rule.name, path, message)
         kept = self._audits if rule.effect is PolicyEffect.AUDIT else self._denials
         kept.append(((compiled.order, place, len(kept)), finding))
+        if kept is self._denials and not rule.is_liftable:
+            self._firm.append(kept[-1])
 
 
-def _compiled_rule(rule: PolicyRule, skips_unlimited: bool) -> _Rule:
+def _compiled_rule(policy: Policy, rule: PolicyRule) -> _Rule:
     if rule.effect is None:
         return _Rule(rule, PolicyEffect.DENY, None, "this version does not know its effect")
     try:
         check = check_of(rule, accepts=rule.effect is PolicyEffect.ALLOW)
-        return _Rule(rule, rule.effect, replace(check, items="limited_resources") if skips_unlimited else check)
+        if accepts_unlimited(policy, rule):
+            check = replace(check, items="limited_resources")
+        return _Rule(rule, rule.effect, check, is_liftable=is_lifted_by_grants(policy, rule))
     except NotEvaluable as error:
         return _Rule(rule, rule.effect, None, str(error))
 

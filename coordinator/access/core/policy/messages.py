@@ -10,7 +10,7 @@ from cloudless.errors import PermissionDenied
 
 DENIED: Final = "PolicyDenied"  # the reason of the error
 _SHOWN: Final = 10
-_REMEDY: Final = "change the workload; `cloudlessctl policy test -f FILE` checks it against the policies"
+REMEDY: Final = "change the workload; `cloudlessctl policy test -f FILE` checks it against the policies"
 
 
 def format_finding(finding: PolicyFinding) -> str:
@@ -30,7 +30,7 @@ class Denied(PermissionDenied):
 
 
 def denied(
-    namespace: str, name: str, denials: Sequence[PolicyFinding], *, kind: str = "workload", remedy: str = _REMEDY
+    namespace: str, name: str, denials: Sequence[PolicyFinding], *, kind: str = "workload", remedy: str = REMEDY
 ) -> Denied:
     what = f"{kind} {namespace}/{name}"
     if len(denials) == 1:

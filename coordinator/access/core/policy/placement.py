@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy import grants
+from cloudless.coordinator.access.core.policy.evaluation import ALLOWED, Decision, PolicySet
 from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import WorkloadRecord
@@ -21,7 +22,7 @@ _ANSWERS_KEPT: Final = 2048
 # Recent policy sets, newest first, keyed by the identity of the policy table. States with the same policies share that
 # table. A cached value depends only on its key, so the cache cannot affect results.
 _sets: list[tuple[Any, PolicySet]] = []
-_answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, str]] = {}
+_answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, Decision]] = {}
 
 
 def policies_of(state: State) -> PolicySet:
@@ -39,16 +40,23 @@ def policies_of(state: State) -> PolicySet:
 
 def why_not_placed(state: State, record: WorkloadRecord) -> str:
     """Why policies forbid new replicas of the record's current spec; empty if they allow them."""
-    if not state.table(Policy):
+    metadata, spec = record.metadata, record.spec
+    decision = _decision(policies_of(state), metadata, spec) if state.table(Policy) else ALLOWED
+    decision = grants.with_grants(state, metadata, spec, decision)
+    if decision.allowed:
         return ""
-    policies, metadata, spec = policies_of(state), record.metadata, record.spec
+    if decision.firm:
+        return f"denied by {format_finding(decision.firm[0])}"
+    return f"denied by {format_finding(decision.denials[0])}; {grants.advice(state, (metadata, spec))}"
+
+
+def _decision(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -> Decision:
     key = (id(metadata), id(spec))
     known = _answers.get(key)
     if known is not None and known[0] is policies and known[1] is metadata and known[2] is spec:
         return known[3]
     decision = policies.evaluate(metadata, spec, actor=None)
-    answer = "" if decision.allowed else f"denied by {format_finding(decision.denials[0])}"
     if len(_answers) >= _ANSWERS_KEPT:
         _answers.clear()
-    _answers[key] = (policies, metadata, spec, answer)
-    return answer
+    _answers[key] = (policies, metadata, spec, decision)
+    return decision

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cloudless.coordinator.access.core.policy import grants
 from cloudless.coordinator.access.core.quotas import limits
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State, WorkloadKey
@@ -25,7 +26,7 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
     - a node: the workloads of its replicas, all system workloads, and all pending ones;
     - a replica that frees its fragment, a volume, or a lowered priority: the pending ones;
     - a placed replica: the pending ones with affinity to it;
-    - a policy: all that it may cover;
+    - a policy or a host grant: all that it may cover;
     - only labels or annotations: the workload if it is pending or rebalances, and the pending ones with affinity to it.
 
     The cost depends on the size of the result, not on the number of workloads.
@@ -56,7 +57,7 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
             room = True
             if change.kind == "volume":
                 keys.update(workloads_on_draining(state, (change.namespace, change.key)))
-        elif change.kind == "policy":
+        elif change.kind in ("policy", grants.KIND):
             keys.update(key for key in state.workloads if change.namespace in ("", key[0]))
     if room:
         keys.update(state.pending)

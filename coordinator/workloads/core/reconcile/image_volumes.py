@@ -8,6 +8,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.demand import sizes_to_create, volume_demand
 from cloudless.coordinator.volumes.core.inventory import free_bytes
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters
+from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.rules import validation
 from cloudless.core.rules.stateful import ordinal_name_violations
@@ -58,7 +59,8 @@ def _obstacle(
 def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> str:
     """Why the suitable nodes lack space for all replicas' new volumes; empty if they have it."""
     namespace, name = record.metadata.namespace, record.metadata.name
-    parts = [part for each in filters.kind_filters(spec) for part in each.parts]
+    granted = grant_filters(state, record.metadata, spec)
+    parts = [part for each in filters.kind_filters(spec, granted) for part in each.parts]
     free = {
         node.id: free_bytes(state, node)
         for node in state.nodes.values()

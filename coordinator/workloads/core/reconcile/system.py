@@ -25,8 +25,8 @@ _ENDED = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)
 
 def plan_system(builder: PlanBuilder, deadlines: Deadlines) -> None:
     groups, record = builder.groups, builder.record
-    matching = set(matching_nodes(builder.state, record.spec))
-    eligible = eligible_nodes(builder.state, record.spec, namespace=record.metadata.namespace)
+    matching = set(matching_nodes(builder.state, record.metadata, record.spec))
+    eligible = eligible_nodes(builder.state, record.metadata, record.spec)
     position = _position(builder, deadlines, eligible)
     if position.rolls_back:
         return  # the next plan handles the generation that this plan creates

@@ -8,20 +8,22 @@ import numpy as np
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.scheduler import filters
+from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.coordinator.workloads.core.scheduler.rejections import judge
 from cloudless.coordinator.workloads.core.scheduler.table import nodes_of
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.spec import Metadata, WorkloadSpec
 
 
-def matching_nodes(state: State, spec: WorkloadSpec) -> list[str]:
+def matching_nodes(state: State, metadata: Metadata, spec: WorkloadSpec) -> list[str]:
     """The sorted ids of the nodes whose attributes match the spec, whatever their current condition."""
-    return _passing(state, filters.kind_filters(spec))
+    return _passing(state, filters.kind_filters(spec, grant_filters(state, metadata, spec)))
 
 
-def eligible_nodes(state: State, spec: WorkloadSpec, *, namespace: str | None = None) -> list[str]:
-    """The sorted ids of the matching nodes that are ready and accept new work, regardless of capacity. With a
-    namespace, only those whose owners admit it."""
-    return _passing(state, (*filters.condition_filters(namespace), *filters.kind_filters(spec)))
+def eligible_nodes(state: State, metadata: Metadata, spec: WorkloadSpec) -> list[str]:
+    """The sorted ids of the matching nodes that are ready and accept new work of this namespace, regardless of
+    capacity."""
+    matching = filters.kind_filters(spec, grant_filters(state, metadata, spec))
+    return _passing(state, (*filters.condition_filters(metadata.namespace), *matching))
 
 
 def _passing(state: State, found: Iterable[filters.Filter]) -> list[str]:

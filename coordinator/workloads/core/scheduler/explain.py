@@ -21,6 +21,8 @@ _WORDS: Final[Mapping[str, str]] = {
     "node_affinity": "node affinity does not match",
     "agent": "agent too old",
     "host_access": "host path or device not listed by the owner",
+    "host_grant": "no host grant",
+    "host_consent": "the owner has not agreed",
     "volume": "not the volume's node",
     "volume_space": "too little lent disk space",
     "locality": "outside the required regions and zones",

@@ -65,10 +65,12 @@ class Filter:
     parts: tuple[FacetCheck, ...]
 
 
-def static_filters(spec: WorkloadSpec, namespace: str, *, features: Sequence[str] = ()) -> tuple[Filter, ...]:
+def static_filters(
+    spec: WorkloadSpec, namespace: str, *, features: Sequence[str] = (), granted: Sequence[Filter] = ()
+) -> tuple[Filter, ...]:
     """The filters whose result does not change during placement. `features` are required on top of the spec's."""
     pressure = Filter("pressure", (FacetCheck(PRESSURE, _pressure),))
-    return (*condition_filters(namespace), pressure, *_kind_filters(spec, features))
+    return (*condition_filters(namespace), pressure, *_kind_filters(spec, granted, features))
 
 
 def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
@@ -87,12 +89,13 @@ def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
     )
 
 
-def kind_filters(spec: WorkloadSpec) -> tuple[Filter, ...]:
-    """The filters for whether a node's attributes match the spec."""
-    return tuple(_kind_filters(spec))
+def kind_filters(spec: WorkloadSpec, granted: Sequence[Filter] = ()) -> tuple[Filter, ...]:
+    """The filters for whether a node's attributes match the spec. `granted` are those of the workload's host grant
+    (`host_grants`), which replace the checks of the owner's consent."""
+    return tuple(_kind_filters(spec, granted))
 
 
-def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[Filter]:
+def _kind_filters(spec: WorkloadSpec, granted: Sequence[Filter], features: Sequence[str] = ()) -> Iterator[Filter]:
     placement = spec.placement
     yield Filter("taints", (FacetCheck("taints", _taints(placement.tolerations)),))
     if placement.node_selector:
@@ -104,13 +107,16 @@ def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[
         yield Filter("locality", (FacetCheck("place", _locality(placement.regions, placement.zones)),))
     if schema := spec_schema_of(spec):
         yield Filter("agent", (FacetCheck("spec_schema", _agent(schema)),))
-    if uses_host(spec):
+    yield from granted
+    if uses_host(spec) and not granted:
         yield Filter("host_access", (FacetCheck("host_access", _host_access(spec)),))
     runtime = [FacetCheck("runtimes", _runtime(spec))]
     if classes := _container_classes(spec):
         reasons = {runtime_class_feature(name): f"no runtime class {name}" for name in classes}
         runtime.append(FacetCheck("features", _features(reasons)))
     yield Filter("runtime", tuple(runtime))
+    if reaches_out(spec) and not granted:
+        features = (*features, PRIVILEGED_FEATURE)
     needed = {name: f"{name} is not available" for name in sorted(_needed_features(spec).union(features))}
     if needed:
         yield Filter("features", (FacetCheck("features", _features(needed)),))
@@ -257,8 +263,6 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
                 needed.add(name)
         if context.se_linux_options is not None:
             needed.add("selinux")
-    if reaches_out(spec):
-        needed.add(PRIVILEGED_FEATURE)
     for container in all_containers(spec):
         context = merged(spec.security_context, container.security_context)
         if context.privileged:

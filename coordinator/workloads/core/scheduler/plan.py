@@ -22,6 +22,7 @@ from cloudless.coordinator.workloads.core.scheduler import (
 )
 from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas, Term, affinity_terms
 from cloudless.coordinator.workloads.core.scheduler.affinity_columns import DomainCounts
+from cloudless.coordinator.workloads.core.scheduler.host_grants import CONSENT, grant_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
 from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict, Verdicts, judge, judge_capacity
 from cloudless.coordinator.workloads.core.scheduler.relations import relations_of
@@ -89,7 +90,8 @@ class Planner:
         around = affinity_terms(state, record, relations_of(state), ignoring=ignoring, counted=counted)
         self._volumes = volume_needs(state, record, ordinal)
         imposed = filters.imposed_features(state, record)
-        own = filters.static_filters(record.spec, record.metadata.namespace, features=imposed)
+        granted = grant_filters(state, record.metadata, record.spec)
+        own = filters.static_filters(record.spec, record.metadata.namespace, features=imposed, granted=granted)
         static = judge(table, (*self._volumes.filters, *own))
         self._terms = self._domain_counts(around.terms, static)
         required_terms = affinity_columns.verdicts(self._terms, nodes=len(table))
@@ -137,6 +139,7 @@ class Planner:
         considered = len(self.table)
         if not self.feasible:
             summary = self._volumes.no_fit(obstacles)
+            summary += next((f"; {each.reason}" for each in rejections if each.filter == CONSENT), "")
             self._nowhere = PlacementDecision("", (), rejections, considered, self._now_ms, summary)
             return self._nowhere
         if self._stale or (len(self._front) < CANDIDATES_SHOWN and self._cutoff is not None):

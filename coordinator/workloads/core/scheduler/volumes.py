@@ -24,6 +24,7 @@ from cloudless.coordinator.volumes.core.snapshots import origin_of
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters, score
 from cloudless.coordinator.workloads.core.scheduler.filters import FacetCheck, Filter
+from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import Preference
 from cloudless.core.model import DeviceClass, Node, WorkloadRecord
 from cloudless.core.syntax.quantity import format_bytes
@@ -156,7 +157,8 @@ def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
 
 def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRecord]) -> Callable[[str], float]:
     """Per node, counts the sharers that its attributes exclude, and a lack of capacity or ports for all of them."""
-    kinds = [[part for each in filters.kind_filters(other.spec) for part in each.parts] for other in others]
+    matching = (filters.kind_filters(each.spec, grant_filters(state, each.metadata, each.spec)) for each in others)
+    kinds = [[part for each in found for part in each.parts] for found in matching]
     everyone = (record, *others)
     asked = resources.total(
         resources.fragment_of(each.spec) for each in everyone for _ in range(max(1, each.spec.replicas))

@@ -10,8 +10,10 @@ import yaml
 
 from cloudless.agent.runtime.containerd.oci.devices import with_devices
 from cloudless.agent.runtime.host_access import HostAccess
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.core.access.host_rights import NodeGrant
 from cloudless.core.model import OwnerTerms
-from cloudless.core.spec import Device
+from cloudless.core.spec import Device, WorkloadSpec
 from cloudless.errors import FailedPrecondition
 
 
@@ -133,3 +135,32 @@ def test_a_device_is_refused(tmp_path, device, cause):
     write_cdi(tmp_path / "etc/b.yaml", {"twice": {}})
     with pytest.raises(FailedPrecondition, match=cause):
         edited(tmp_path, Device(device.host_path.format(tmp_path), cdi=device.cdi))
+
+
+def granting(root: Path, *paths: str, others: tuple[str, ...] = (), dedicated: bool = True) -> HostAccess:
+    access = HostAccess([root / "agent"], owners_only=[root / "private"])
+    access.is_dedicated = lambda: dedicated
+    grant = NodeGrant("nas", tuple(f"{root}/{path}".rstrip("/") for path in paths))
+    granted = (*grant.host_paths, *(f"{root}/{path}" for path in others))
+    return access.of(Sandbox("r", "default", "w", 1, WorkloadSpec(), host_grant=grant, granted_paths=granted))
+
+
+def test_a_grant_is_enough_only_on_a_dedicated_device(root: Path) -> None:
+    assert granting(root, "shared", "shared/docs:ro").path(f"{root}/shared", writes=True) == f"{root}/shared"
+    with pytest.raises(FailedPrecondition, match="not listed by the node's owner"):
+        granting(root, "shared", dedicated=False).path(f"{root}/shared", writes=True)
+
+
+@pytest.mark.parametrize(
+    ("granted", "others", "path", "words"),
+    [
+        ("", (), "", "belongs to the agent"),
+        ("agent", (), "agent", "belongs to the agent"),
+        ("alias", (), "alias", "belongs to the agent"),
+        ("shared", (), "shared/out", "is not granted"),
+        ("shared/in", ("shared",), "shared/in", "is not granted"),  # another app may have made that link
+    ],
+)
+def test_a_grant_opens_nothing_else(root: Path, granted: str, others: tuple[str, ...], path: str, words: str) -> None:
+    with pytest.raises(FailedPrecondition, match=words):
+        granting(root, granted, others=others).path(str(root / path), writes=True)

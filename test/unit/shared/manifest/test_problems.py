@@ -6,7 +6,6 @@ import textwrap
 
 import pytest
 
-from cloudless.core.rules.security import SYSCTLS
 from cloudless.manifest import Parsed, Source, parse
 
 # Line numbers below count from the first line of this frame.
@@ -406,7 +405,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     "a kernel setting of the host": (
         "", "  securityContext: {sysctls: [{name: kernel.panic, value: 1}]}\n", 9,
         "spec.securityContext.sysctls[0].name", "'kernel.panic' is not an allowed sysctl",
-        f"use one of {', '.join(SYSCTLS)}",
+        "a container can set net.*, fs.mqueue.* and the kernel.* of IPC; set others on the node",
     ),
     "a value that is none": (
         "", "  securityContext: {sysctls: [{name: kernel.shmmax, value: '$(id)'}]}\n", 9,

@@ -167,7 +167,7 @@ def test_owner_terms_filter_nodes(terms, reason):
     fabric.join("a", info=dataclasses.replace(device(), owner=terms))
     (decision,) = decide(fabric, Placement())
     assert [(r.filter, r.reason) for r in decision.rejections] == ([] if reason is None else [("owner", reason)])
-    assert eligible_nodes(fabric.state, service(), namespace=NAMESPACE) == ([] if reason else ["a"])
+    assert eligible_nodes(fabric.state, Metadata("web", NAMESPACE), service()) == ([] if reason else ["a"])
 
 
 def test_a_node_under_pressure_takes_nothing_new(four):

@@ -1,0 +1,1 @@
+"""The HostGrant kind in `cloudlessctl`."""
