@@ -28,7 +28,7 @@ class HostGrantManifest(Document):
             "host_paths": "Paths to mount, with everything below them: /srv/media, or /srv/media:ro for reading only.",
             "devices": "Device files and CDI devices: /dev/dri, /dev/ttyUSB*, nvidia.com/gpu=all.",
             "host_namespaces": "Namespaces of the host: network, pid or ipc.",
-            "capabilities": "Capabilities that the default policies deny, such as NET_ADMIN.",
+            "capabilities": "Capabilities that reach outside the container, such as NET_ADMIN.",
             "sysctls": "Sysctls of the container's namespaces, beyond those that every workload may set.",
             "privileged": "Whether containers may be privileged, which makes them root on the node.",
         },
