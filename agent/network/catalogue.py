@@ -38,7 +38,7 @@ _RETRY_DELAY_S: Final = 60.0
 class CatalogueCache:
     """Event loop only. `changed` is set on every change; its consumer clears it."""
 
-    def __init__(self, path: Path, *, fabric: str) -> None:
+    def __init__(self, path: Path, *, fabric: str, node_id: str = "") -> None:
         self.services: dict[tuple[str, str], CatalogueService] = {}
         self.nodes: dict[str, CatalogueNode] = {}  # by id
         self.policies: dict[tuple[str, str], NetworkPolicy] = {}
@@ -51,8 +51,9 @@ class CatalogueCache:
         self._apps: AppReplicas | None = None  # None: not built since the last change
         self._path = path
         self._fabric = fabric
+        self._node_id = node_id
         self._unsaved = asyncio.Event()
-        self._urgent = asyncio.Event()  # set when a policy changes; a reboot must not undo that change
+        self._urgent = asyncio.Event()  # set when `_vital` changes
 
     def announce(self) -> None:
         """Signals a change of the catalog, or of the node's view of it."""
@@ -75,12 +76,17 @@ class CatalogueCache:
         """Applies a full catalog or a delta from a coordinator. A delta older than the current revision comes from a
         closing session, and is ignored."""
         if parts and (parts[0].full or parts[0].revision >= self.revision):
-            policies = dict(self.policies)
+            before = self._vital()
             self.told = True
             self._put(parts)
             self._unsaved.set()
-            if self.policies != policies:
+            if self._vital() != before:
                 self._urgent.set()
+
+    def _vital(self) -> object:
+        """What a restart must not undo: the policies, and the apps of this node's replicas."""
+        members = self.nodes[self._node_id].members if self._node_id in self.nodes else ()
+        return dict(self.policies), {each.id: each.app for each in members if each.app}
 
     def restrictions(self) -> Policies:
         if not self.policies:

@@ -91,6 +91,10 @@ def _describe(app: App, service: Any) -> Iterator[str]:
     yield pair("DNS name", name(service))
     if service.spec.aliases:
         yield pair("Aliases", ", ".join(service.spec.aliases))
+    if service.spec.HasField("in_app"):
+        yield pair("Private names", ", ".join(service.spec.in_app.aliases))
+        networks = [(n.name, ", ".join(n.aliases), ", ".join(n.namespaces)) for n in service.spec.in_app.networks]
+        yield from block("Networks", rows(("NAME", "NAMES ON IT", "OTHER NAMESPACES"), networks))
     if service.spec.external_name:
         yield pair("Alias of", service.spec.external_name)
         return

@@ -20,7 +20,7 @@ from cloudless.coordinator.network.services.state import DeleteService, PutServi
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.core.model import Feature
 from cloudless.core.service import Service, ServiceSpec
-from cloudless.core.spec import Metadata
+from cloudless.core.spec import Metadata, WorkloadType
 from cloudless.core.syntax.labels import APP
 from cloudless.manifest import Source, parse
 from cloudless.manifest.workstation import Workstation
@@ -247,4 +247,8 @@ def test_an_agent_that_does_not_know_apps_gets_none_of_their_replicas(world):
     world.fabric.join("released")
     world.up("old", "services: {mail: {image: a}}", app=False)
     world.up("shop", PLAIN)
+    labels = world.fabric.state.workloads["default", "shop-db"].metadata.labels
+    everywhere = replace(service(replicas=0), type=WorkloadType.SYSTEM)
+    assert world.fabric.apply(PutWorkload(Metadata("shop-global", "default", labels), everywhere)).result.accepted
+    world.fabric.settle()
     assert [each.workload for each in world.fabric.state.replicas_on("released")] == ["mail"]
