@@ -25,6 +25,11 @@ _COMMANDS: Final = {
     "pull": ("compose.images:pull", "Pull the newest images, for the next `up`."),
     "build": ("compose.images:build", "Build images, and send them to the nodes."),
     "config": ("compose.files:config", "Validate the project, and print it as one file."),
+    "stop": ("compose.stopping:stop", "Stop services, and keep their data."),
+    "start": ("compose.stopping:start", "Start stopped and exited services."),
+    "restart": ("compose.stopping:restart", "Stop services and start them again."),
+    "kill": ("compose.stopping:kill", "Stop services at once, or send them a signal."),
+    "exec": ("compose.executing:exec_", "Run a command in a running service."),
     "ls": ("compose.listing:ls", "List the namespace's Compose projects."),
 }
 

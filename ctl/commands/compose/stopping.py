@@ -1,0 +1,200 @@
+"""`compose stop`, `start`, `restart` and `kill`."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable, Iterable, Sequence
+from typing import Annotated, Any, Final
+
+import typer
+
+from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose import Services
+from cloudless.ctl.commands.compose.project import Project, Service
+from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.errors import FailedPrecondition, NotFound
+
+_GRACE: Final = "Seconds until SIGKILL.  [default: stop_grace_period]"
+Grace = Annotated[int, typer.Option("-t", "--timeout", metavar="N", min=-1, max=3600, show_default=False, help=_GRACE)]
+_SIGNALS: Final = (
+    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE", "ALRM", "TERM",
+    "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH",
+)  # fmt: skip
+_WAIT_MS: Final = 30 * 60_000
+_STOP_MARGIN_MS: Final = 120_000  # beyond the grace periods
+
+
+@command("stop")
+def stop(app: App, *, names: Services = (), grace_s: Grace = -1, erase_data: options.EraseData = False) -> None:
+    """Stop services, dependents first, until `compose start` or `compose up`.
+
+    Volumes keep their data, also anonymous ones and those of the image. A container's other files are not kept. The
+    services stay stopped when their node restarts, and when you apply or update the project.
+
+    \b
+    cloudlessctl compose stop
+    cloudlessctl compose stop -t 60 db
+    """
+    stop_services(app, _selected(Project.of(app), names), grace_ms=_grace_ms(grace_s), erase_data=erase_data)
+
+
+@command("start")
+def start(app: App, *, names: Services = ()) -> None:
+    """Start stopped and exited services, after those that they depend on.
+
+    It does not apply changes of the file; `compose up` does.
+
+    \b
+    cloudlessctl compose start web
+    """
+    project = Project.of(app)
+    services = _with_related(project, _existing(project, names), _depends_on)
+    _start(app, project, services, control_pb2.StartWorkloadsRequest(rerun=True), "started")
+
+
+@command("restart")
+def restart(
+    app: App,
+    *,
+    names: Services = (),
+    grace_s: Grace = -1,
+    no_deps: Annotated[bool, typer.Option("--no-deps", help="Not the dependents that have `restart: true`.")] = False,
+    erase_data: options.EraseData = False,
+) -> None:
+    """Stop services and start them again, also stopped and exited ones.
+
+    It does not apply changes of the file; `compose up` does. Volumes keep their data, and a container's other files
+    are not kept.
+
+    \b
+    cloudlessctl compose restart web
+    """
+    project = Project.of(app)
+    services = _existing(project, names)
+    services = services if no_deps else _with_related(project, services, _restarts)
+    request = control_pb2.StartWorkloadsRequest(restart=True, grace_ms=_grace_ms(grace_s), erase_data=erase_data)
+    _start(app, project, services, request, "restarted")
+
+
+@command("kill")
+def kill(
+    app: App,
+    *,
+    names: Services = (),
+    signal_name: Annotated[str, typer.Option("-s", "--signal", metavar="SIGNAL", help="A name or number.")] = "SIGKILL",
+    orphans: Annotated[bool, typer.Option("--remove-orphans", help="Also services that left the file.")] = False,
+    erase_data: options.EraseData = False,
+) -> None:
+    """Stop services without a grace period, or send them a signal.
+
+    If another signal than SIGKILL ends a container, its restart policy applies.
+
+    \b
+    cloudlessctl compose kill
+    cloudlessctl compose kill -s HUP proxy
+    """
+    from cloudless.ctl.commands.exec import execute
+
+    number, project = _signal_number(signal_name), Project.of(app)
+    services = project.deployed() if orphans and not names else _selected(project, names)
+    if number == signal.SIGKILL:
+        stop_services(app, services, grace_ms=1, erase_data=erase_data)
+        return
+    running = [(each, replica) for each in services for replica in project.replicas(each) if runs(each, replica)]
+    if not running:
+        raise FailedPrecondition("no container is running", reason="ServiceNotRunning", remedy="see `compose ps -a`")
+    for service, replica in running:
+        extras = session_pb2.ExecOptions(signal=number)
+        execute(app, replica, service.container, (), extras, interactive=False, tty=False)
+        app.print(f"replica/{replica.id} was sent signal {number}")
+
+
+def runs(service: Service, replica: Any) -> bool:
+    states = {each.name: each.state for each in replica.status.containers}
+    return states.get(service.container) == "running" and not replica.stopping
+
+
+def stop_services(app: App, services: Sequence[Service], *, grace_ms: int = 0, erase_data: bool = False) -> None:
+    """Returns once their replicas have ended. Raises CloudlessError."""
+    workloads = {each.key: each.workload for each in services}
+    if not workloads:
+        return
+    request = control_pb2.StopWorkloadsRequest(
+        namespace=app.namespace, names=[name for _, name in workloads], grace_ms=grace_ms, erase_data=erase_data
+    )
+    app.client.call("Workload", "StopWorkloads", request, write=True)
+    graces_ms = sum(grace_ms or each.spec.termination.grace_period_ms for each in workloads.values())
+    waiting.stopped(app, workloads, timeout_ms=graces_ms + _STOP_MARGIN_MS, done=_report(app, "stopped"))
+
+
+def _start(app: App, project: Project, services: Sequence[Service], request: Any, word: str) -> None:
+    from cloudless.ctl.commands.compose import started
+
+    before = {each.key[1]: each.workload.revision for each in services}
+    request.MergeFrom(control_pb2.StartWorkloadsRequest(namespace=app.namespace, names=list(before)))
+    workloads = app.client.call("Workload", "StartWorkloads", request, write=True).workloads
+    for each in (each for each in workloads if each.stopped_by):
+        what = f"workload/{each.metadata.name} is still stopped by {', '.join(each.stopped_by)}"
+        raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that has ended")
+    started.wait(app, project, before, timeout_ms=_WAIT_MS)
+    for each in workloads:
+        _report(app, word if each.revision != before[each.metadata.name] else "unchanged")(each)
+
+
+def _report(app: App, word: str) -> Callable[[Any], None]:
+    return lambda workload: app.print(f"workload/{workload.metadata.name} {word}")
+
+
+def _selected(project: Project, names: Sequence[str]) -> list[Service]:
+    """Refuses to stop a service that was not named, because it shares a replica with one that was."""
+    services = project.services(names)
+    keys = {each.key for each in services}
+    if names and (others := [each.name for each in project.deployed() if each.key in keys and each.name not in names]):
+        what = f"the service {others[0]} shares its replica with one of these, through network_mode"
+        raise usage(what, f"name both: {' '.join([*names, *others])}")
+    return services
+
+
+def _existing(project: Project, names: Sequence[str]) -> list[Service]:
+    services = project.services(names)
+    missing = [name for name in names if all(each.name != name for each in services)]
+    if missing or not services:
+        what = f"the service {missing[0]!r}" if missing else "the project"
+        raise NotFound(f"{what} is not deployed", reason="ServiceNotRunning", remedy="run `cloudlessctl compose up -d`")
+    return services
+
+
+def _with_related(project: Project, services: Iterable[Service], brings: Callable[[Any, Any], bool]) -> list[Service]:
+    """`brings(one, other)`: whether the workload `other` is included with `one`."""
+    deployed, found = project.deployed(), list(services)
+    for one in found:  # the list grows
+        keys = {each.key for each in found}
+        found += [each for each in deployed if each.key not in keys and brings(one.workload, each.workload)]
+    return found
+
+
+def _depends_on(one: Any, other: Any) -> bool:
+    return any(each.workload == other.metadata.name for each in one.spec.depends_on)
+
+
+def _restarts(one: Any, other: Any) -> bool:
+    return one.metadata.name in other.metadata.annotations.get(COMPOSE_RESTART_WITH, "").split()
+
+
+def _grace_ms(seconds: int) -> int:
+    return 0 if seconds < 0 else max(1, 1000 * seconds)
+
+
+def _signal_number(text: str) -> int:
+    """Linux's number, whatever system the CLI runs on."""
+    name = text.upper().removeprefix("SIG")
+    if name in _SIGNALS:
+        return _SIGNALS.index(name) + 1
+    if not (text.isascii() and text.isdecimal() and len(text) < 3 and 0 < int(text) <= 64):
+        raise usage(f"{text[:40]!r} is not a signal", "use a name such as HUP or SIGTERM, or a number up to 64")
+    return int(text)
