@@ -9,7 +9,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.assignments import may_have_secrets
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
 from cloudless.core.rules.image import DIGESTS_SCHEMA, pinnable_tags
-from cloudless.core.spec import WorkloadSpec, WorkloadType
+from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
 
 _RESOLVERS_MAX: Final = 8
 
@@ -19,7 +19,7 @@ def resolvers(state: State, namespace: str, spec: WorkloadSpec, tag: str, *, amo
     others that could run the spec. `among` has the connected nodes."""
     users = (name for (each, name), r in state.workloads.items() if each == namespace and tag in pinnable_tags(r.spec))
     running = {node_id for name in users for node_id in _hosts(state, namespace, name)}
-    found = {*running, *eligible_nodes(state, spec, namespace=namespace)}
+    found = {*running, *eligible_nodes(state, Metadata(namespace=namespace), spec)}
     secrets = [each.name for each in spec.image_pull_secrets]
 
     def rank(node_id: str) -> tuple[bool, bool, str]:
@@ -35,7 +35,7 @@ def nodes_needing(state: State, namespace: str, name: str, spec: WorkloadSpec, *
     tags: other nodes can then get the image from it."""
     if hosts := sorted(each for each in _hosts(state, namespace, name) if each in among):
         return hosts
-    eligible = [each for each in eligible_nodes(state, spec, namespace=namespace) if each in among]
+    eligible = [each for each in eligible_nodes(state, Metadata(namespace=namespace), spec) if each in among]
     return eligible if spec.type is WorkloadType.SYSTEM else eligible[:1]
 
 
