@@ -77,6 +77,7 @@ services:
       CLOUDLESS_DEVICE_CLASS: vps
       CLOUDLESS_LABELS: disk=ssd
       CLOUDLESS_OWNER_CPU: "1"
+      CLOUDLESS_OWNER_DEDICATED: "true"
       CLOUDLESS_OWNER_MEMORY: 1Gi
       CLOUDLESS_STORAGE_S3_ADVERTISE: 127.0.0.1:${S3_PORT:-8447},vps
       CLOUDLESS_INGRESS_ADVERTISE: 127.0.0.1:${HTTP_PORT:-8880}
@@ -101,6 +102,7 @@ services:
       CLOUDLESS_POWER_SUPPLY_DIR: /power
       CLOUDLESS_OWNER_BATTERY_FLOOR_PERCENT: "30"
       CLOUDLESS_OWNER_CPU: "1"
+      CLOUDLESS_OWNER_DEDICATED: "true"
       CLOUDLESS_OWNER_MEMORY: 512Mi
     volumes: [laptop:/var/lib/cloudless, ./deployments/docker/laptop-power:/power:ro]
     mem_limit: 1g
@@ -115,6 +117,7 @@ services:
       CLOUDLESS_DEVICE_CLASS: gateway
       CLOUDLESS_LABELS: disk=sdcard,sensors=yes
       CLOUDLESS_OWNER_CPU: 300m
+      CLOUDLESS_OWNER_DEDICATED: "true"
       CLOUDLESS_OWNER_MEMORY: 128Mi
     volumes: [gateway:/var/lib/cloudless]
     mem_limit: 384m

@@ -73,6 +73,7 @@ nav:
           - Issue tokens: authentication.md
           - Set up single sign-on: oidc.md
           - Enforce policies: policy.md
+          - Grant host access: host-access.md
           - Set quotas: quotas.md
           - Protect the master key: master-key.md
           - Read the audit log: audit.md

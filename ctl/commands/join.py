@@ -36,6 +36,12 @@ def join(
             "--archive", metavar="URL", help="Where the machine gets Cloudless: a .tar.gz of the source tree."
         ),
     ] = "",
+    dedicated: Annotated[
+        bool,
+        typer.Option(
+            "--dedicated", help="The machine is the fabric's own, not lent: `app grant` needs no consent there."
+        ),
+    ] = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Print a shell command that joins a machine to the fabric as a node.
@@ -56,7 +62,7 @@ def join(
     for violation in validate_name(node, "node") if node else ():
         raise usage(violation.message, violation.remedy)
     answer = make(app, node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
-    line = line_for(answer.jwt, node=node, archive=archive)
+    line = line_for(answer.jwt, node=node, archive=archive, dedicated=dedicated)
     if format != "table":
         formats.print_data(app, format, {"command": line, "token": formats.plain(answer.token)})
         return

@@ -53,7 +53,11 @@ def effective_capabilities(
     granted = set() if "ALL" in drop else {*DEFAULT_CAPABILITIES, *map(_canonical, more)} - drop
     added = set(ALL_CAPABILITIES) & available if "ALL" in add else add
     if refused := sorted(added - available):
-        raise InvalidArgument(f"this node cannot grant {', '.join(refused)}", reason="CapabilityUnavailable")
+        raise InvalidArgument(
+            f"this node cannot grant {', '.join(refused)}",
+            reason="CapabilityUnavailable",
+            remedy="remove it from cap_add, or give it to the agent: CapabilityBoundingSet in `systemctl edit cloudless-agent`",
+        )
     granted = (granted & available) | added
     return CapabilitySet(
         tuple(name for name in ALL_CAPABILITIES if name in granted),

@@ -70,10 +70,8 @@ def _on_node(mounter: Mounter, mount: Mount) -> None:
     creates = mount.may_create and not (mount.read_only or _SYSTEM.match(path) or _HAS_SUFFIX.search(path))
     kind = {"hostPath": {"path": path, "type": "DirectoryOrCreate" if creates else None}}
     mounter.mount(mounter.volume(f"host-{digest(path)}", kind, mount.at), mount)
-    what = (
-        f"{path[:200]} is a path on the node: the service runs only where the owner lists it, and no data moves along"
-    )
-    mounter.warn(mount.at, what, f"{HOST_ACCESS}; a named volume or a relative path needs neither")
+    what = f"{path[:200]} is a path on the node: the service runs only where it may use it, and no data moves along"
+    mounter.warn(mount.at, what, f"{HOST_ACCESS}; a named volume or a relative path needs no grant")
 
 
 def _time_zone(mounter: Mounter, mount: Mount, project: Project) -> None:

@@ -64,7 +64,7 @@ LIMITS: Final = _table("deploy.resources.limits", {}, "cpus", "memory", "pids")
 RESERVATIONS: Final = _table(
     "deploy.resources.reservations",
     {
-        "devices": honoured("as CDI devices, which the node's owner must list", of=GPU),
+        "devices": honoured("as CDI devices, which need a host grant", of=GPU),
         "generic_resources": refused("nodes do not count such resources", "use node labels and placement.constraints"),
     },
     "cpus",
@@ -205,7 +205,7 @@ SERVICE: Final = _table(
         "deploy": honoured(of=DEPLOY),
         "develop": ignored("files are not watched", "apply again after a change"),
         "device_cgroup_rules": ignored("only the devices under `devices` can be opened"),
-        "devices": honoured("paths and CDI names, which the node's owner must list", of=DEVICE),
+        "devices": honoured("paths and CDI names, which need a host grant", of=DEVICE),
         "entrypoint": honoured("an empty one needs a command"),
         "env_file": honoured(of=ENV_FILE),
         "expose": satisfied("every port is open to the services on the same network"),
@@ -239,7 +239,7 @@ SERVICE: Final = _table(
         "secrets": honoured(of=GRANT),
         "security_opt": honoured("no-new-privileges, label, apparmor and seccomp=unconfined"),
         "storage_opt": honoured("only size"),
-        "sysctls": honoured("those that cannot affect the node"),
+        "sysctls": honoured("those of the container's namespaces; uncommon ones need a host grant"),
         "ulimits": honoured(of=ULIMIT),
         "use_api_socket": refused("nodes do not run Docker, so there is no API socket", unless=_OFF),
         "userns_mode": ignored("the container's user ids are the node's", unless=("host",)),
