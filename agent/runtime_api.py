@@ -21,8 +21,15 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, Protocol
 
-from cloudless.core.access.host_rights import NodeGrant
-from cloudless.core.model import ConfigMapData, Feature, PortBinding, RuntimeInfo, SignatureDemand, VolumeAttachment
+from cloudless.core.model import (
+    ConfigMapData,
+    Feature,
+    NodeGrant,
+    PortBinding,
+    RuntimeInfo,
+    SignatureDemand,
+    VolumeAttachment,
+)
 from cloudless.core.spec import Container, HealthCheck, SecurityContext, WorkloadSpec
 from cloudless.core.translated.image_volumes import REQUESTED
 from cloudless.errors import FailedPrecondition, Unavailable

@@ -11,8 +11,8 @@ from cloudless.aio.clock import Clock, SystemClock
 from cloudless.build import version
 from cloudless.config import AgentConfig
 from cloudless.core.access import authority
-from cloudless.core.access.host_rights import DEDICATED_FEATURE
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
+from cloudless.core.rules.security import DEDICATED_FEATURE
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument
 

@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated
 
-from cloudless.core.access.host_rights import NodeGrant
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since, members_since
 from cloudless.core.spec import Metadata, Protocol, ResourceAmounts, TaintEffect, WorkloadSpec
@@ -135,6 +134,19 @@ class OwnerTerms:
     volume_bytes: int = 0  # disk space lent for persistent volumes
     host_paths: tuple[str, ...] = ()  # mountable paths, with their subtrees; the suffix :ro means read-only
     devices: tuple[str, ...] = ()  # device files and CDI names that workloads may use
+
+
+@quick_frozen
+class NodeGrant:
+    """The host access that an app has on one node. Paths and devices are written as in an owner's lists."""
+
+    node: str = ""
+    host_paths: tuple[str, ...] = ()
+    devices: tuple[str, ...] = ()
+    host_namespaces: tuple[str, ...] = ()
+    capabilities: tuple[str, ...] = ()
+    sysctls: tuple[str, ...] = ()
+    privileged: bool = False
 
 
 @quick_frozen

@@ -196,7 +196,7 @@ class Dispatcher:
 def _affects_no_session(changes: Sequence[Change], state: State) -> bool:
     """Whether a batch affects no session. Workload changes matter only through labels: services select by label, and
     running replicas depend on labels if policies or the downward API can read them."""
-    if state.table(Service) or has_policies(state) or state.table(HostGrant):
+    if len(state.table(Service)) or has_policies(state) or len(state.table(HostGrant)):
         return False
     for change in changes:
         runs = (change.namespace, change.key) in state.replicas_by_workload

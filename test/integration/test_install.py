@@ -165,7 +165,9 @@ def test_install_upgrade_rollback_and_uninstall_of_a_device(machine: Machine) ->
 
     machine.run("systemctl", "stop", "cloudless-agent")
     assert pids(machine) == before
-    machine.run(INSTALL, "--role", "agent", "--name", "pi-1")
+    machine.run(INSTALL, "--role", "agent", "--name", "pi-1", "--dedicated")
+    assert json.loads(machine.run("cloudless-agent", "owner", "show", "-o", "json").stdout)["terms"]["dedicated"]
+    assert "cap_sys_time" in machine.run("systemctl", "show", "-p", "CapabilityBoundingSet", "cloudless-agent").stdout
     machine.run("sh", "-c", UNTIL_SERVING, timeout_s=120)
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert pids(machine) == before

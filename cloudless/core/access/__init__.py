@@ -1,1 +1,1 @@
-"""The records of the CA, certificates, master keys, image signatures, host rights and the audit log."""
+"""The records of the CA, certificates, master keys, image signatures and the audit log."""

@@ -53,6 +53,8 @@ COMPOSE_CAPABILITIES: Final = ("SETFCAP", "SETPCAP", "SYS_CHROOT")
 
 # The feature of a device whose owner lets workloads reach beyond their containers (`reaches_out`).
 PRIVILEGED_FEATURE: Final = "privileged"
+# The feature of a device whose owner lets the fabric's admins decide about host access.
+DEDICATED_FEATURE: Final = "dedicated"
 # The feature of a device that can give a replica its own user namespace (`hostUsers: false`).
 USER_NAMESPACES_FEATURE: Final = "containerd.user-namespaces"
 USERS_OF_A_NAMESPACE: Final = 65_536  # the number of ids, starting at 0, as in Kubernetes

@@ -1,1 +1,1 @@
-"""The model and the manifest of the HostGrant kind."""
+"""The HostGrant kind: its model and manifest, and the rights that a workload needs."""

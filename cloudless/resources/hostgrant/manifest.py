@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.core.access.host_rights import NodeGrant
+from cloudless.core.model import NodeGrant
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.hostgrant.model import HostGrantSpec, validate_host_grant

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.access.host_rights import HOST_NAMESPACES, NodeGrant, rights_of
+from cloudless.core.model import NodeGrant
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.container import CAPABILITIES
 from cloudless.core.rules.host_access import device_entries, host_path_entries
@@ -15,6 +15,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, is_dns_label
 from cloudless.core.translated.compose_names import dns_label
 from cloudless.core.violations import Violation, at_most
+from cloudless.resources.hostgrant.rights import HOST_NAMESPACES, rights_of
 
 NODES_MAX: Final = 100
 RIGHTS_MAX: Final = 128  # on one node

@@ -12,12 +12,12 @@ from cloudless.coordinator.core.plain_kind import PlainKind
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.records.runs import is_result
-from cloudless.core.access.host_rights import NodeGrant, allows, flags_of, requested
-from cloudless.core.model import Severity
+from cloudless.core.model import NodeGrant, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.resources.hostgrant.model import HostGrant, HostGrantSpec, grantee
+from cloudless.resources.hostgrant.rights import allows, flags_of, requested
 
 REVOKED: Final = "HostGrantRevoked"  # the stop reason of a replica
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from cloudless.coordinator.access.core.policy.grants import grants_used
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.assignments import may_have_secrets
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
 from cloudless.core.rules.image import DIGESTS_SCHEMA, pinnable_tags
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
+from cloudless.resources.hostgrant.model import HostGrant
 
 _RESOLVERS_MAX: Final = 8
 
@@ -19,7 +21,7 @@ def resolvers(state: State, namespace: str, spec: WorkloadSpec, tag: str, *, amo
     others that could run the spec. `among` has the connected nodes."""
     users = (name for (each, name), r in state.workloads.items() if each == namespace and tag in pinnable_tags(r.spec))
     running = {node_id for name in users for node_id in _hosts(state, namespace, name)}
-    found = {*running, *eligible_nodes(state, Metadata(namespace=namespace), spec)}
+    found = {*running, *_eligible(state, namespace, spec)}
     secrets = [each.name for each in spec.image_pull_secrets]
 
     def rank(node_id: str) -> tuple[bool, bool, str]:
@@ -35,8 +37,16 @@ def nodes_needing(state: State, namespace: str, name: str, spec: WorkloadSpec, *
     tags: other nodes can then get the image from it."""
     if hosts := sorted(each for each in _hosts(state, namespace, name) if each in among):
         return hosts
-    eligible = [each for each in eligible_nodes(state, Metadata(namespace=namespace), spec) if each in among]
+    eligible = [each for each in _eligible(state, namespace, spec) if each in among]
     return eligible if spec.type is WorkloadType.SYSTEM else eligible[:1]
+
+
+def _eligible(state: State, namespace: str, spec: WorkloadSpec) -> list[str]:
+    """The nodes that could run the spec. Its app is not known here, so any grant of the namespace that covers it
+    counts."""
+    apps = (Metadata(name, namespace) for each, name in state.table(HostGrant) if each == namespace)
+    granted = [app for app in apps if grants_used(state, app, spec)] or [Metadata("", namespace)]
+    return sorted({node_id for app in granted for node_id in eligible_nodes(state, app, spec)})
 
 
 def _hosts(state: State, namespace: str, name: str) -> set[str]:

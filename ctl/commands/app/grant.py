@@ -17,7 +17,7 @@ from cloudless.ctl.resources.hostgrant.resource import HOSTGRANT, STUB
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
-    from cloudless.core.access.host_rights import NodeGrant
+    from cloudless.core.model import NodeGrant
 
 Name = Annotated[str, typer.Argument(metavar="NAME", help="An app, a Compose project, or a workload of neither.")]
 _NODE: Final[dict[str, Any]] = {"metavar": "NODE", "autocompletion": options.names_of("node")}
@@ -56,8 +56,9 @@ def grant(
     cloudlessctl app grant jellyfin --node nas --device /dev/dri --host-path /srv/media:ro
     cloudlessctl app grant pihole --node pi --cap-add NET_ADMIN --host-network
     """
-    from cloudless.core.access.host_rights import DEDICATED_FEATURE, Right, grant_of, rights_of
     from cloudless.core.rules.host_access import device_entries, host_path_entries
+    from cloudless.core.rules.security import DEDICATED_FEATURE
+    from cloudless.resources.hostgrant.rights import Right, grant_of, rights_of
 
     try:
         rights = [Right("host-path", each) for each in host_path_entries(tuple(p.removesuffix(":rw") for p in paths))]
@@ -117,7 +118,7 @@ def revoke(
 def _stored(app: App, name: str) -> tuple[Any, dict[str, NodeGrant]]:
     """The grant, which is empty if there is none, and its entries by node."""
     from cloudless.api.v1.convert import from_proto
-    from cloudless.core.access.host_rights import NodeGrant
+    from cloudless.core.model import NodeGrant
 
     try:
         stored = STUB.get(app, app.namespace, name)

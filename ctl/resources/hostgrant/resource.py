@@ -13,7 +13,8 @@ from cloudless.resources import registered
 
 def _access(grant: Any) -> str:
     from cloudless.api.v1.convert import from_proto
-    from cloudless.core.access.host_rights import NodeGrant, flags_of
+    from cloudless.core.model import NodeGrant
+    from cloudless.resources.hostgrant.rights import flags_of
 
     return "; ".join(f"{each.node}: {' '.join(flags_of(from_proto(each, NodeGrant)))}" for each in grant.spec.nodes)
 

@@ -56,7 +56,7 @@ def effective_capabilities(
         raise InvalidArgument(
             f"this node cannot grant {', '.join(refused)}",
             reason="CapabilityUnavailable",
-            remedy="remove it from cap_add, or give it to the agent: CapabilityBoundingSet in `systemctl edit cloudless-agent`",
+            remedy="remove it from cap_add, or add it to CapabilityBoundingSet of the agent's systemd unit",
         )
     granted = (granted & available) | added
     return CapabilitySet(

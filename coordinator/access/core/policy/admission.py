@@ -12,12 +12,12 @@ from cloudless.coordinator.access.core.policy.placement import policies_of
 from cloudless.coordinator.core.commands import ControlRollout, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import rollouts
-from cloudless.core.access.host_rights import needs_of
 from cloudless.core.model import Replica, RolloutAction, WorkloadRecord
 from cloudless.core.policy import Admission, Policy
 from cloudless.core.quick import replace
 from cloudless.core.rules.exec_user import spec_as
 from cloudless.core.spec import WorkloadSpec
+from cloudless.resources.hostgrant.rights import needs_of
 
 __all__ = ["Denied", "admit_exec", "admitted"]
 

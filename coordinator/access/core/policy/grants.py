@@ -9,19 +9,12 @@ from typing import Final, TypeAlias
 from cloudless.coordinator.access.core.policy.evaluation import Decision
 from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State
-from cloudless.core.access.host_rights import (
-    DEDICATED_FEATURE,
-    NodeGrant,
-    covers,
-    flags_of,
-    grant_of,
-    needs_of,
-    rights_of,
-)
-from cloudless.core.model import DeviceClass, Node, NodeState
+from cloudless.core.model import DeviceClass, Node, NodeGrant, NodeState
 from cloudless.core.policy import PolicyFinding
+from cloudless.core.rules.security import DEDICATED_FEATURE
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.resources.hostgrant.model import HostGrant, grantee
+from cloudless.resources.hostgrant.rights import covers, flags_of, grant_of, needs_of, rights_of
 from cloudless.resources.volume.model import PersistentVolume
 
 KIND: Final = "hostgrant"

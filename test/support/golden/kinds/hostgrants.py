@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.access.host_grants.state import DeleteHostGrant, PutHostGrant
 from cloudless.coordinator.core.commands import Command
-from cloudless.core.access.host_rights import NodeGrant
+from cloudless.core.model import NodeGrant
 from cloudless.core.spec import Metadata
 from cloudless.resources.hostgrant.model import HostGrantSpec
 

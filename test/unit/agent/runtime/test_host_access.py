@@ -11,8 +11,7 @@ import yaml
 from cloudless.agent.runtime.containerd.oci.devices import with_devices
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.access.host_rights import NodeGrant
-from cloudless.core.model import OwnerTerms
+from cloudless.core.model import NodeGrant, OwnerTerms
 from cloudless.core.spec import Device, WorkloadSpec
 from cloudless.errors import FailedPrecondition
 

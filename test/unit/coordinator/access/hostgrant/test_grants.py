@@ -11,8 +11,8 @@ from cloudless.coordinator.access.host_grants.state import DeleteHostGrant, PutH
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_notify
-from cloudless.core.access.host_rights import NodeGrant, Right, allows
-from cloudless.core.model import Feature, OwnerTerms
+from cloudless.coordinator.workloads.core.image_nodes import nodes_needing
+from cloudless.core.model import Feature, NodeGrant, OwnerTerms
 from cloudless.core.policy import CapabilityCondition, HostAccessCondition, PolicyEffect, PolicyRule, PolicySpec
 from cloudless.core.rules import defaults
 from cloudless.core.spec import (
@@ -28,6 +28,7 @@ from cloudless.core.spec import (
 )
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.resources.hostgrant.model import HostGrantSpec, validate_host_grant
+from cloudless.resources.hostgrant.rights import Right, allows
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, refusal, service
 
 PLAIN = defaults.spec_of(service())
@@ -138,6 +139,11 @@ def test_workloads_that_use_a_grant_run_only_on_its_node(fabric, kind):
     assert len(set(fabric.places("db"))) > 1
     grants = {each.workload: each.host_grant for each in assignments_for(fabric.state, "nas")}
     assert (grants["web"], grants.get("db")) == (MEDIA, None)
+
+
+def test_images_are_pulled_ahead_on_the_granted_node(fabric):
+    grant(fabric, MEDIA)
+    assert nodes_needing(fabric.state, NAMESPACE, "web", PLAYER, among=fabric.state.nodes) == ["nas"]
 
 
 def test_a_lent_device_needs_its_owner_and_the_status_has_the_command(fabric):

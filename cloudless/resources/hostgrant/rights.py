@@ -13,27 +13,12 @@ from cloudless.core.host_access import (
     is_written,
     split_entry,
 )
-from cloudless.core.quick import quick_frozen
+from cloudless.core.model import NodeGrant
 from cloudless.core.remembered import remembered
 from cloudless.core.rules.security import DANGEROUS_CAPABILITIES, SYSCTLS, merged
 from cloudless.core.spec import WorkloadSpec, all_containers
 
-# The feature of a device whose owner lets the fabric's admins decide about host access.
-DEDICATED_FEATURE: Final = "dedicated"
 HOST_NAMESPACES: Final = ("network", "pid", "ipc")
-
-
-@quick_frozen
-class NodeGrant:
-    """The host access that an app has on one node. Paths and devices are written as in an owner's lists."""
-
-    node: str = ""
-    host_paths: tuple[str, ...] = ()
-    devices: tuple[str, ...] = ()
-    host_namespaces: tuple[str, ...] = ()
-    capabilities: tuple[str, ...] = ()
-    sysctls: tuple[str, ...] = ()
-    privileged: bool = False
 
 
 class Right(NamedTuple):
