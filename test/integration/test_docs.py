@@ -64,18 +64,19 @@ def run(checkout, blocks):
     for kind, body in blocks:
         lines.append(f"echo '{_MARK}'")
         lines.append(f"if (\n{body}\n); then echo 'it should have failed'; exit 1; fi" if "fails" in kind else body)
+    (checkout / "blocks.sh").write_text("\n".join(lines))  # not on stdin, which `compose exec` reads
     shell = subprocess.Popen(
-        ["bash", "-s"],
+        ["bash", "blocks.sh"],
         cwd=checkout,
         env={**os.environ, "NO_COLOR": "1", "COLUMNS": "200"},
-        stdin=subprocess.PIPE,
+        stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
         start_new_session=True,
     )
     try:
-        output, _ = shell.communicate("\n".join(lines), timeout=500)
+        output, _ = shell.communicate(timeout=500)
     finally:
         # an agent that a block started, if a later one did not come to end it
         with contextlib.suppress(ProcessLookupError):
