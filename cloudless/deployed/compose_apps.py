@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_ONE_OFF, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label, label_value, short_names
 from cloudless.deployed import Deployed
 from cloudless.deployed.compose_projects import AreTwoDirectories, repository
@@ -97,7 +97,7 @@ def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: 
 
 
 def is_one_off(workload: Any) -> bool:
-    return bool(workload.metadata.labels.get("com.docker.compose.oneoff") == "True")
+    return bool(workload.metadata.labels.get(COMPOSE_ONE_OFF) == "True")
 
 
 def _predates_labels(workload: Any, service: str, written: Mapping[str, Any]) -> bool:

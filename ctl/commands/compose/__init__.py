@@ -19,6 +19,8 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import Group, command
 
 _COMMANDS: Final = {
+    "up": ("compose.up:up", "Create or update the project's app, and start its services."),
+    "down": ("compose.down:down", "Stop and remove the project's services."),
     "ps": ("compose.listing:ps", "List the project's replicas."),
     "logs": ("compose.logs:logs", "Print the logs of services."),
     "cp": ("compose.files:cp", "Copy files to or from a service."),

@@ -129,8 +129,10 @@ class AppApply:
             for each in deployed.listed(kind, [(namespace, "")], "")
         )
 
-    def send(self) -> Any:
-        """Returns the ApplyAppResponse. What must be written before it, is written only after a dry run has passed."""
+    def send(self, *, start: Sequence[str] = ()) -> Any:
+        """Returns the ApplyAppResponse. `start`: the workloads to start if they are stopped or have exited. Uploads
+        are written first, but only after a dry run has passed."""
+        self._request.start[:] = start
         app, options = self._app, self._options
         mounted = {name for each in self._read.manifests for name in _volumes(each.spec)}
         leaving = self.orphans if options.remove_orphans else []

@@ -1,0 +1,152 @@
+"""`compose down`: removes a project's services. Its app keeps its settings and revisions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import Annotated, Any, Final
+
+import typer
+
+from cloudless.api.v1 import app_pb2
+from cloudless.core.syntax.labels import COMPOSE_PROJECT
+from cloudless.core.translated.compose_names import dns_label, label_value
+from cloudless.ctl import resources
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands import delete
+from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, stopping
+from cloudless.ctl.commands.compose.project import Project
+from cloudless.ctl.resources.volume import deletion
+from cloudless.ctl.resources.volume import wait as volume_wait
+from cloudless.ctl.resources.volume.resource import VOLUME, uses
+from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.deployed import DeployedResources
+from cloudless.deployed import compose_apps
+from cloudless.deployed.compose_apps import Name, service_of
+
+_TIMEOUT_MS: Final = 600_000
+_NOTHING: Final = "; nothing was deleted"
+_OF_LOCAL_PATH: Final = re.compile(r".*-[0-9a-f]{6}")
+
+
+@command("down")
+def down(
+    app: App,
+    *,
+    names: Services = (),
+    volumes: Annotated[
+        bool, typer.Option("-v", "--volumes", help="Also destroy the named and anonymous volumes.")
+    ] = False,
+    remove_orphans: RemoveOrphans = False,
+    grace_s: stopping.Grace = -1,
+    erase_data: options.EraseData = False,
+    dry_run: DryRun = False,
+) -> int:
+    """Stop and remove the project's services, and wait until they are gone.
+
+    The app keeps its settings and revisions, so `up` continues its history. Volumes are kept unless -v is given. As in
+    Compose, -v spares external volumes and the data of bind mounts such as ./data.
+
+    \b
+    cloudlessctl compose down
+    cloudlessctl compose down -v --remove-orphans
+    """
+    project, deployed = Project.of(app), DeployedResources(app)
+    namespace, name = project.key
+    record = compose_apps.find_app(deployed, namespace, project.name)
+    compose_apps.check_app(record, project.name)
+    if project.has_file:
+        deployed.check_directory(project.model)
+    stored = compose_apps.stored_resources(deployed, namespace, project.name)
+    workloads = {key[1]: each for key, each in stored.items() if key[0] == "Workload"}
+    services = project.services(names)
+    chosen = {label_value(each.name) for each in services}
+    orphans = compose_apps.orphans(workloads.values(), project.model) if project.has_file else []
+    chosen |= set(map(service_of, orphans)) if remove_orphans else set()
+    going = {key: each for key, each in workloads.items() if service_of(each) in chosen}
+    going |= {key: each for key, each in workloads.items() if compose_apps.is_one_off(each) and not names}
+    staying = workloads.keys() - going.keys()
+    if not (volumes or erase_data):
+        deployed.refuse_deletion({(namespace, each) for each in going}, consequence=_NOTHING)
+    own = compose_apps.needed_by(stored, going) if names else stored.keys()
+    gone = [key for key in stored if key in own and key[0] != "Volume"]
+    gone = [key for key in gone if key not in compose_apps.needed_by(stored, staying)]
+    destroyed, kept = _volumes(project, deployed, record, stored, going, destroy=volumes, is_partial=bool(names))
+    for each in orphans:
+        if each.metadata.name in staying:
+            app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
+    if not (stored or record):
+        app.note(f"warning: the project {project.name!r} has nothing in namespace {namespace}")
+    targets = [(resources.find(kind.lower()), namespace, each) for kind, each in gone]
+    data = deletion.Deletion([], [(VOLUME, namespace, each.metadata.name) for each in destroyed], kept)
+    data.records = dict(zip(data.volumes, destroyed, strict=True))
+    if dry_run:
+        app.print_lines(f"{kind.singular}/{each} deleted (dry run)" for kind, _, each in (*targets, *data.volumes))
+        return 0
+    # A stop follows the order of the dependencies, which a deletion ignores.
+    stopping.stop_services(
+        app,
+        [each for each in project.deployed() if each.key[1] in going],
+        grace_ms=0 if grace_s < 0 else max(1, 1000 * grace_s),
+        erase_data=True,
+    )
+    code = 0
+    if compose_apps.is_app_of(record, project.name) and not staying and not names:
+        request = app_pb2.DeleteAppRequest(namespace=namespace, name=name, keep_record=True)
+        changes = app.client.call("App", "DeleteApp", request, write=True).changes
+        app.print_lines(f"{each.kind.lower()}/{each.name} deleted" for each in changes if each.changed == "deleted")
+    else:
+        code = delete.delete_all(app, targets, force=False, ignore_not_found=True, notes=data.destroyed)
+    for each in going if not code else ():
+        waiting.gone(app, (namespace, each), timeout_ms=_TIMEOUT_MS)
+    code = code or delete.delete_all(app, data.volumes, force=False, ignore_not_found=True, notes=data.destroyed)
+    for _, _, each in data.volumes if not code else ():
+        volume_wait.gone(app, namespace, each, timeout_ms=_TIMEOUT_MS)
+    for line in data.kept_notes():
+        app.note(line)
+    return code
+
+
+def _volumes(
+    project: Project,
+    deployed: DeployedResources,
+    record: Any | None,
+    stored: Mapping[Name, Any],
+    going: Mapping[str, Any],
+    *,
+    destroy: bool,
+    is_partial: bool,
+) -> tuple[list[Any], list[Any]]:
+    """The volumes to destroy, and the project's others. One that another workload mounts is never destroyed."""
+    present = [each for each in deployed.listed("Volume", [project.key], "") if not each.deleting]
+    others = [each for each in deployed.listed("Workload", [project.key], "") if each.metadata.name not in going]
+    members = [each for revision in (record.history if record else ()) for each in revision.members]
+    names = [each.metadata.name for each in present]
+    earlier = {v for m in members if m.kind == "Workload" for v in compose_apps.anonymous_volumes(m.name, names)}
+    named = _named(project, [name for kind, name in stored if kind == "Volume"])
+    destroyed, kept = [], []
+    for volume, name in zip(present, names, strict=True):
+        is_mounted = any(uses(each, name) for each in going.values())
+        if any(uses(each, name) for each in others if not each.deleting) or (is_partial and not is_mounted):
+            continue
+        is_ours = ("Volume", name) in stored or (name in named and COMPOSE_PROJECT not in volume.metadata.labels)
+        is_anonymous = any(uses(each, name, per_replica_only=True) for each in going.values())
+        if destroy and (is_anonymous or (is_ours and name in named)):
+            destroyed.append(volume)
+        elif is_ours or is_anonymous or name in earlier:
+            kept.append(volume)
+    return destroyed, kept
+
+
+def _named(project: Project, labelled: Sequence[str]) -> Collection[str]:
+    """The Volumes of the top-level `volumes`, without external ones."""
+    if not project.has_file:
+        return [each for each in labelled if not _OF_LOCAL_PATH.fullmatch(each)]
+    declared = project.model.section("volumes").items()
+    return [
+        dns_label(str(each.get("name") or f"{project.name}_{key}"))
+        for key, each in declared
+        if each.get("external") in (None, False, "false")
+    ]

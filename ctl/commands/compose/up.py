@@ -1,0 +1,214 @@
+"""`compose up`: applies the project as an app, starts it, and follows its logs."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
+
+import typer
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, deploying, logs, started, stopping
+from cloudless.ctl.commands.compose.project import Project, chosen_workloads
+from cloudless.ctl.resources.workload import image_volumes
+from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.terminal import terminal
+from cloudless.deployed import compose_apps
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Parsed, Source
+
+_TIMEOUT_S: Final = 1800  # a large image on a slow link
+_WORDS: Final = {"updated": "configured"}
+_flag = partial(typer.Option, show_default=False)
+
+
+@command("up")
+def up(
+    app: App,
+    *,
+    names: Services = (),
+    detach: Annotated[bool, _flag("-d", "--detach", help="Return once the services have started.")] = False,
+    wait: Annotated[bool, _flag("--wait", help="Return once they are healthy, or have completed.")] = False,
+    wait_s: Annotated[int, options.number("--wait-timeout", "Seconds to wait.  [default: 1800]", max=10**6)] = 0,
+    remove_orphans: RemoveOrphans = False,
+    build: Annotated[
+        bool, _flag("--build/--no-build", help="Build the services with `build:` (the default), or keep their images.")
+    ] = True,
+    pull: Annotated[
+        Literal["policy", "missing", "always"], _flag("--pull", help="always: use the newest image of each tag.")
+    ] = "policy",
+    force_recreate: Annotated[bool, _flag("--force-recreate", help="Replace unchanged replicas too.")] = False,
+    no_recreate: Annotated[bool, _flag("--no-recreate", help="Leave deployed services unchanged.")] = False,
+    no_deps: Annotated[bool, _flag("--no-deps", help="Leave out the services that these depend on.")] = False,
+    scale: Annotated[
+        tuple[str, ...], _flag("--scale", metavar="SERVICE=N", help="Number of replicas; repeatable.")
+    ] = (),
+    abort: Annotated[bool, _flag("--abort-on-container-exit", help="Stop all services once one exits.")] = False,
+    exit_code_from: Annotated[
+        str, _flag("--exit-code-from", metavar="SERVICE", help="The same, and exit with this service's status.")
+    ] = "",
+    timestamps: Annotated[bool, _flag("--timestamps", help="Prefix each log line with its time.")] = False,
+    no_prefix: logs.NoPrefix = False,
+    no_color: logs.NoColor = False,
+    quiet_pull: Annotated[bool, _flag("--quiet-pull", hidden=True)] = False,
+    take_over: Annotated[
+        bool, _flag("--take-over", help="Replace resources of the same name that belong to another project or none.")
+    ] = False,
+    erase_data: options.EraseData = False,
+    dry_run: DryRun = False,
+) -> int:
+    """Create or update the project's app, and start its services.
+
+    All resources change together, or none does. Stopped and exited services start again. Services that are not named,
+    or whose profile is not enabled, stay as they are. A project that `apply` deployed becomes an app without a restart.
+
+    Without -d or --wait, it prints the logs until all services have exited, and Ctrl-C stops the services.
+
+    \b
+    cloudlessctl compose up -d
+    cloudlessctl compose up -d --remove-orphans --wait
+    cloudlessctl compose --profile debug up web
+    """
+    if force_recreate and no_recreate:
+        raise usage("--force-recreate and --no-recreate are mutually exclusive")
+    if (abort or exit_code_from) and (detach or wait):
+        raise usage("--abort-on-container-exit and --exit-code-from cannot be used with -d or --wait")
+    project = Project.of(app)
+    project.require([exit_code_from] if exit_code_from else [])
+    read = project.render(names, more=_scaled(project, scale), consequence=deploying.NOTHING)
+    chosen = chosen_workloads(read, names, with_dependencies=not no_deps)
+    if not chosen:
+        raise usage("no service is selected", "enable a profile with --profile, or name a service")
+    before = {each.metadata.name: each for each in project.listed("Workload")}
+    if names or no_recreate:
+        read = _restricted(read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys())
+    wanted = deploying.Options(
+        settings=project.settings,
+        timeout_ms=1000 * (wait_s or _TIMEOUT_S),
+        cause="compose up",
+        dry_run=dry_run,
+        build=build,
+        take_over=take_over,
+        erase_data=erase_data,
+        remove_orphans=remove_orphans or _is_set(app, "COMPOSE_REMOVE_ORPHANS"),
+        pull="always" if pull == "always" else "",
+    )
+    applying = deploying.AppApply(app, deploying.prepare(app, read, wanted), read.projects[0], wanted)
+    if not wanted.remove_orphans and not _is_set(app, "COMPOSE_IGNORE_ORPHANS"):
+        for each in applying.orphans:
+            app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
+    earlier = {each.id for each in project.all_replicas()}
+    answer = applying.send(start=() if force_recreate else sorted(chosen))
+    _print_changes(app, answer.changes, dry_run=dry_run)
+    if dry_run:
+        return 0
+    services = [each for each in project.deployed() if each.key[1] in chosen]
+    if force_recreate:  # a new generation starts by itself, and a one-shot must not run twice
+        same = {name: each.generation for name, each in before.items()}
+        due = {e.key[1] for e in services if e.workload.stopped_by or same.get(e.key[1]) == e.workload.generation}
+        restart = control_pb2.StartWorkloadsRequest(
+            namespace=app.namespace, names=due, restart=True, erase_data=erase_data
+        )
+        if due:
+            app.client.call("Workload", "StartWorkloads", restart, write=True)
+            app.print_lines(f"workload/{name} restarted" for name in sorted(due))
+    keys = {each.key for each in services}
+    if not (detach or wait):
+        following = logs.ServiceLogs(app, project, services, prefix=not no_prefix, timestamps=timestamps)
+        return _attach(app, project, following, earlier, abort=abort, exit_code_from=exit_code_from)
+    started.wait(app, project, chosen, timeout_ms=wanted.timeout_ms)
+    if wait:
+        waiting.available(app, keys, timeout_ms=wanted.timeout_ms, done=partial(waiting.print_available, app))
+    image_volumes.warn_of_ephemeral(app, keys)
+    _report_addresses(app, project, chosen, wait_ms=wanted.timeout_ms if wait else 0)
+    return 0
+
+
+def _is_set(app: App, variable: str) -> bool:
+    return app.environment.get(variable, "").lower() in ("1", "true")
+
+
+def _scaled(project: Project, texts: Sequence[str]) -> list[Source]:
+    """An override file, so that the numbers are checked like those of the project's files."""
+    from cloudless.manifest import Source
+
+    services = {}
+    for text in texts:
+        name, _, count = text.partition("=")
+        if not (count.isascii() and count.isdecimal() and len(count) < 10):
+            raise usage(f"--scale: {text!r} is not of the form SERVICE=N", "write it as in --scale web=3")
+        project.require([name])
+        services[name] = {"scale": int(count), "deploy": {"replicas": int(count)}}
+    return [Source("scale.override.json", json.dumps({"services": services}))] if services else []
+
+
+def _restricted(read: Parsed, workloads: Collection[str], *, deployed: Collection[str]) -> Parsed:
+    """With --no-deps, a service must not wait for one that does not exist."""
+    documents = {(each.kind.name, each.metadata.name): each for each in read.documents}
+    needed = compose_apps.needed_by(documents, workloads)
+    read = deploying.only(read, [each for name, each in documents.items() if name in needed])
+
+    def startable(spec: Any) -> Any:
+        return replace(spec, depends_on=tuple(e for e in spec.depends_on if e.workload in {*workloads, *deployed}))
+
+    return replace(read, manifests=tuple(replace(each, spec=startable(each.spec)) for each in read.manifests))
+
+
+def _print_changes(app: App, changes: Sequence[Any], *, dry_run: bool) -> None:
+    for each in changes:
+        if each.changed != "orphaned" and (each.changed != "unchanged" or each.kind == "Workload"):
+            word = _WORDS.get(each.changed, each.changed)
+            app.print(f"{each.kind.lower()}/{each.name} {word}{' (dry run)' if dry_run else ''}")
+
+
+def _report_addresses(app: App, project: Project, workloads: Collection[str], *, wait_ms: int) -> None:
+    from cloudless.ctl.resources.ingress import wait as serving
+    from cloudless.ctl.resources.service import published
+
+    services = published.reported(app, [each for each in project.listed("Service") if each.spec.workload in workloads])
+    app.print_lines(published.summary(published.published_ports(app, services)))
+    published.require_open(app, services)
+    ingresses = project.listed("Ingress")
+    if ingresses and wait_ms:
+        keys = [(each.metadata.namespace, each.metadata.name) for each in ingresses]
+        for ingress in serving.settled(app, keys, timeout_ms=wait_ms):
+            serving.report(app, ingress, table=True)
+    elif any(not each.status.nodes for each in ingresses):
+        app.note(deploying.NO_INGRESS_NODE)
+
+
+def _attach(
+    app: App, project: Project, following: logs.ServiceLogs, earlier: set[str], *, abort: bool, exit_code_from: str
+) -> int:
+    """As in Compose, only new lines of the replicas that ran `earlier` are shown."""
+    interrupted = threading.Event()
+    watch = started.Watch(app, {each.key[1] for each in following.services})
+
+    def interrupt(_number: int) -> bool:
+        interrupted.set()
+        return True
+
+    def is_over(workloads: Sequence[Any], replicas: Sequence[Any]) -> bool:
+        watch.pending(workloads, replicas)
+        ended = following.exit_codes
+        return interrupted.is_set() or (bool(ended) if abort else exit_code_from in ended)
+
+    _report_addresses(app, project, watch.names, wait_ms=0)
+    with terminal.on_signals(interrupt):
+        code = following.follow(tail=lambda replica: 0 if replica.id in earlier else -1, is_over=is_over)
+        if interrupted.is_set() or abort or exit_code_from:
+            app.note("stopping the services; press Ctrl-C again to stop waiting")
+            stopping.stop_services(app, following.services)
+    if interrupted.is_set():
+        return 130
+    ended = following.exit_codes
+    return ended.get(exit_code_from, 1) if exit_code_from else next(iter(ended.values()), code) if abort else code

@@ -1,0 +1,201 @@
+"""`compose up` and `down` on a coordinator without nodes: what they write, what they leave, and what they refuse."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from cloudless.api.v1 import app_pb2, app_pb2_grpc
+from cloudless.coordinator.apps.core.members import resources_in
+from cloudless.ctl.commands.compose import started
+from cloudless.resources.app.model import App
+from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import Outcome, in_thread
+
+SHOP = """
+services:
+  web: {image: 'web:${TAG:-1}', ports: ['8080:80'], depends_on: [db], volumes: ['./uploads:/uploads']}
+  db: {image: 'db:1', volumes: ['data:/data'], secrets: [login]}
+  debug: {image: 'debug:1', profiles: [debug], configs: [notes]}
+volumes: {data: }
+secrets: {login: {file: login.txt}}
+configs: {notes: {content: text}}
+"""
+DENIED = "  vpn: {image: 'vpn:1', privileged: true, ports: ['5000:5000']}\nvolumes:"
+
+
+class Shop:
+    def __init__(self, coordinator, directory: Path) -> None:
+        self.coordinator, self.file = coordinator, directory / "compose.yaml"
+
+    async def ctl(self, line: str, code: int = 0) -> Outcome:
+        outcome = await in_thread(self.coordinator.admin_context, *line.split())
+        assert outcome.code == code, outcome.err
+        return outcome
+
+    def edit(self, old: str, new: str) -> None:
+        assert old in self.file.read_text()
+        self.file.write_text(self.file.read_text().replace(old, new, 1))
+
+    @property
+    def state(self):
+        return self.coordinator.store.snapshot.state
+
+    def names(self, kind: str) -> list[str]:
+        found = resources_in(self.state, "default").items()
+        return [n for (k, n), each in found if k == kind and "." not in n and not getattr(each, "deleting", False)]
+
+    def generations(self) -> dict[str, int]:
+        return {name: self.state.workloads["default", name].generation for name in self.names("Workload")}
+
+    def revision(self, name: str = "shop") -> int:
+        return self.state.table(App)["default", name].current.number
+
+
+@pytest.fixture
+async def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Shop]:
+    directory = tmp_path / "shop"
+    directory.mkdir()
+    (directory / "compose.yaml").write_text(SHOP)
+    (directory / "login.txt").write_text("hunter2")
+    monkeypatch.chdir(directory)
+    monkeypatch.setattr(started, "wait", lambda *_, **__: None)  # no node could start anything
+    async with running_coordinator(tmp_path / "coordinator") as coordinator:
+        yield Shop(coordinator, directory)
+
+
+async def test_up_stores_the_source_and_repeats_without_a_change(shop: Shop) -> None:
+    Path(".env").write_text("TAG=2\n")
+    assert "workload/shop-web created (dry run)" in (await shop.ctl("compose up --dry-run")).out
+    assert shop.names("Workload") == shop.names("Volume") == []
+    await shop.ctl("compose up -d")
+    assert "configured" not in (await shop.ctl("compose up -d")).out
+    assert (shop.generations(), shop.revision()) == ({"shop-db": 1, "shop-web": 1}, 1)
+    async with shop.coordinator.channel() as channel:
+        answer = await app_pb2_grpc.AppServiceStub(channel).GetAppContent(app_pb2.GetAppContentRequest(name="shop"))
+    source = answer.content.source
+    assert dict(source.files) == {"compose.yaml": SHOP.encode(), ".env": b"TAG=2\n"}
+    assert (dict(source.variables), list(source.arguments)) == ({"TAG": "2"}, ["-f", "compose.yaml"])
+
+
+async def test_services_that_are_not_chosen_stay_as_they_are(shop: Shop) -> None:
+    await shop.ctl("compose up -d --no-deps web")
+    assert (shop.names("Workload"), shop.names("Secret")) == (["shop-web"], [])
+    assert shop.state.workloads["default", "shop-web"].spec.depends_on == ()
+    await shop.ctl("compose up -d debug web")
+    before, config_maps = shop.generations(), shop.names("ConfigMap")
+    assert (len(before), len(config_maps)) == (3, 1)
+    shop.edit("db:1", "db:2")
+    shop.edit("debug:1", "debug:2")
+    await shop.ctl("compose up -d --no-deps --remove-orphans web")
+    await shop.ctl("compose up -d --no-recreate")
+    assert shop.generations() == before
+    assert "orphan" not in (await shop.ctl("compose up -d --remove-orphans --scale web=3")).err
+    assert (shop.generations()["shop-db"], shop.generations()["shop-debug"]) == (2, 1)
+    assert shop.state.workloads["default", "shop-web"].spec.replicas == 3
+    await shop.ctl("compose down")
+    assert (shop.names("Workload"), shop.names("Service")) == (["shop-debug"], ["shop-debug"])
+    assert (shop.names("ConfigMap"), shop.names("Secret")) == (config_maps, [])
+
+
+async def test_a_renamed_service_gets_its_port_with_remove_orphans(shop: Shop) -> None:
+    await shop.ctl("compose up -d")
+    shop.edit("  web:", "  front:")
+    refused = await shop.ctl("compose up -d", 1)
+    assert "workload/shop-web is an orphan" in refused.err
+    assert "--remove-orphans" in refused.err.splitlines()[-1]
+    assert shop.names("Workload") == ["shop-db", "shop-web"]
+    await shop.ctl("compose up -d --remove-orphans")
+    assert shop.names("Workload") == shop.names("Service") == ["shop-db", "shop-front"]
+
+
+async def test_down_leaves_orphans_unless_it_is_told_to_remove_them(shop: Shop) -> None:
+    await shop.ctl("compose up -d")
+    shop.edit("  web:", "  front:")
+    assert "workload/shop-web is an orphan" in (await shop.ctl("compose down")).err
+    assert shop.names("Workload") == shop.names("Service") == ["shop-web"]
+    await shop.ctl("compose down --remove-orphans")
+    assert (shop.names("Workload"), shop.names("Service"), shop.revision()) == ([], [], 1)
+
+
+async def test_a_service_that_joins_another_loses_its_own_workload(shop: Shop) -> None:
+    await shop.ctl("compose --profile debug up -d")
+    shop.edit("profiles: [debug]", "network_mode: 'service:db'")
+    await shop.ctl("compose up -d")
+    assert shop.names("Workload") == ["shop-db", "shop-web"]
+
+
+@pytest.mark.parametrize("flags", ["", "-p shop"])
+async def test_down_with_volumes_spares_the_data_of_bind_mounts(shop: Shop, flags: str) -> None:
+    await shop.ctl("compose up -d")
+    both = shop.names("Volume")
+    await shop.ctl(f"compose {flags} down -v --dry-run")
+    await shop.ctl(f"compose {flags} down")
+    assert (shop.names("Volume"), shop.names("Workload"), shop.names("Secret")) == (both, [], [])
+    assert f"volume/{both[1]} is kept" in (await shop.ctl(f"compose {flags} down -v")).err
+    assert (both[0], shop.names("Volume")) == ("shop-data", both[1:])
+    assert (await shop.ctl("compose ls -q")).out == ""
+    assert (await shop.ctl("compose ls -a -q")).out == "shop\n"
+
+
+async def test_a_project_of_apply_is_adopted_and_keeps_its_names(shop: Shop) -> None:
+    await shop.ctl("apply -f .")
+    volumes = shop.names("Volume")
+    await shop.ctl("compose up -d")
+    assert shop.generations() == {"db": 1, "web": 1}
+    await shop.ctl("compose down")
+    await shop.ctl("compose --profile debug up -d")
+    assert (shop.names("Workload"), shop.names("Volume")) == (["db", "shop-debug", "web"], volumes)
+
+
+async def test_anonymous_volumes_of_a_deleted_project_are_found_again(shop: Shop) -> None:
+    await shop.ctl("volume create cache-12ab34-db-0")
+    await shop.ctl("compose up -d")
+    assert shop.names("Workload") == ["db", "shop-web"]
+
+
+async def test_the_commands_for_manifests_act_on_the_app(shop: Shop) -> None:
+    await shop.ctl("compose up -d")
+    assert (await shop.ctl("diff -f .")).out == ""
+    assert "configured" not in (await shop.ctl("apply -f .")).out
+    shop.edit("db:1", "db:2")
+    assert "workload/shop-db now" in (await shop.ctl("diff -f .", 1)).out
+    assert "shop-db" in (await shop.ctl("plan -f .")).out
+    Path("extra.yaml").write_text("{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: extra}, spec: {}}")
+    assert "workload/shop-db configured (server dry run)" in (await shop.ctl("apply -f . --dry-run=server")).out
+    assert "volume/extra created" in (await shop.ctl("apply -f .")).out
+    assert (shop.generations(), shop.revision()) == ({"shop-db": 2, "shop-web": 1}, 2)
+    await shop.ctl("delete -f .")
+    assert shop.names("Workload") == shop.names("Service") == []
+
+
+@pytest.mark.parametrize("line", ["compose up -d", "apply -f ."])
+async def test_a_denied_project_leaves_nothing_behind(shop: Shop, line: str) -> None:
+    shop.edit("\nvolumes:", f"\n{DENIED}")
+    assert "vpn" in (await shop.ctl(line, 4)).err
+    assert resources_in(shop.state, "default") == {}
+
+
+async def test_a_namesake_in_another_directory_gets_nothing_of_the_project(
+    shop: Shop, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await shop.ctl("compose up -d")
+    before = shop.generations(), shop.names("Volume")
+    (tmp_path / "other/shop").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "other/shop")
+    Path("compose.yaml").write_text("services: {wiki: {image: wiki}}\nvolumes: {data: }")
+    for line in ("compose up -d --remove-orphans", "compose down -v --remove-orphans", "apply -f .", "compose pull"):
+        assert f"is the one in {shop.file.parent}" in (await shop.ctl(line, 1)).err
+    assert (shop.generations(), shop.names("Volume")) == before
+    Path("compose.yaml").write_text("services: {db: {image: wiki}}")
+    await shop.ctl("compose -p wiki up -d")
+    assert shop.names("Workload") == ["shop-db", "shop-web", "wiki-db"]
+
+
+async def test_an_app_of_another_source_is_not_replaced(shop: Shop) -> None:
+    Path("v.yaml").write_text("{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: extra}, spec: {}}")
+    await shop.ctl("app apply shop -f v.yaml")
+    for line in ("compose up -d", "compose down -v"):
+        assert "comes from a source of type manifests" in (await shop.ctl(line, 1)).err
