@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from cloudless.compose_settings import ComposeSettings
+from cloudless.core.syntax.labels import APP
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -86,6 +87,10 @@ def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[st
         stored = resource.stub.get(app, *document.key)
     except NotFound:
         stored = None
+    if stored is not None and document.kind.name == "Volume" and APP in stored.metadata.labels:
+        # A Compose volume with `name:` belongs to the app that used it first.
+        labels = {**document.metadata.labels, APP: stored.metadata.labels[APP]}
+        document = replace(document, metadata=replace(document.metadata, labels=labels))
     after = _workload(document, stored) if isinstance(document, Manifest) else document.with_defaults()
     return {} if stored is None else resource.to_manifest(stored), encode.document(after)
 

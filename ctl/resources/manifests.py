@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.compose_settings import ComposeSettings
+from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import compose_directories
@@ -19,6 +21,7 @@ from cloudless.wording import counted
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed, Problem, Source
     from cloudless.manifest.workstation import Workstation
+    from cloudless.resources.document import Document
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
@@ -89,7 +92,24 @@ def read_sources(app: App, sources: Sequence[Source], workstation: Workstation, 
         replace(each, files={**each.files, **{workstation.resolve(name): given[name] for name in each.sources}})
         for each in parsed.projects
     )
-    return replace(parsed, projects=tuple(projects))
+    return _with_app_labels(replace(parsed, projects=tuple(projects)))
+
+
+def _with_app_labels(parsed: Parsed) -> Parsed:
+    """ApplyApp adds the label itself, but a diff and a plan must see it too: host grants depend on it."""
+    apps = {label_value(each.name): dns_label(each.name) for each in parsed.projects if each.is_app}
+    if not apps:
+        return parsed
+
+    def labelled(document: Document) -> Document:
+        labels = document.metadata.labels
+        name = apps.get(labels.get(COMPOSE_PROJECT, ""))
+        return (
+            replace(document, metadata=replace(document.metadata, labels={**labels, APP: name})) if name else document
+        )
+
+    changed = parsed.from_documents(map(labelled, parsed.documents), ())
+    return replace(changed, builds=parsed.builds, uploads=parsed.uploads, projects=parsed.projects)
 
 
 def refuse_problems(app: App, problems: Sequence[Problem], consequence: str = "") -> None:
