@@ -146,6 +146,10 @@ def apply(
     changed = [_ResourceOutcome("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
     published = _published(app, before) if not server else []
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
+    if format == "table" and not server:
+        from cloudless.ctl.resources.workload import pinned_tags
+
+        pinned_tags.note_unchecked(app, read.manifests, outcomes)
     if accepted and not server:
         deployed.remove(superseded)
     if not server:

@@ -127,6 +127,7 @@ def test_a_generation_keeps_its_digest_when_the_tag_moves(fabric, registry, newc
         fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=text)
         _, two = push_both(registry, "team/moving", "two")
 
+        assert "`cloudlessctl rollout restart moving` does" in fabric.ctl("apply", "-f", "-", stdin=text).stderr
         first = replica_of(fabric, "moving")["nodeId"]
         fabric.ctl("node", "cordon", first)
         fabric.ctl("scale", "workload", "moving", "--replicas", "2")
@@ -146,6 +147,45 @@ def test_a_generation_keeps_its_digest_when_the_tag_moves(fabric, registry, newc
     replicas = wait_until_running(fabric, "moving", [one, one])
     assert [fabric.ctl("logs", r["id"]).stdout for r in replicas] == ["one", "one"]
     fabric.ctl("delete", "workload", "moving", "--wait")
+
+
+def test_an_app_switches_images_only_after_a_pull_and_rolls_back_without_the_registry(fabric, registry, tmp_path):
+    def compose(*words, **options):
+        return fabric.ctl("compose", "-f", str(tmp_path / "compose.yaml"), *words, **options)
+
+    def revisions():
+        [found] = fabric.get("apps")
+        return [each.get("images", {}).get(image) for each in found["history"]]
+
+    with running(registry):
+        image, one = push_both(registry, "team/shop", "one")
+        service = {"image": image, "restart": "always", "stop_grace_period": "1s", "mem_limit": "32m"}
+        (tmp_path / "compose.yaml").write_text(json.dumps({"name": "shop", "services": {"web": service}}))
+        fabric.ctl("apply", "-f", str(tmp_path / "compose.yaml"))
+        [adopted] = wait_until_running(fabric, "web", [one])
+        _, two = push_both(registry, "team/shop", "two")
+        compose("up", "-d")
+        assert two[:19] in compose("pull").stdout
+        assert ([r["id"] for r in wait_until_running(fabric, "web", [one])], revisions()) == ([adopted["id"]], [one])
+
+    compose("up", "-d")
+    wait_until_running(fabric, "web", [two])
+    assert "cannot look for a newer" in compose("up", "-d", "--pull", "always", check=False).stderr
+    fabric.ctl("app", "rollback", "shop")
+    compose("up", "-d")
+    [replica] = wait_until_running(fabric, "web", [one])
+    assert (fabric.ctl("logs", replica["id"]).stdout, revisions()) == ("one", [one, two, one])
+
+    with running(registry):
+        _, three = push_both(registry, "team/shop", "three")
+        later, first = push_both(registry, "team/later-shop", "first")
+        services = {"web": {**service, "pull_policy": "always"}, "more": {**service, "image": later}}
+        (tmp_path / "compose.yaml").write_text(json.dumps({"name": "shop", "services": services}))
+        compose("up", "-d")
+        assert fabric.get("apps")[0]["history"][-1]["images"] == {image: three, later: first}
+        wait_until_running(fabric, "web", [three])
+    assert "keeps its current image" in compose("up", "-d").stderr
+    compose("down")
 
 
 def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, registry):

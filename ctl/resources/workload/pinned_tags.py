@@ -1,0 +1,24 @@
+"""Tells the user that an unchanged workload does not follow a tag that has moved."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from cloudless.core.rules.image import is_pinnable, pull_policy
+from cloudless.core.spec import ImagePullPolicy, WorkloadType, all_containers
+from cloudless.ctl.app import App
+
+
+def note_unchecked(app: App, manifests: Iterable[Any], outcomes: Iterable[Any]) -> None:
+    """Names the first unchanged workload whose tag is expected to move."""
+    unchanged = {(each.namespace, each.name) for each in outcomes if each.changed == "unchanged"}
+    for manifest in manifests:
+        if manifest.key not in unchanged or manifest.spec.type in (WorkloadType.JOB, WorkloadType.CRON):
+            continue
+        for container in filter(is_pinnable, all_containers(manifest.spec)):
+            if pull_policy(container) is ImagePullPolicy.ALWAYS:
+                namespace, name = manifest.key
+                restart = f"cloudlessctl rollout restart {name}" + (f" -n {namespace}" * (namespace != app.namespace))
+                app.note(f"note: apply does not look for a newer {container.image}; `{restart}` does")
+                return
