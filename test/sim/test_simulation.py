@@ -58,6 +58,11 @@ def test_dependents_wait_and_finished_workloads_stay_finished():
     assert dict(run_seed(6, volumes=True).counts)["dependents released"] > 0
 
 
+def test_replicas_end_on_the_digest_of_their_generation_although_tags_move():
+    profile = Profile(agents=4, safety_s=25.0, moving_tags=True)
+    assert dict(run_seed(1, profile=profile).counts)["tags resolved"] > profile.services
+
+
 def _history(seed: int, hash_seed: str) -> str:
     program = (
         "from cloudless.testing.sim.scenario import run_seed; "

@@ -183,6 +183,7 @@ class FakeDevice:
     ) -> None:
         """`context`: of the containers' own timers, where callbacks belong to processes that end before the device."""
         # How an image comes onto the device; None: nothing is pulled.
+        self.resolve_tag: Callable[[str], str] = lambda tag: ""  # as for an imported image
         self.prepare: Callable[[Container, Callable[[str, str], None]], Awaitable[str]] | None = None
         self.clock = clock
         self.context = context
@@ -353,6 +354,7 @@ class FakeRuntime:
                 pid=self.device.new_pid(),
                 started_at_ms=self.device.clock.now_ms(),
                 image_digest=image.digest,
+                tag_digest=sandbox.image_digests.get(container.image) or self.device.resolve_tag(container.image),
             )
             if behaviour.output:
                 self.device.append_log(sandbox.replica_id, container.name, behaviour.output)

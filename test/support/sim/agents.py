@@ -48,6 +48,13 @@ class _Device(FakeDevice):
         super().__init__(agent.clock, directory, behave=_behave, context=outside)
         self._agent = agent
         self.volume_disk = Disk(agent)
+        if agent.world.profile.moving_tags:
+            self.resolve_tag = self._newest
+
+    def _newest(self, tag: str) -> str:
+        counts = self._agent.world.ledger.counts
+        counts["tags resolved"] += 1
+        return f"sha256:{counts['tags resolved']:064x}"
 
     def enter(self, call: str, replica_id: str = "") -> None:
         super().enter(call, replica_id)

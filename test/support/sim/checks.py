@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from cloudless.agent.runtime_api import ContainerState
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.image_digests import digests_of_replica
 from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
 from cloudless.coordinator.workloads.core.scheduler.plan import place
@@ -150,6 +151,9 @@ def _not_as_told(state: State, agent: SimAgent) -> str:
         containers = [each for name, each in held[replica_id].containers.items() if name != INIT]
         if not containers or any(c.view.state is not ContainerState.RUNNING for c in containers):
             return f"{replica_id} does not run on {agent.name}"
+        pinned = {*digests_of_replica(state, placed[replica_id]).values()} or {""}
+        if {c.view.tag_digest for c in containers} != pinned:
+            return f"{replica_id} does not run the digest of its generation"
         if (first := held[replica_id].containers.get(INIT)) is not None:
             assert (first.view.state, first.view.exit_code) == (ContainerState.EXITED, 0), (
                 f"{replica_id} skipped {INIT}"

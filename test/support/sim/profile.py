@@ -96,6 +96,7 @@ class Profile:
     start_order: bool = False  # the users of `start_order` are at work
     stops: bool = False  # they also stop and start their workloads
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
+    moving_tags: bool = False  # a tag has another digest each time that a node resolves it
     adaptive_heartbeats: bool = False  # the fabric counts as large, and devices on battery send heartbeats less often
 
     @property
