@@ -153,9 +153,11 @@ def test_an_app_switches_images_only_after_a_pull_and_rolls_back_without_the_reg
     def compose(*words, **options):
         return fabric.ctl("compose", "-f", str(tmp_path / "compose.yaml"), *words, **options)
 
+    def history():
+        return json.loads(fabric.ctl("app", "history", "shop", "-o", "json").stdout)["items"]
+
     def revisions():
-        [found] = fabric.get("apps")
-        return [each.get("images", {}).get(image) for each in found["history"]]
+        return [each.get("images", {}).get(image) for each in history()]
 
     with running(registry):
         image, one = push_both(registry, "team/shop", "one")
@@ -182,7 +184,7 @@ def test_an_app_switches_images_only_after_a_pull_and_rolls_back_without_the_reg
         services = {"web": {**service, "pull_policy": "always"}, "more": {**service, "image": later}}
         (tmp_path / "compose.yaml").write_text(json.dumps({"name": "shop", "services": services}))
         compose("up", "-d")
-        assert fabric.get("apps")[0]["history"][-1]["images"] == {image: three, later: first}
+        assert history()[-1]["images"] == {image: three, later: first}
         wait_until_running(fabric, "web", [three])
     assert "keeps its current image" in compose("up", "-d").stderr
     compose("down")
