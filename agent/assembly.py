@@ -17,6 +17,7 @@ import structlog
 from cloudless.agent import malloc_tuning
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
+from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.identity import enrollment, renewal
 from cloudless.agent.identity.trust import TrustFollower
 from cloudless.agent.images.archive_import import empty_spool
@@ -313,7 +314,7 @@ class Agent:
             log_recorder=log_recorder,
             blobs=blobs,
             overlay=network.overlay,
-            open_volume=open_volume,
+            volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             access_log=self._ingress.access_log,
         )
         last_usage = [NodeUsage()]

@@ -32,7 +32,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition, Internal, Inval
 from cloudless.host.linux import checked, libc
 
 _OPENAT2: Final = 437  # the same number on every architecture
-_RESOLVE_NO_MAGICLINKS, _RESOLVE_IN_ROOT = 0x02, 0x10
+_RESOLVE_NO_MAGICLINKS, _RESOLVE_NO_SYMLINKS, _RESOLVE_IN_ROOT = 0x02, 0x04, 0x10
 _CLONE_NEWUSER: Final = 0x1000_0000
 _PR_SET_PDEATHSIG, _PR_SET_KEEPCAPS, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 8, 24, 38
 _CAPABILITY_VERSION_3: Final = 0x2008_0522
@@ -59,6 +59,9 @@ class Plan:
     owners: str = Owners.PROCESS.value  # applies to uploads; a non-default value makes a download keep numeric owners
     durable: bool = False  # an upload ends by syncing its file system
     exact: bool = False  # the archive includes all metadata that a snapshot preserves
+    in_place: bool = False  # this and the next as in `Unpacker`
+    continues: bool = False
+    of_node: bool = False  # `root` is a host path, in which a container may have planted a link since it was checked
 
 
 def main() -> None:
@@ -89,6 +92,11 @@ def main() -> None:
 
 
 def _open_root(plan: Plan) -> int:
+    if plan.of_node:
+        try:
+            return resolve(os.open("/", os.O_PATH), plan.root, os.O_PATH | os.O_DIRECTORY, _RESOLVE_NO_SYMLINKS)
+        except OSError as error:
+            raise _from_os_error(error, plan.root) from None
     try:
         return os.open(plan.root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
@@ -103,7 +111,14 @@ def _stop(_number: int, _frame: object) -> None:
 
 def upload(plan: Plan, root: int) -> Report:
     base, rename = _destination(plan, root)
-    unpacker = Unpacker(base, rename=rename, owners=Owners(plan.owners), exact=plan.exact)
+    unpacker = Unpacker(
+        base,
+        rename=rename,
+        owners=Owners(plan.owners),
+        exact=plan.exact,
+        in_place=plan.in_place,
+        continues=plan.continues,
+    )
     # The caller also stops the copier by closing standard input. EOF is handled where cleanup is safe.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
@@ -122,7 +137,7 @@ def download(plan: Plan, root: int) -> Report:
         root, inside(plan), os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | (os.O_NOATIME if plan.exact else 0)
     )
     name = last_name(plan.path)  # the receiver requires the name as it was requested
-    packer = Packer(owners=Owners(plan.owners) is not Owners.PROCESS, exact=plan.exact)
+    packer = Packer(owners=Owners(plan.owners) is not Owners.PROCESS, exact=plan.exact, strict=plan.of_node)
     folder = stat.S_ISDIR(os.fstat(descriptor).st_mode)
     for piece in packer.stream(descriptor, name or "root", contents=folder and (plan.contents or not name)):
         view = memoryview(piece)
@@ -169,10 +184,10 @@ def inside(plan: Plan) -> str:
     return path[len(own) :] or "/"
 
 
-def resolve(root: int, path: str, flags: int) -> int:
+def resolve(root: int, path: str, flags: int, restrictions: int = 0) -> int:
     """Opens a path confined to `root`: neither `..` nor symbolic links can leave it. Raises OSError, or
     FailedPrecondition (`FeatureMissing`) if the kernel has no openat2."""
-    how = struct.pack("=QQQ", flags | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS)
+    how = struct.pack("=QQQ", flags | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS | restrictions)
     encoded = os.fsencode(path)
     for _ in range(16):
         found = int(libc.syscall(_OPENAT2, root, encoded, how, ctypes.c_size_t(len(how))))

@@ -63,6 +63,8 @@ IN_MEMORY = {
     "unit/coordinator/workflows/stepjob/test_step_controller.py",
     "integration/test_workflow_api.py",
 }
+# `compose up` and `volume import` ask Docker. Tests that want an engine start their own, and never reach the user's.
+os.environ["DOCKER_HOST"] = "unix:///dev/null/docker.sock"
 SOAK = bool(os.environ.get("SOAK"))
 _TMPFS = "/dev/shm"
 _WARNING = re.compile(r'"level": "(warning|error|critical)"')

@@ -12,7 +12,7 @@ import contextlib
 import json
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
@@ -51,7 +51,7 @@ OpenVolume = Callable[[pb.CopyOpen], contextlib.AbstractAsyncContextManager[Path
 async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Stream) -> None:
     """Sends `ready`, transfers the archive, and sends the report. Raises the copier's error, FailedPrecondition
     (`ContainerNotRunning`) if the container is not running or exits meanwhile, and the channel's errors."""
-    _check_path(asked.path)
+    check_path(asked.path)
     access = await runtime.files(asked.replica_id, container)
     async with contextlib.AsyncExitStack() as stack:
         ended = asyncio.Event()
@@ -72,7 +72,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
             if not moving.done():
                 raise _gone(asked.replica_id, container)
             try:
-                moving.result()
+                await send_report(stream, moving.result())
             except FailedPrecondition as error:
                 if error.reason != KILLED:
                     raise
@@ -88,18 +88,18 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
 async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Stream) -> None:
     """As `copy`, whether or not a replica uses the volume. The copier is root with the file-related capabilities, and
     resolves every path within the volume. An upload is on the disk when its report is sent."""
-    _check_path(asked.path)
+    check_path(asked.path)
     async with open_volume(asked) as root:
-        await (
-            _compare(root, asked.compare, stream) if asked.HasField("compare") else _copy_volume(root, asked, stream)
-        )
+        if asked.HasField("compare"):
+            await _compare(root, asked.compare, stream)
+            return
+        log.info("copy.started", volume=asked.volume, uid=asked.volume_uid, upload=asked.upload)
+        await send_report(stream, await run_as_root(root, asked, stream))
+        log.info("copy.ended", volume=asked.volume)
 
 
 async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None:
-    if len(asked.digests) > _COMPARED_MAX:
-        raise InvalidArgument(f"at most {_COMPARED_MAX} files can be compared", reason="TooManyFiles")
-    for path in asked.digests:
-        _check_path(path)
+    check_paths(asked.digests)
     try:
         verdicts = await asyncio.to_thread(copy_from.compare, root, dict(asked.digests), workload=asked.workload)
     except BadArchive as error:
@@ -110,24 +110,31 @@ async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None
         sorted(name for name, verdict in verdicts.items() if verdict is wanted)
         for wanted in (copy_from.Verdict.REPLACE, copy_from.Verdict.KEEP)
     )
-    await _send_report(stream, pb.CopyReport(compared=pb.ComparedFiles(replaced=replaced, kept=kept)))
+    await send_report(stream, pb.CopyReport(compared=pb.ComparedFiles(replaced=replaced, kept=kept)))
 
 
-async def _copy_volume(root: Path, asked: pb.CopyOpen, stream: Stream) -> None:
+async def run_as_root(root: Path, asked: pb.CopyOpen, stream: Stream, **options: Any) -> pb.CopyReport:
+    """Transfers an archive from or to a directory. `options` are fields of `Plan`. The caller sends the report."""
     capabilities = _FILE_CAPABILITIES + (_XATTR_CAPABILITIES if asked.keep_owners else ())
     access = FileAccess(root=str(root), uid=0, capabilities=capabilities)
     owners = Owners.ARCHIVE if asked.keep_owners else Owners.DIRECTORY
-    process = await _start(replace(_plan(access, asked), owners=owners.value, durable=True, exact=asked.keep_owners))
+    plan = replace(_plan(access, asked), owners=owners.value, durable=True, exact=asked.keep_owners, **options)
+    process = await _start(plan)
     try:
         await _until_opened(process)
-        log.info("copy.started", volume=asked.volume, uid=asked.volume_uid, upload=asked.upload)
-        await (_upload(process, stream) if asked.upload else _download(process, stream))
+        return await (_upload(process, stream) if asked.upload else _download(process, stream))
     finally:
         await _end(process)
-    log.info("copy.ended", volume=asked.volume)
 
 
-def _check_path(path: str) -> None:
+def check_paths(paths: Collection[str]) -> None:
+    if len(paths) > _COMPARED_MAX:
+        raise InvalidArgument(f"at most {_COMPARED_MAX} files can be compared", reason="TooManyFiles")
+    for path in paths:
+        check_path(path)
+
+
+def check_path(path: str) -> None:
     if not path or len(path) > _PATH_MAX or "\0" in path:
         raise InvalidArgument("a path is required", reason="BadPath")
 
@@ -202,7 +209,7 @@ async def _until_opened(process: asyncio.subprocess.Process) -> None:
     await process.stdin.drain()
 
 
-async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> None:
+async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> pb.CopyReport:
     assert process.stdin
     await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
     report = asyncio.ensure_future(_report(process))
@@ -211,9 +218,7 @@ async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> None:
         await asyncio.wait((report, taking), return_when=asyncio.FIRST_COMPLETED)
         if not report.done():
             taking.result()
-        result = await report
-        await cancel_all([taking])  # only one task may send at a time
-        await _send_report(stream, result)
+        return await report
     finally:
         await cancel_all([report, taking])
 
@@ -236,9 +241,12 @@ async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:
                 raise InvalidArgument("unexpected frame: expected archive data", reason="UnexpectedFrame")
 
 
-async def _download(process: asyncio.subprocess.Process, stream: Stream) -> None:
+async def _download(process: asyncio.subprocess.Process, stream: Stream) -> pb.CopyReport:
     window = Window()
     await until_disconnected(_from_copier(process, stream, window), stream, window)
+    report = await _report(process)  # raises first, so that an incomplete archive gets no `data_end`
+    await send(stream, pb.ChannelRequest(data_end=True))
+    return report
 
 
 async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, window: Window) -> None:
@@ -247,9 +255,6 @@ async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, wind
     while data := await process.stdout.read(_FRAME_BYTES):
         await window.take(len(data))
         await send(stream, pb.ChannelRequest(data=data))
-    report = await _report(process)  # raises first, so that an incomplete archive gets no `data_end`
-    await send(stream, pb.ChannelRequest(data_end=True))
-    await _send_report(stream, report)
 
 
 async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
@@ -280,7 +285,7 @@ def _parse_report(stderr: bytes, *, code: int | None = None) -> pb.CopyReport:
         raise _failure(stderr, code=code) from None
 
 
-async def _send_report(stream: Stream, report: pb.CopyReport) -> None:
+async def send_report(stream: Stream, report: pb.CopyReport) -> None:
     await send(stream, pb.ChannelRequest(copied=report))
 
 

@@ -26,6 +26,7 @@ from cloudless.agent import metrics
 from cloudless.agent.channels import cp, diagnostics, port_forward, stats
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
+from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.reference import PullSecrets
@@ -93,7 +94,7 @@ class ChannelServer:
     log_recorder: LogRecorder | None = None
     blobs: BlobServer | None = None
     overlay: Overlay | None = None
-    open_volume: cp.OpenVolume | None = None
+    volumes: VolumeCopies | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
 
     def __post_init__(self) -> None:
@@ -144,8 +145,8 @@ class ChannelServer:
                     return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
                 case "port":
                     await self._port(order.port, stream)
-                case "copy" if order.copy.volume_uid and self.open_volume is not None:
-                    await cp.copy_volume(self.open_volume, order.copy, stream)
+                case "copy" if (order.copy.volume_uid or order.copy.of_node) and self.volumes is not None:
+                    await self.volumes.serve(order.copy, stream)
                 case "copy":
                     container = self._container(order.copy.replica_id, order.copy.container)
                     await cp.copy(self.runtime, order.copy, container, stream)

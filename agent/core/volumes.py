@@ -21,6 +21,7 @@ STALE_ATTACHMENT: Final = "StaleAttachment"
 VOLUME_IN_USE: Final = "VolumeInUse"
 VOLUME_CREATING: Final = "VolumeCreating"
 VOLUME_RESTORING: Final = "VolumeRestoring"
+VOLUME_IMPORTING: Final = "VolumeImporting"
 VOLUME_MOVING: Final = "VolumeMoving"
 VOLUME_MISSING: Final = "VolumeMissing"
 VOLUME_UNAVAILABLE: Final = "VolumeUnavailable"
@@ -37,6 +38,7 @@ class StoredVolume:
     used_bytes: int = 0
     epoch: int = 0  # the newest epoch recorded with the volume
     error: str = ""  # why the volume cannot be used; empty if it is usable
+    importing: bool = False  # an import has not ended, so no replica may start
 
 
 class Action(StrEnum):

@@ -11,10 +11,10 @@ from typing import Final
 
 from cloudless.agent.snapshots.manifest import damaged
 from cloudless.agent.snapshots.tree import Tree
-from cloudless.agent.volumes.store import INCOMPLETE
+from cloudless.agent.volumes.store import IMPORTING, INCOMPLETE
 
 _SEEDED, _LEDGER = "seeded", "copied.json"
-_NAMES: Final = (_SEEDED, _LEDGER, INCOMPLETE)
+_NAMES: Final = (_SEEDED, _LEDGER, INCOMPLETE, IMPORTING)
 
 
 def read(tree: Tree) -> dict[str, bytes]:

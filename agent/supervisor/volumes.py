@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
+from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Final, Protocol
@@ -63,6 +65,9 @@ class Volumes:
         self.version = 0  # the version of `reports`
         self.tasks: dict[str, VolumeTask] = {}  # by id
         self._uploads: list[str] = []  # the uid of each running `cp` into a volume
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # by uid; see `exclusively`
+        self._scans = 0
+        self._held_until: dict[str, float] = {}  # by uid: replicas wait until `_scans` has reached it
         self._assigned: dict[str, AssignedVolume] = {}
         self._stored: dict[str, StoredVolume] = {}
         self._epochs: dict[str, int] = {}  # the newest epoch seen, by uid; never decreases
@@ -142,6 +147,19 @@ class Volumes:
             self._uploads.remove(uid)
             self.replicas_changed()
 
+    @contextlib.asynccontextmanager
+    async def exclusively(self, uid: str, *, holds: bool) -> AsyncIterator[bool]:
+        """Held during one step of an import or a mirror. Yields whether a replica may be using the volume. With
+        `holds`, no replica starts until a scan has shown what the step did."""
+        async with self._locks[uid]:
+            if holds:
+                self._held_until[uid] = math.inf
+            try:
+                yield rules.in_use(self._assigned.get(uid) or AssignedVolume(uid), self.replicas())
+            finally:
+                if holds:
+                    self._held_until[uid] = self._scans + 2  # the next to end may have begun already
+
     async def changed(self) -> None:
         await self._changed.wait()
 
@@ -178,6 +196,7 @@ class Volumes:
                 await asyncio.sleep(_RETRY_S)
                 continue
             self._scanned = True
+            self._scans += 1
             if self._see(self._stored.values()):
                 self.epochs_changed()
             self._report()
@@ -209,7 +228,8 @@ class Volumes:
                 case Action.RECORD_EPOCH:
                     await disk.record_epoch(uid, volume.epoch)
                 case Action.GROW:
-                    await disk.grow(uid, volume.size_bytes, in_use=in_use)
+                    # During an import, replicas only wait for the volume.
+                    await disk.grow(uid, volume.size_bytes, in_use=in_use and not self._stored[uid].importing)
                 case Action.DELETE:
                     await disk.delete(uid)
         except OSError as error:
@@ -246,6 +266,9 @@ class Volumes:
         for attachment in assignment.volumes:
             if (unusable := self._unusable(attachment.uid, attachment.volume))[0]:
                 return unusable
+            if self._stored[attachment.uid].importing or self._scans < self._held_until.get(attachment.uid, 0):
+                what = f"waiting for the import into volume {attachment.volume}; to resume it, repeat its command"
+                return rules.VOLUME_IMPORTING, what
             if writer := rules.older_writer(attachment, self.replicas()):
                 return rules.VOLUME_IN_USE, f"waiting for replica {writer} to release volume {attachment.volume}"
         return "", ""

@@ -19,22 +19,28 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from cloudless.archive.digests import content_digests, upload_digest
+from cloudless.archive.digests import (
+    DIRECTORY,
+    HASHED_BYTES_MAX,
+    content_digests,
+    large_digest,
+    link_digest,
+    upload_digest,
+)
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding, parts
 from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.host import linux
 from cloudless.host.files import opened, write_private
 
-_LEDGER: Final = "copied.json"
-# Special keys in the ledger, beside the workloads' names. _NEWEST: the last copy by any workload. _WITHHELD: the last
+LEDGER: Final = "copied.json"
+# Special keys in the ledger, beside the workloads' names. NEWEST: the last copy by any workload. WITHHELD: the last
 # version that was not copied, which the user may copy by hand.
-_NEWEST, _WITHHELD = "", ":withheld"
-_FILE_BYTES_MAX: Final = 2 * 2**20  # more than any source of a file volume holds
+NEWEST, WITHHELD = "", ":withheld"
 _SAFELY: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 # SQLite and DuckDB keep committed rows in such a file while the database itself is unchanged.
 _JOURNALS: Final = ("-wal", "-journal", ".wal")
 
-_Ledger = dict[str, dict[str, str]]
+Ledger = dict[str, dict[str, str]]
 
 
 class Verdict(enum.Enum):
@@ -49,7 +55,7 @@ class Verdict(enum.Enum):
 def compare(data: Path, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
     """The verdicts that `copy_changed` would reach now for these source files. Blocks. Raises OSError, BadArchive."""
     with opened(data, os.O_DIRECTORY) as root:
-        return _verdicts(root, _ledger(data), digests, workload=workload)
+        return verdicts(root, read_ledger(data), digests, workload=workload)
 
 
 def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int, is_new: bool = False) -> list[str]:
@@ -58,14 +64,14 @@ def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int,
     because of the application's changes. Blocks. Raises OSError."""
     files = {path.relative_to(source).as_posix(): path for path in sorted(source.rglob("*")) if path.is_file()}
     digests = {name: upload_digest(path.read_bytes(), path.stat().st_mode) for name, path in files.items()}
-    ledger, kept = _ledger(data), []
-    before = json.dumps(ledger)
-    own, newest, withheld = (ledger.setdefault(key, {}) for key in (workload, _NEWEST, _WITHHELD))
-    with opened(data, os.O_DIRECTORY) as root:
-        verdicts = _verdicts(root, ledger, digests, workload=workload)
+    with locked(data), opened(data, os.O_DIRECTORY) as root:
+        ledger, kept = read_ledger(data), []
+        before = json.dumps(ledger)
+        own, newest, withheld = (ledger.setdefault(key, {}) for key in (workload, NEWEST, WITHHELD))
+        decided = verdicts(root, ledger, digests, workload=workload)
         for name, digest in digests.items():
-            verdict = Verdict.CREATE if is_new else verdicts.get(name)
-            if verdict is Verdict.REPLACE and _is_open_for_writing(root, name):
+            verdict = Verdict.CREATE if is_new else decided.get(name)
+            if verdict is Verdict.REPLACE and is_open_for_writing(root, name):
                 verdict = Verdict.KEEP  # another container would go on writing to the replaced file
             if verdict in (Verdict.CREATE, Verdict.REPLACE) and not _place(root, name, files[name], uid=uid, gid=gid):
                 verdict = Verdict.KEEP
@@ -77,44 +83,62 @@ def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int,
             if verdict is not None:
                 newest[name] = digest
                 withheld.pop(name, None)
-    if json.dumps(ledger) != before:
-        linux.sync_filesystem(str(data))
-        write_private(data.parent / _LEDGER, json.dumps(ledger).encode())
+        if json.dumps(ledger) != before:
+            write_ledger(data, ledger)
     return kept
 
 
-def _ledger(data: Path) -> _Ledger:
-    path = data.parent / _LEDGER
+@contextmanager
+def locked(data: Path) -> Iterator[None]:
+    """Excludes other threads from the agent's files beside `data`. Not re-entrant."""
+    with opened(data.parent, os.O_DIRECTORY) as top:
+        fcntl.flock(top, fcntl.LOCK_EX)
+        yield
+
+
+def write_ledger(data: Path, ledger: Ledger) -> None:
+    linux.sync_filesystem(str(data))
+    write_private(data.parent / LEDGER, json.dumps(ledger).encode())
+
+
+def read_ledger(data: Path) -> Ledger:
+    path = data.parent / LEDGER
     return json.loads(path.read_bytes()) if path.exists() else {}
 
 
-def _verdicts(root: int, ledger: _Ledger, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
-    def is_uploaded(name: str, found: frozenset[str]) -> bool:
-        return any(files.get(name) in found for files in ledger.values())
-
-    def is_applications(name: str) -> bool:
-        found = _stored(root, name)
-        if found is None or digests.get(name) in found or is_uploaded(name, found):
-            return False
-        return upload_digest(b"", 0) not in found
-
-    verdicts = {}
-    own, newest = ledger.get(workload, {}), ledger.get(_NEWEST, {})
+def verdicts(root: int, ledger: Ledger, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
+    decided = {}
+    own, newest = ledger.get(workload, {}), ledger.get(NEWEST, {})
     for name, digest in digests.items():
         # Workloads that share the volume may bring the same files, or different ones under one name.
         if digest in (own.get(name), newest.get(name)):
             continue
-        found = _stored(root, name)
+        found = stored(root, name)
         if found is None:
             verdict = Verdict.KEEP if name in newest else Verdict.CREATE
-        elif is_uploaded(name, found) and ledger.get(_WITHHELD, {}).get(name) not in found & {digest}:
+        elif is_uploaded(ledger, name, found) and ledger.get(WITHHELD, {}).get(name) not in found & {digest}:
             verdict = Verdict.REPLACE
         else:
             verdict = Verdict.PRESENT if digest in found else Verdict.KEEP
-        if verdict is not Verdict.PRESENT and any(map(is_applications, _same_database(name))):
+        if verdict is not Verdict.PRESENT and has_changed_database(root, ledger, digests, name):
             verdict = Verdict.KEEP
-        verdicts[name] = verdict
-    return verdicts
+        decided[name] = verdict
+    return decided
+
+
+def is_uploaded(ledger: Ledger, name: str, found: frozenset[str]) -> bool:
+    return any(files.get(name) in found for files in ledger.values())
+
+
+def has_changed_database(root: int, ledger: Ledger, digests: Mapping[str, str], name: str) -> bool:
+    """Whether the application has written another file of the database that this one is part of."""
+    for other in _same_database(name):
+        found = stored(root, other)
+        if found is None or digests.get(other) in found or is_uploaded(ledger, other, found):
+            continue
+        if upload_digest(b"", 0) not in found:
+            return True
+    return False
 
 
 def _same_database(name: str) -> list[str]:
@@ -123,25 +147,31 @@ def _same_database(name: str) -> list[str]:
     return [each for each in (base, *(base + suffix for suffix in _JOURNALS)) if each != name and parts(each)]
 
 
-def _stored(root: int, name: str) -> frozenset[str] | None:
-    """The possible upload digests of the volume's file. Empty for a link or a directory; None if the path does not
-    exist."""
+def stored(root: int, name: str) -> frozenset[str] | None:
+    """The possible digests of the volume's entry. Empty for a special file; None if the path does not exist."""
     try:
-        with _file(root, name) as file, open(file, "rb", closefd=False) as stream:
-            content = stream.read(_FILE_BYTES_MAX + 1)
+        with parent_of(root, name) as (folder, leaf):
+            status = os.stat(leaf, dir_fd=folder, follow_symlinks=False)
+            if stat.S_ISLNK(status.st_mode):
+                return frozenset({link_digest(os.readlink(leaf, dir_fd=folder))})
+        if stat.S_ISDIR(status.st_mode):
+            return frozenset({DIRECTORY})
+        if status.st_size > HASHED_BYTES_MAX:
+            return frozenset({large_digest(status)})
+        with opened_file(root, name) as file, open(file, "rb", closefd=False) as stream:
+            return content_digests(stream.read(HASHED_BYTES_MAX + 1))
     except FileNotFoundError:
         return None
     except OSError as error:
         if error.errno not in (errno.ELOOP, errno.ENOTDIR, errno.ENXIO, errno.EAGAIN, errno.ENAMETOOLONG):
             raise
         return None if error.errno == errno.ENAMETOOLONG else frozenset()
-    return content_digests(content) if len(content) <= _FILE_BYTES_MAX else frozenset()
 
 
-def _is_open_for_writing(root: int, name: str) -> bool:
+def is_open_for_writing(root: int, name: str) -> bool:
     """The kernel refuses a read lease on such a file; see fcntl(2)."""
     try:
-        with _file(root, name) as file:
+        with opened_file(root, name) as file:
             fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # a broken lease sends SIGIO, which would end the agent
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)
@@ -151,16 +181,27 @@ def _is_open_for_writing(root: int, name: str) -> bool:
 
 
 @contextmanager
-def _file(root: int, name: str) -> Iterator[int]:
-    """Opens a regular file without following links."""
-    names, here = parts(name), root
+def parent_of(root: int, name: str) -> Iterator[tuple[int, str]]:
+    """Opens an entry's directory without following links. Yields it, and the entry's own name."""
+    *above, leaf = parts(name) or (".",)
     with ExitStack() as stack:
-        for depth, each in enumerate(names, 1):
-            here = os.open(each, _SAFELY | (os.O_DIRECTORY if depth < len(names) else 0), dir_fd=here)
-            stack.callback(os.close, here)
-        if not stat.S_ISREG(os.fstat(here).st_mode):
+        for each in above:
+            root = os.open(each, _SAFELY | os.O_DIRECTORY, dir_fd=root)
+            stack.callback(os.close, root)
+        yield root, leaf
+
+
+@contextmanager
+def opened_file(root: int, name: str) -> Iterator[int]:
+    """Opens a regular file without following links."""
+    with parent_of(root, name) as (folder, leaf):
+        file = os.open(leaf, _SAFELY, dir_fd=folder)
+    try:
+        if not stat.S_ISREG(os.fstat(file).st_mode):
             raise OSError(errno.ENXIO, "not a regular file")
-        yield here
+        yield file
+    finally:
+        os.close(file)
 
 
 def _place(root: int, name: str, file: Path, *, uid: int, gid: int) -> bool:

@@ -47,6 +47,7 @@ NEW_ROOT_MODE: Final = 0o777  # any user of a container can write to a new volum
 _RECORD, _IMAGE, _MOUNT, _DATA, _MAPPED = "volume.json", "disk.img", "mount", "data", "mapped"
 _RESTORING, _RESTORED = "restoring", "restored"
 INCOMPLETE: Final = "incomplete"  # marker beside the data: the volume is only the advance copy of a move
+IMPORTING: Final = "importing"  # marker beside the data: an import has not ended; see `imports`
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
@@ -232,6 +233,7 @@ class VolumeStore:
                     return replace(found, error=cause)
                 _mount(directory, record)
                 usage = os.statvfs(directory / _MOUNT)
+                found = replace(found, importing=(directory / _MOUNT / IMPORTING).exists())
             except OSError as error:
                 self._failed[uid] = _cause(error), _MOUNT_RETRY_SCANS
                 log.error("volume.unavailable", uid=uid, cause=_cause(error))
@@ -265,6 +267,8 @@ class VolumeStore:
                 _format(partial, record)
                 if volume.restoring:
                     write_private(partial / _RESTORING, b"")
+                if volume.importing:
+                    write_private(partial / _MOUNT / IMPORTING, b"")
                 partial.rename(directory)
             except OSError:
                 _remove(partial)

@@ -3,6 +3,21 @@
 from __future__ import annotations
 
 import hashlib
+import os
+from typing import Final
+
+HASHED_BYTES_MAX: Final = 2 * 2**20  # more than any source of a file volume holds
+DIRECTORY, DELETED = "directory", ""  # digests
+TOP: Final = "."  # the path of the mirrored directory itself
+
+
+def link_digest(target: str) -> str:
+    return "link:" + hashlib.sha256(os.fsencode(target)).hexdigest()
+
+
+def large_digest(status: os.stat_result) -> str:
+    """For a file above HASHED_BYTES_MAX. As rsync does, this trusts the size and the time."""
+    return f"{status.st_size}@{status.st_mtime_ns}"
 
 
 def upload_digest(content: bytes, mode: int) -> str:

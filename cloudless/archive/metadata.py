@@ -49,8 +49,10 @@ def restore(descriptor: int, entry: Entry) -> None:
     exact inode, even if it is a symbolic link or its name has been given to another file."""
     path = f"/proc/self/fd/{descriptor}"
     os.chown(path, entry.uid, entry.gid)  # first, because it clears setuid and capabilities
-    if entry.kind not in (Kind.SYMLINK, Kind.DIRECTORY):
-        _remove_inherited_acl(path)
+    if entry.kind is not Kind.SYMLINK:
+        _remove_inherited_acl(path, "access")
+    if entry.kind is Kind.DIRECTORY:
+        _remove_inherited_acl(path, "default")
     for name, value in entry.xattrs:
         if name.startswith(XATTR_PREFIXES):
             os.setxattr(path, name, value)
@@ -60,9 +62,9 @@ def restore(descriptor: int, entry: Entry) -> None:
     os.utime(path, ns=(mtime_ns if entry.atime_ns is None else entry.atime_ns, mtime_ns))
 
 
-def _remove_inherited_acl(path: str) -> None:
+def _remove_inherited_acl(path: str, kind: str) -> None:
     try:
-        os.removexattr(path, "system.posix_acl_access")
+        os.removexattr(path, f"system.posix_acl_{kind}")
     except OSError as error:
         if error.errno not in (errno.ENODATA, errno.ENOTSUP):
             raise

@@ -24,13 +24,19 @@ class Packer:
     so are sockets and pipes. Symbolic links are stored, never followed."""
 
     def __init__(
-        self, *, told: Callable[[int], None] = lambda count: None, owners: bool = False, exact: bool = False
+        self,
+        *,
+        told: Callable[[int], None] = lambda count: None,
+        owners: bool = False,
+        exact: bool = False,
+        strict: bool = False,
     ) -> None:
-        """`told` is called with the byte count of each read. Without `owners`, everything belongs to root. `exact`, for
-        root on Linux: the archive has all that a snapshot keeps."""
+        """`told` is called with the byte count of each read. Without `owners`, everything belongs to root. `exact`, on
+        Linux: the archive has all that a snapshot keeps. `strict`: an unreadable entry raises OSError with its path."""
         self._owners = owners or exact
         self._exact = exact
-        self._no_atime = os.O_NOATIME if exact else 0
+        self._no_atime = os.O_NOATIME if exact and not os.geteuid() else 0
+        self._strict = strict
         # by inode: its first name, and the number of links left
         self._linked: dict[tuple[int, int], tuple[str, int]] = {}
         self.report = Report()
@@ -68,7 +74,7 @@ class Packer:
                     if not stat.S_ISDIR(status.st_mode):
                         yield from self._leaf(folder, item.name, path, status)
                     elif len(levels) >= DEPTH_MAX:
-                        self.report.leave_out(path, f"directories are nested more than {DEPTH_MAX} levels deep")
+                        raise OSError(0, f"directories are nested more than {DEPTH_MAX} levels deep")
                     else:
                         head = header(self._entry(path, Kind.DIRECTORY, status, metadata.path_in(folder, item.name)))
                         below = os.open(item.name, _FOLDER | self._no_atime, dir_fd=folder)
@@ -79,7 +85,7 @@ class Packer:
                             raise
                         yield head
                 except (OSError, BadArchive) as error:
-                    self.report.leave_out(path, getattr(error, "strerror", "") or str(error))
+                    self._unreadable(path, error)
         finally:
             for folder, _, found in levels:
                 found.close()
@@ -112,6 +118,12 @@ class Packer:
         if self._exact and min(left, status.st_nlink) > 1 and self.report.files > before:
             self._linked[inode] = (first or path, left - 1)
 
+    def _unreadable(self, path: str, error: OSError | BadArchive) -> None:
+        why = getattr(error, "strerror", "") or str(error)
+        if self._strict:
+            raise OSError(getattr(error, "errno", 0), why, path)
+        self.report.leave_out(path, why)
+
     def _bare(self, entry: Entry) -> Iterator[bytes]:
         yield header(entry)
         self.report.files += 1
@@ -135,7 +147,7 @@ class Packer:
                 yield data
             self.report.files += 1
         except OSError as error:  # the header already gave the size, so pad the rest with zeros
-            self.report.leave_out(path, error.strerror or str(error))
+            self._unreadable(path, error)
             for start in range(0, left, _READ_BYTES):
                 yield bytes(min(_READ_BYTES, left - start))
         yield padding(entry.size)

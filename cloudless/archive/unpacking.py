@@ -55,6 +55,8 @@ class Unpacker:
     is not empty, the first component must equal it. `mode_mask` selects the permission bits to keep. `inward` is for
     untrusted archives: it skips symbolic links that could point outside the extracted tree, and hard links, which could
     refer to any existing file. `exact`, for root on Linux, restores everything that a snapshot keeps.
+    `in_place` is for a directory that nobody uses yet: a file is written under its name, and a crash leaves no other.
+    With `continues`, the first file exists, and keeps the ranges that the archive lacks.
     `base` is an open directory, which the caller closes.
     """
 
@@ -66,6 +68,8 @@ class Unpacker:
     inward: bool = False
     owners: Owners = Owners.PROCESS
     exact: bool = False
+    in_place: bool = False
+    continues: bool = False
 
     def __post_init__(self) -> None:
         self.report = Report()
@@ -122,7 +126,11 @@ class Unpacker:
             elif entry.kind is Kind.FILE:
                 parent = self._open(path[:-1])
                 self._file = _File(path[-1], entry, *self._access(parent, path[-1], entry), exact=self.exact)
-                self._file.open(parent)  # only now, so that `abandon` can find the file
+                if self.in_place:
+                    continues, self.continues = self.continues, False
+                    self._file.open_in_place(parent, exists=continues)
+                else:
+                    self._file.open(parent)  # only now, so that `abandon` can find the file
             elif entry.kind is Kind.SYMLINK:
                 self._symlink(path, entry)
             elif entry.kind is Kind.HARDLINK:
@@ -308,7 +316,7 @@ class _File:
         self._ranges = iter(((0, entry.size),) if entry.sparse is None else entry.sparse.ranges)
         self._offset = self._left = 0  # in the current range
         # An archive without access times was not made by an exact packer, and has zeros where its files had holes.
-        self._finds_holes = exact and entry.sparse is None and entry.atime_ns is None
+        self._finds_holes = exact and entry.atime_ns is None
         self._owner = owner
         self.name = name
         self.size = entry.size
@@ -316,6 +324,7 @@ class _File:
         self._mtime_s = entry.mtime_s
         self._parent = -1
         self._temporary = ""
+        self._is_in_place = False
         self._descriptor = -1
 
     def open(self, parent: int) -> None:
@@ -335,6 +344,14 @@ class _File:
             self.discard()
             raise
 
+    def open_in_place(self, parent: int, *, exists: bool) -> None:
+        """Raises OSError."""
+        if not exists:
+            with suppress(FileNotFoundError):
+                os.unlink(self.name, dir_fd=parent)
+        self._descriptor = os.open(self.name, _PRESENT if exists else _NEW, 0o600, dir_fd=parent)
+        self._is_in_place = True
+
     def write(self, data: bytes) -> None:
         view = memoryview(data)
         while view:
@@ -352,8 +369,9 @@ class _File:
         try:
             if self._entry.sparse is not None or self._finds_holes:
                 os.ftruncate(self._descriptor, self.size if self._entry.sparse is None else self._entry.sparse.size)
-            if self._temporary:
+            if self._temporary or self._is_in_place:
                 self._set_metadata()
+            if self._temporary:
                 try:
                     os.rename(self._temporary, self.name, src_dir_fd=self._parent, dst_dir_fd=self._parent)
                 except OSError as error:

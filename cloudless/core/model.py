@@ -540,6 +540,7 @@ class AssignedVolume:
     create: bool = False  # the node may create the volume if it is missing; no replica may use it yet
     deleted: bool = False
     restoring: bool = False  # it is being filled from a snapshot, and no replica may use it yet
+    importing: bool = False  # with `create`: replicas wait from the beginning until an import has ended
 
 
 class VolumePresence(StrEnum):

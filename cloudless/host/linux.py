@@ -12,6 +12,7 @@ _PIDFD_SEND_SIGNAL: Final = 424
 _PIDFD_OPEN: Final = 434
 _MFD_CLOEXEC: Final = 1
 MNT_DETACH: Final = 2
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -59,6 +60,13 @@ def allocate(descriptor: int, start: int, end: int, *, mode: int = 0) -> None:
     """fallocate(2). Unlike `os.posix_fallocate`, it never falls back to writing the file. Raises OSError."""
     call = getattr(libc, "fallocate64", None) or libc.fallocate
     checked(call(descriptor, mode, ctypes.c_int64(start), ctypes.c_int64(end - start)))
+
+
+def exchange(one: os.PathLike[str], other: os.PathLike[str]) -> None:
+    """Swaps two paths atomically (renameat2(2)). Raises OSError."""
+    if (call := getattr(libc, "renameat2", None)) is None:
+        raise OSError(errno.ENOSYS, "the C library has no renameat2")
+    checked(call(_AT_FDCWD, os.fsencode(one), _AT_FDCWD, os.fsencode(other), _RENAME_EXCHANGE))
 
 
 def detach_mounts(path: os.PathLike[str]) -> None:

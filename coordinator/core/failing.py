@@ -25,6 +25,7 @@ _TRANSIENT: Final = frozenset(
         "Restarting",
         "StaleAttachment",
         "VolumeCreating",
+        "VolumeImporting",
         "VolumeInUse",
         "VolumeMoving",
         "VolumeRestoring",

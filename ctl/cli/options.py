@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import typer
 from typer.models import TyperPath
@@ -65,6 +65,19 @@ Container = Annotated[
 IgnoreNotFound = Annotated[bool, typer.Option("--ignore-not-found", help="Succeed if the resource does not exist.")]
 EraseData = Annotated[
     bool, typer.Option("--erase-data", help="Proceed even if this erases data outside persistent volumes.")
+]
+ImportData = Annotated[
+    bool | None,
+    typer.Option(
+        "--import-data/--no-import-data",
+        show_default=False,
+        help="Whether new volumes get the data that a Compose project has on this machine, in directories and Docker "
+        "volumes.",
+    ),
+]
+ReadWith = Annotated[
+    Literal["docker", "sudo"] | None,
+    typer.Option("--read-with", help="Read a data directory with this command, if you cannot read it yourself."),
 ]
 Watch = Annotated[bool, typer.Option("-w", "--watch", help="Watch for changes.")]
 Timeout = Annotated[str, typer.Option("--timeout", metavar="DURATION", help="How long to wait.")]

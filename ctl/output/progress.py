@@ -14,11 +14,11 @@ class Progress:
     """A status line on stderr. Off a terminal it stays silent."""
 
     def __init__(self, app: App) -> None:
-        self._live = sys.stderr.isatty() and app.environment.get("TERM") != "dumb"
+        self.is_live = sys.stderr.isatty() and app.environment.get("TERM") != "dumb"
         self._shown = ""
 
     def show(self, text: str) -> None:
-        if not self._live or text == self._shown:
+        if not self.is_live or text == self._shown:
             return
         import shutil
 

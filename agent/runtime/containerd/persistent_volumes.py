@@ -22,7 +22,7 @@ from cloudless.agent.runtime.containerd.plans import fs_group_of
 from cloudless.agent.runtime.containerd.volumes import image_volumes, storage
 from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesystem
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.agent.volumes import copy_from, filesystems, fs_group
+from cloudless.agent.volumes import copy_from, filesystems, fs_group, imports
 from cloudless.agent.volumes.store import NEW_ROOT_MODE, VolumeStore
 from cloudless.core.model import VolumeAttachment
 from cloudless.core.spec import Container, Volume, all_containers
@@ -101,7 +101,7 @@ class PersistentVolumes:
         assert source is not None
         async with self._locks[uid]:
             data = await asyncio.to_thread(self._store.open, uid, name=name)
-            was_empty = await asyncio.to_thread(_is_empty, data)
+            was_empty = await asyncio.to_thread(imports.is_empty, data)
             changed = await asyncio.to_thread(_finish_seed, data)
             whole = [
                 m for m in container.volume_mounts if m.name == volume.name and not (m.sub_path or m.sub_path_expr)
@@ -110,6 +110,8 @@ class PersistentVolumes:
                 async with open_image() as mounts:
                     changed |= await asyncio.to_thread(seed, data, RootFilesystem(mounts), whole[0].mount_path)
             group = fs_group_of(sandbox.spec) if _is_written(sandbox, volume) else None
+            if was_empty and _is_written(sandbox, volume) and await asyncio.to_thread(imports.is_empty, data):
+                await asyncio.to_thread(suit_user, data, user[0], user[1] if group is None else group)
             if source.copy_from:
                 files = sources[source.copy_from] / _FILES
                 kept = await asyncio.to_thread(
@@ -155,9 +157,11 @@ def seed(data: Path, image: RootFilesystem, path: str) -> bool:
     return adopted
 
 
-def _is_empty(data: Path) -> bool:
-    with os.scandir(data) as entries:
-        return next(entries, None) is None
+def suit_user(data: Path, uid: int, gid: int) -> None:
+    """Gives a directory that every user may write to the container's, because programs such as initdb change the mode
+    of their data directory or check its owner. Other users lose nothing. Raises OSError."""
+    if uid and data.stat().st_mode & stat.S_IWOTH:
+        os.chown(data, uid, gid)
 
 
 def _stage(top: Path, image: RootFilesystem, source: Entry) -> None:

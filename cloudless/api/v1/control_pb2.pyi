@@ -756,7 +756,7 @@ class CopyRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[CopyStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class CopyStart(_message.Message):
-    __slots__ = ("namespace", "replica_id", "container", "path", "upload", "contents", "volume", "keep_owners", "compare")
+    __slots__ = ("namespace", "replica_id", "container", "path", "upload", "contents", "volume", "keep_owners", "compare", "import_step", "mirror", "node_id")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
@@ -766,6 +766,9 @@ class CopyStart(_message.Message):
     VOLUME_FIELD_NUMBER: _ClassVar[int]
     KEEP_OWNERS_FIELD_NUMBER: _ClassVar[int]
     COMPARE_FIELD_NUMBER: _ClassVar[int]
+    IMPORT_STEP_FIELD_NUMBER: _ClassVar[int]
+    MIRROR_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     replica_id: str
     container: str
@@ -775,7 +778,10 @@ class CopyStart(_message.Message):
     volume: str
     keep_owners: bool
     compare: _session_pb2.FileComparison
-    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[_session_pb2.FileComparison, _Mapping]] = ...) -> None: ...
+    import_step: _session_pb2.ImportStep
+    mirror: _session_pb2.MirrorStep
+    node_id: str
+    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[_session_pb2.FileComparison, _Mapping]] = ..., import_step: _Optional[_Union[_session_pb2.ImportStep, _Mapping]] = ..., mirror: _Optional[_Union[_session_pb2.MirrorStep, _Mapping]] = ..., node_id: _Optional[str] = ...) -> None: ...
 
 class CopyResponse(_message.Message):
     __slots__ = ("started", "data", "data_end", "report", "received_bytes")

@@ -4,12 +4,26 @@ from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
 from cloudless.api.v1 import volume_task_pb2 as _volume_task_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class ImportAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    IMPORT_ACTION_UNSPECIFIED: _ClassVar[ImportAction]
+    IMPORT_ACTION_BEGIN: _ClassVar[ImportAction]
+    IMPORT_ACTION_ADD: _ClassVar[ImportAction]
+    IMPORT_ACTION_FINISH: _ClassVar[ImportAction]
+    IMPORT_ACTION_CANCEL: _ClassVar[ImportAction]
+IMPORT_ACTION_UNSPECIFIED: ImportAction
+IMPORT_ACTION_BEGIN: ImportAction
+IMPORT_ACTION_ADD: ImportAction
+IMPORT_ACTION_FINISH: ImportAction
+IMPORT_ACTION_CANCEL: ImportAction
 
 class ConnectRequest(_message.Message):
     __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "node_ports")
@@ -379,7 +393,7 @@ class SignedLease(_message.Message):
     def __init__(self, lease: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., certificates: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class AssignedVolume(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring")
+    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring", "importing")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -388,6 +402,7 @@ class AssignedVolume(_message.Message):
     CREATE_FIELD_NUMBER: _ClassVar[int]
     DELETED_FIELD_NUMBER: _ClassVar[int]
     RESTORING_FIELD_NUMBER: _ClassVar[int]
+    IMPORTING_FIELD_NUMBER: _ClassVar[int]
     uid: str
     namespace: str
     name: str
@@ -396,7 +411,8 @@ class AssignedVolume(_message.Message):
     create: bool
     deleted: bool
     restoring: bool
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ...) -> None: ...
+    importing: bool
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ...) -> None: ...
 
 class VolumeReport(_message.Message):
     __slots__ = ("volumes",)
@@ -563,7 +579,7 @@ class PortOpen(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
 
 class CopyOpen(_message.Message):
-    __slots__ = ("replica_id", "container", "path", "upload", "contents", "volume", "volume_uid", "keep_owners", "compare")
+    __slots__ = ("replica_id", "container", "path", "upload", "contents", "volume", "volume_uid", "keep_owners", "compare", "import_step", "mirror", "of_node")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
@@ -573,6 +589,9 @@ class CopyOpen(_message.Message):
     VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
     KEEP_OWNERS_FIELD_NUMBER: _ClassVar[int]
     COMPARE_FIELD_NUMBER: _ClassVar[int]
+    IMPORT_STEP_FIELD_NUMBER: _ClassVar[int]
+    MIRROR_FIELD_NUMBER: _ClassVar[int]
+    OF_NODE_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     container: str
     path: str
@@ -582,7 +601,47 @@ class CopyOpen(_message.Message):
     volume_uid: str
     keep_owners: bool
     compare: FileComparison
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., volume_uid: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[FileComparison, _Mapping]] = ...) -> None: ...
+    import_step: ImportStep
+    mirror: MirrorStep
+    of_node: bool
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., volume_uid: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[FileComparison, _Mapping]] = ..., import_step: _Optional[_Union[ImportStep, _Mapping]] = ..., mirror: _Optional[_Union[MirrorStep, _Mapping]] = ..., of_node: bool = ...) -> None: ...
+
+class ImportStep(_message.Message):
+    __slots__ = ("action", "replace", "previous", "position", "continues")
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
+    action: ImportAction
+    replace: bool
+    previous: str
+    position: str
+    continues: bool
+    def __init__(self, action: _Optional[_Union[ImportAction, str]] = ..., replace: bool = ..., previous: _Optional[str] = ..., position: _Optional[str] = ..., continues: bool = ...) -> None: ...
+
+class ImportState(_message.Message):
+    __slots__ = ("importing", "position", "has_files")
+    IMPORTING_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    HAS_FILES_FIELD_NUMBER: _ClassVar[int]
+    importing: bool
+    position: str
+    has_files: bool
+    def __init__(self, importing: bool = ..., position: _Optional[str] = ..., has_files: bool = ...) -> None: ...
+
+class MirrorStep(_message.Message):
+    __slots__ = ("digests",)
+    class DigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    digests: _containers.ScalarMap[str, str]
+    def __init__(self, digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class FileComparison(_message.Message):
     __slots__ = ("workload", "digests")
@@ -608,18 +667,20 @@ class ComparedFiles(_message.Message):
     def __init__(self, replaced: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CopyReport(_message.Message):
-    __slots__ = ("files", "bytes", "left_out", "left_out_count", "compared")
+    __slots__ = ("files", "bytes", "left_out", "left_out_count", "compared", "import_state")
     FILES_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_COUNT_FIELD_NUMBER: _ClassVar[int]
     COMPARED_FIELD_NUMBER: _ClassVar[int]
+    IMPORT_STATE_FIELD_NUMBER: _ClassVar[int]
     files: int
     bytes: int
     left_out: _containers.RepeatedScalarFieldContainer[str]
     left_out_count: int
     compared: ComparedFiles
-    def __init__(self, files: _Optional[int] = ..., bytes: _Optional[int] = ..., left_out: _Optional[_Iterable[str]] = ..., left_out_count: _Optional[int] = ..., compared: _Optional[_Union[ComparedFiles, _Mapping]] = ...) -> None: ...
+    import_state: ImportState
+    def __init__(self, files: _Optional[int] = ..., bytes: _Optional[int] = ..., left_out: _Optional[_Iterable[str]] = ..., left_out_count: _Optional[int] = ..., compared: _Optional[_Union[ComparedFiles, _Mapping]] = ..., import_state: _Optional[_Union[ImportState, _Mapping]] = ...) -> None: ...
 
 class MeetOpen(_message.Message):
     __slots__ = ("node_id",)

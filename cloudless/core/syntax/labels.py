@@ -17,6 +17,8 @@ COMPOSE_UNNAMED: Final = "compose.cloudless.dev/unnamed"  # annotation: the proj
 COMPOSE_DIRECTORY: Final = "com.docker.compose.project.working_dir"  # annotation: the project's directory
 COMPOSE_RESTART_WITH: Final = "compose.cloudless.dev/restart-with"  # annotation: dependencies with `restart: true`
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
+COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether a Volume has data or settings
+AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume
 # The name prefixes of a workload's volumes for a local directory or file.
 BIND_DIRECTORY: Final = "bind-directory-"
 BIND_FILE: Final = "bind-file-"

@@ -13,6 +13,7 @@ import structlog
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
@@ -27,8 +28,8 @@ from cloudless.coordinator.rpc.services.channels import (
 from cloudless.coordinator.rpc.services.logs_exec import LogsAndExec
 from cloudless.coordinator.rpc.services.usage import CONTAINERS_MAX, usage_by_node
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
-from cloudless.core.model import ReplicaPhase
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from cloudless.core.model import ReplicaPhase, Role
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import PAUSED
 
@@ -69,12 +70,17 @@ class ReplicaAccess(LogsAndExec):
                 )
             node_id, asked.volume, asked.volume_uid = status.node_id, start.volume, status.uid
             asked.keep_owners = start.keep_owners
-            if start.HasField("compare"):
-                asked.compare.CopyFrom(start.compare)
+            for field in ("compare", "import_step", "mirror"):
+                if start.HasField(field):
+                    getattr(asked, field).CopyFrom(getattr(start, field))
+        elif start.node_id:
+            self._check_node_path(start)
+            node_id, asked.of_node = start.node_id, True
         else:
             replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
             node_id, asked.replica_id, asked.container = replica.node_id, replica.id, start.container
-        target = {"volume": asked.volume} if asked.volume else {"replica": asked.replica_id}
+        named = {"volume": asked.volume, "replica": asked.replica_id, "node": node_id}
+        target = {key: name for key, name in named.items() if name}
         log.info("copy.started", caller=current().caller.actor, upload=start.upload, **target)
         async with (
             await self._backend.hub.open_channel(node_id, session_pb2.OpenChannel(copy=asked)) as channel,
@@ -92,6 +98,18 @@ class ReplicaAccess(LogsAndExec):
                     await stream.send(pb.CopyResponse(started=True))
                 elif kind == "copied":
                     await stream.send(pb.CopyResponse(report=frame.copied))
+
+    def _check_node_path(self, start: pb.CopyStart) -> None:
+        if not current().caller.may(Role.ADMIN, EVERYWHERE):
+            raise PermissionDenied(
+                "reading a path on a node needs the role admin in every namespace (*)",
+                remedy="ask an admin to run the import",
+            )
+        if start.upload or not start.path.startswith("/"):
+            raise InvalidArgument("a path on a node must be absolute, and can only be read", reason="BadPath")
+        if start.node_id not in self._backend.state.nodes:
+            remedy = "list the nodes: cloudlessctl get nodes"
+            raise NotFound(f"node {start.node_id!r:.80} does not exist", reason="NodeUnknown", remedy=remedy)
 
     def _ready_volume(self, namespace: str, name: str) -> PersistentVolume:
         volume = self._backend.state.table(PersistentVolume).get((namespace, name))

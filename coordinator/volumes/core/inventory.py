@@ -14,6 +14,7 @@ from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import Volume, WorkloadSpec
 from cloudless.core.storage.volume_tasks import FEATURE
+from cloudless.core.syntax.labels import AWAITS_IMPORT
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 K = TypeVar("K")
@@ -147,6 +148,7 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
             create=volume.status.phase is VolumePhase.CREATING,
             deleted=volume.deleting and not holders(state, volume),
             restoring=is_unfilled(volume),
+            importing=volume.status.phase is VolumePhase.CREATING and AWAITS_IMPORT in volume.metadata.annotations,
         )
         for volume in volumes_on(state, node_id)
     )

@@ -46,7 +46,7 @@ def _compared(app: App, namespace: str, name: str, workload: str, digests: Mappi
         start = control_pb2.CopyStart(namespace=namespace, volume=name, path=f"/{next(iter(digests))}")
         start.compare.workload = workload
         start.compare.digests.update(digests)
-        report = transfer.compare(app, start)
+        answer = transfer.query(app, start)
     except NotFound:
         return
     except CloudlessError as error:
@@ -55,20 +55,25 @@ def _compared(app: App, namespace: str, name: str, workload: str, digests: Mappi
             "changed there will not be replaced"
         )
         return
-    if report is None:
+    if answer is None or not answer.HasField("compared"):
         yield (
             f"warning: node/{status.node_id} or the coordinator runs an earlier release and cannot compare your files "
             f"with volume/{name}. Such an agent replaces a file that changed here, even if the application changed it "
             "too; upgrade it first"
         )
         return
+    report = answer.compared
     if report.replaced:
         replaced = _listed(report.replaced)
         yield f"note: volume/{name} gets your version of {replaced}, which the application has not changed"
-    if report.kept:
-        first = report.kept[0]
+    yield from kept_lines(namespace, name, report.kept)
+
+
+def kept_lines(namespace: str, name: str, kept: Sequence[str]) -> Iterator[str]:
+    if kept:
+        first = kept[0]
         yield (
-            f"warning: volume/{name} keeps its version of {_listed(report.kept)}, which the application may have "
+            f"warning: volume/{name} keeps its version of {_listed(kept)}, which the application may have "
             "changed; yours is not copied"
         )
         place = table.safe(shlex.quote(f"volume/{name}:/{first}"))

@@ -76,7 +76,7 @@ def upload(
             pieces = packer.stream(descriptor, name, contents=contents)
         start = _start(app, to, container, namespace, upload=True, contents=contents)
         start.keep_owners = bool(start.volume) and (keep_owners or source == STREAM)
-        report = _CopyCall(app, start).send(pieces, meter.add)
+        report = CopyCall(app, start).send(pieces, meter.add)
     return _report_skipped(app, report.files, [*packer.report.left_out, *report.left_out],
                  packer.report.left_out_count + report.left_out_count)  # fmt: skip
 
@@ -103,7 +103,7 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
             sink, finish = unpacker.feed, unpacker.finish
         start = _start(app, (word, path), container, "", upload=False, contents=contents)
         start.keep_owners = bool(start.volume) and to == STREAM
-        call = _CopyCall(app, start)
+        call = CopyCall(app, start)
         try:
             report = call.receive(sink, meter.add)
             own = finish()
@@ -119,20 +119,19 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
     return _report_skipped(app, files, [*report.left_out, *own.left_out], report.left_out_count + own.left_out_count)
 
 
-def compare(app: App, start: Any) -> Any | None:
-    """The node's answer to `start.compare`. None if it, or the coordinator, is too old to know the request and
-    downloads `start.path` instead. Raises CloudlessError."""
+def query(app: App, start: Any) -> Any | None:
+    """The node's report on a request that transfers no archive. None if the node, or the coordinator, is too old to
+    know the request and downloads `start.path` instead. Raises CloudlessError."""
     try:
         with contextlib.closing(_answers(app, start)) as messages:
             for message in messages:
-                if message.report.HasField("compared"):
-                    return message.report.compared
                 if message.WhichOneof("message") != "started":
-                    break
+                    return message.report if message.HasField("report") else None
     except NotFound as error:
         if error.reason != "PathNotFound":
             raise
-    return None
+        return None
+    raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
 
 
 def is_empty(app: App, namespace: str, volume: str) -> bool:
@@ -174,7 +173,7 @@ def _start(app: App, place: Place, container: str, namespace: str, *, upload: bo
 
 
 @dataclass(frozen=True)
-class _CopyCall:
+class CopyCall:
     """The RPC of one copy. Only a few packed chunks are buffered at a time."""
 
     _app: App
@@ -227,6 +226,17 @@ class _CopyCall:
 
     def receive(self, sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
         """Passes all downloaded data to `sink`, then returns the node's report."""
+        with contextlib.closing(self.received()) as pieces:
+            while True:
+                try:
+                    data = next(pieces)
+                except StopIteration as end:
+                    return end.value
+                sink(data)
+                on_bytes(len(data))
+
+    def received(self) -> Generator[bytes, None, Any]:
+        """Yields the downloaded data, and returns the node's report."""
         report = None
         whole = False
         outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
@@ -237,8 +247,7 @@ class _CopyCall:
             for message in messages:
                 kind = message.WhichOneof("message")
                 if kind == "data":
-                    sink(message.data)
-                    on_bytes(len(message.data))
+                    yield message.data
                     if total := receipts.add(len(message.data)):
                         outgoing.put(control_pb2.CopyRequest(received_bytes=total))
                 elif kind == "data_end":
@@ -285,13 +294,17 @@ class _Meter:
         self._progress.show(text)
 
 
+def note_left_out(app: App, report: Report) -> None:
+    for line in report.left_out:
+        app.note(f"warning: not copied: {table.safe(line)}")  # names may contain newlines
+    if report.left_out_count > len(report.left_out):
+        app.note(f"warning: and {report.left_out_count - len(report.left_out)} more")
+
+
 def _report_skipped(app: App, files: int, left_out: list[str], count: int) -> int:
     if not count:
         return 0
-    for line in left_out:
-        app.note(f"warning: not copied: {table.safe(line)}")  # names may contain newlines
-    if count > len(left_out):
-        app.note(f"warning: and {count - len(left_out)} more")
+    note_left_out(app, Report(left_out=left_out, left_out_count=count))
     app.note(f"error: the copy is incomplete: {files} files were copied, {count} entries were not")
     return _EXIT_INCOMPLETE
 

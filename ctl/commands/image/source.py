@@ -6,6 +6,7 @@ accept them. Every failure is an InvalidArgument that names the input as the use
 
 from __future__ import annotations
 
+import bz2
 import gzip
 import io
 import lzma
@@ -45,7 +46,7 @@ class ImageSource:
         with counts of input bytes, which add up to `size_bytes`. Raises InvalidArgument."""
         total = 0
         try:
-            for chunk in self._decoded(io.BufferedReader(_Reader(self.descriptor, consumed))):
+            for chunk in decompressed(self.name, io.BufferedReader(_Reader(self.descriptor, consumed))):
                 total += len(chunk)
                 _check_size(self.name, total)
                 yield chunk
@@ -60,23 +61,25 @@ class ImageSource:
                 break
         return head.startswith(prefix)
 
-    def _decoded(self, file: io.BufferedReader) -> Iterator[bytes]:
-        compression = _compression(file.peek())
-        try:
-            yield from _DECODERS[compression](file)
-        except EOFError:
-            raise InvalidArgument(
-                f"{self.name} is truncated: its {compression} data ends early",
-                reason="BadArchive",
-                remedy="download or export it again",
-            ) from None
-        except (gzip.BadGzipFile, zlib.error, lzma.LZMAError, zstd.ZstdError) as error:
-            raise InvalidArgument(
-                f"cannot decompress {self.name} as {compression}: {error}",
-                reason="BadArchive",
-                remedy=f"check it with `{compression} --test`; if it needs more than {2**_WINDOW_LOG_MAX >> 20} MiB "
-                f"to decompress, pipe it through `{compression} -dc`",
-            ) from None
+
+def decompressed(name: str, file: io.BufferedReader) -> Iterator[bytes]:
+    """Raises InvalidArgument, OSError."""
+    compression = _compression(file.peek())
+    try:
+        yield from _DECODERS[compression](file)
+    except EOFError:
+        raise InvalidArgument(
+            f"{name} is truncated: its {compression} data ends early",
+            reason="BadArchive",
+            remedy="download or export it again",
+        ) from None
+    except (gzip.BadGzipFile, zlib.error, lzma.LZMAError, zstd.ZstdError) as error:
+        raise InvalidArgument(
+            f"cannot decompress {name} as {compression}: {error}",
+            reason="BadArchive",
+            remedy=f"check it with `{compression} --test`; if it needs more than {2**_WINDOW_LOG_MAX >> 20} MiB "
+            f"to decompress, pipe it through `{compression} -dc`",
+        ) from None
 
 
 @contextmanager
@@ -152,6 +155,8 @@ def _compression(head: bytes) -> str:
         return "gzip"
     if head.startswith(b"\xfd7zXZ\0"):
         return "xz"
+    if head.startswith(b"BZh") and head[4:10] == b"1AY&SY":
+        return "bzip2"
     # A frame, or a skippable frame, with which pzstd begins (RFC 8878, 3.1).
     if head.startswith(b"\x28\xb5\x2f\xfd") or (head[1:4] == b"\x2a\x4d\x18" and head[0] >> 4 == 5):
         return "zstd"
@@ -190,6 +195,7 @@ def _zstd(file: io.BufferedReader) -> Iterator[bytes]:
 _DECODERS: Final[dict[str, Callable[[io.BufferedReader], Iterator[bytes]]]] = {
     "": _plain,
     "gzip": _gzip,
+    "bzip2": lambda file: _plain(bz2.BZ2File(file)),
     "xz": _xz,
     "zstd": _zstd,
 }

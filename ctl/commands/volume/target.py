@@ -1,0 +1,140 @@
+"""The volume that an import or a mirror writes to: creates it, grows it, and repeats the calls to its node."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, TypeVar
+
+from cloudless.api.v1 import control_pb2, volume_pb2
+from cloudless.core.syntax.labels import AWAITS_IMPORT
+from cloudless.core.syntax.quantity import format_bytes
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.cp import transfer
+from cloudless.ctl.resources.volume import wait
+from cloudless.ctl.resources.volume.resource import STUB
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unavailable
+from cloudless.resources.volume.model import INITIAL_BYTES
+
+T = TypeVar("T")
+
+_GROWTH_BYTES_MIN: Final = 256 * 2**20
+_RETRY_S: Final = 1.0
+_PASSING: Final = ("NodeNotConnected", "CopyKilled", "VolumeCreating", "VolumeUnavailable")
+
+
+def room_for(size_bytes: int) -> int:
+    """The first size of a volume for this much content, which saves it many steps of growth; 0: the default."""
+    return 0 if size_bytes < INITIAL_BYTES // 2 else (size_bytes * 9 // 8 // INITIAL_BYTES + 1) * INITIAL_BYTES
+
+
+def planned_node(app: App, workloads: Sequence[Any], volumes: Sequence[Any], key: tuple[str, str]) -> str:
+    """The node on which the scheduler would create the volume `key`. `workloads` and `volumes` have the `metadata` and
+    `spec` of the API. Raises FailedPrecondition (NoNode)."""
+    request = control_pb2.PlanWorkloadsRequest()
+    for each in workloads:
+        request.workloads.add(metadata=each.metadata, spec=each.spec)
+    for each in volumes:
+        request.volumes.add(metadata=each.metadata, size_bytes=each.spec.size_bytes, node=each.spec.node)
+    answer = app.client.call("Planning", "PlanWorkloads", request)
+    for data in answer.data:
+        if (data.namespace, data.name) == key and data.node_id:
+            return str(data.node_id)
+    causes = [f"{each.name}: {each.message}" for each in answer.workloads if each.message] or ["no replica uses it"]
+    raise FailedPrecondition(f"no node can take volume/{key[1]} ({'; '.join(causes)})", reason="NoNode")
+
+
+@dataclass(frozen=True)
+class Target:
+    """`timeout_ms` bounds each wait for the node. Every method raises CloudlessError."""
+
+    app: App
+    namespace: str
+    name: str
+    timeout_ms: int
+
+    def get(self) -> Any | None:
+        try:
+            return STUB.get(self.app, self.namespace, self.name)
+        except NotFound:
+            return None
+
+    def create(self, wanted: Any, *, node: str, room_bytes: int, holds: bool) -> None:
+        """Puts a volume that has no node yet on one. `wanted` has its `metadata` and `spec`. With `holds`, replicas
+        wait from the first moment, also those that were waiting for the volume to exist."""
+        first = volume_pb2.PutVolumeRequest(metadata=wanted.metadata, spec=wanted.spec)
+        first.spec.node, first.spec.size_bytes = node, wanted.spec.size_bytes or room_bytes
+        if holds:
+            first.metadata.annotations[AWAITS_IMPORT] = "true"
+        self.app.client.call("Volume", "PutVolume", first, write=True)
+        if first.spec.size_bytes != wanted.spec.size_bytes:  # it keeps the room, and grows by itself from there
+            self.put(first, size_bytes=0)
+
+    def ready(self) -> Any:
+        volume = wait.created(self.app, self.namespace, self.name, timeout_ms=self.timeout_ms, bound=True)
+        if AWAITS_IMPORT in volume.metadata.annotations:  # from now on the node knows
+            del volume.metadata.annotations[AWAITS_IMPORT]
+            self.put(volume, size_bytes=volume.spec.size_bytes)
+        return volume
+
+    def put(self, volume: Any, *, size_bytes: int) -> None:
+        request = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec)
+        request.spec.size_bytes = size_bytes
+        self.app.client.call("Volume", "PutVolume", request, write=True)
+
+    def start(self, **fields: Any) -> Any:
+        return control_pb2.CopyStart(namespace=self.namespace, volume=self.name, path="/", contents=True, **fields)
+
+    def state(self) -> Any | None:
+        """The `ImportState`. None if the node or the coordinator runs a release without imports."""
+        report = transfer.query(self.app, self.start(import_step={}))
+        return report.import_state if report is not None and report.HasField("import_state") else None
+
+    def send(self, pieces: Callable[[], Iterator[bytes]], on_bytes: Callable[[int], None], **fields: Any) -> Any:
+        """Uploads an archive, which must be safe to repeat, and returns the node's report."""
+        call = transfer.CopyCall(self.app, self.start(upload=True, **fields))
+        report = self.repeated(lambda: call.send(pieces(), on_bytes))
+        if report.left_out_count:
+            what = f"the node cannot write {report.left_out_count} of the entries, such as {report.left_out[0]}"
+            raise FailedPrecondition(what, reason="CannotWrite", remedy="correct or remove them, and try again")
+        return report
+
+    def repeated(self, call: Callable[[], T]) -> T:
+        """Waits for a node or coordinator that is away, and grows a volume that is full."""
+        end_ms = 0
+        while True:
+            try:
+                return call()
+            except CloudlessError as error:
+                if error.reason == "DiskFull":
+                    self._grow()
+                    continue
+                if not isinstance(error, Unavailable | DeadlineExceeded) and error.reason not in _PASSING:
+                    raise
+                if not end_ms:
+                    end_ms = self.app.clock.monotonic_ms() + self.timeout_ms
+                    self.app.note(f"warning: volume/{self.name}: {error.message}; retrying")
+                if self.app.clock.monotonic_ms() >= end_ms:
+                    raise
+                time.sleep(_RETRY_S)
+
+    def _grow(self) -> None:
+        volume = STUB.get(self.app, self.namespace, self.name)
+        size_bytes = volume.status.size_bytes
+        if volume.status.node_size_bytes >= size_bytes:
+            size_bytes += max(_GROWTH_BYTES_MIN, size_bytes // 8 // 2**20 * 2**20)
+            self.put(volume, size_bytes=size_bytes)
+            if volume.spec.size_bytes:
+                self.app.note(f"note: volume/{self.name} is full, and grows to {format_bytes(size_bytes)}")
+            else:
+                self.put(volume, size_bytes=0)
+        end_ms = self.app.clock.monotonic_ms() + self.timeout_ms
+        while volume.status.node_size_bytes < size_bytes:
+            if self.app.clock.monotonic_ms() >= end_ms:
+                what = f"volume/{self.name} is full and has not grown: {volume.status.message or 'no report'}"
+                raise FailedPrecondition(what, reason="VolumeFull", remedy="free disk space on its node")
+            time.sleep(_RETRY_S / 4)
+            with contextlib.suppress(Unavailable):
+                volume = STUB.get(self.app, self.namespace, self.name)
