@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from cloudless.api.v1 import control_pb2, session_pb2, volume_pb2
+from cloudless.api.v1 import session_pb2, volume_pb2
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, positive, usage
@@ -107,18 +107,9 @@ def _prepare(target: Target, source: Source, node: str, size_bytes: int) -> None
 
 
 def _best_node(target: Target, volume: Any, room_bytes: int) -> str:
-    """For the workloads that wait for the volume, or else for any."""
     from cloudless.ctl.commands.volume.target import planned_node
 
-    stand_in = control_pb2.PlanWorkloadsRequest().workloads.add(metadata={"namespace": target.namespace})
-    stand_in.metadata.name = "volume-import"
-    stand_in.spec.volumes.add(name="data", persistent={"name": target.name})
-    stand_in.spec.containers.add(name="main", image="none", volume_mounts=[{"name": "data", "mount_path": "/data"}])
     users = [each for each in list_workloads(target.app, target.namespace) if uses(each, target.name)]
     planned = volume_pb2.PersistentVolume(metadata=volume.metadata)
     planned.spec.size_bytes = volume.spec.size_bytes or room_bytes
-    try:
-        workloads = [each for each in users if each.spec.replicas] or [stand_in]
-        return planned_node(target.app, workloads, [planned], (target.namespace, target.name))
-    except FailedPrecondition as error:
-        raise FailedPrecondition(error.message, reason=error.reason, remedy="name a node with --node") from None
+    return planned_node(target.app, users, [planned], (target.namespace, target.name))

@@ -67,16 +67,15 @@ def named(app: App, text: str, *, read_with: str, strip: int) -> Source:
 
 
 def local(app: App, path: Path, *, read_with: str = "") -> Source:
-    """A directory's contents, or one file. What the user cannot read is read with `read_with`, if that is given or the
-    user agrees on a terminal. Raises FailedPrecondition (UNREADABLE) otherwise."""
-    if not read_with:
-        try:
-            return Source(str(path), partial(_packed, app, path), size_bytes=_size(path))
-        except PermissionError as error:
-            if not (read_with := _agreed_reader(app, str(error.filename))):
-                raise _unreadable(path, error) from None
-        except OSError as error:
+    """A directory's contents, or one file. If the user cannot read all of it, it is read with `read_with`, or with what
+    the user agrees to on a terminal. Raises FailedPrecondition (UNREADABLE) otherwise."""
+    try:
+        return Source(str(path), partial(_packed, app, path), size_bytes=_size(path))
+    except PermissionError as error:
+        if not (read_with := read_with or _agreed_reader(app, str(error.filename))):
             raise _unreadable(path, error) from None
+    except OSError as error:
+        raise _unreadable(path, error) from None
     whole, is_file = Path(os.path.realpath(path)), os.path.isfile(path)
     if read_with == DOCKER:
         mount = ("type=bind", f"source={whole}", f"target=/source/{path.name}" if is_file else "target=/source")
@@ -173,7 +172,9 @@ def _archive(text: str, name: str) -> Pieces:
         raise NotFound(f"{name} does not exist on this machine", reason="PathNotFound", remedy=remedy) from None
     except OSError as error:
         remedy = "if it is a directory, add --read-with docker or --read-with sudo" * isinstance(error, PermissionError)
-        raise InvalidArgument(f"cannot read {name}: {error.strerror or error}", reason="BadPath", remedy=remedy) from None
+        raise InvalidArgument(
+            f"cannot read {name}: {error.strerror or error}", reason="BadPath", remedy=remedy
+        ) from None
 
 
 def _of_node(app: App, node: str, path: str) -> Pieces:
@@ -227,4 +228,6 @@ def _started(command: Sequence[str]) -> Iterator[None]:
 def _check(command: Sequence[str], status: int, errors: bytes) -> None:
     if status:
         said = " ".join(errors.decode(errors="replace").split())[-500:]
-        raise FailedPrecondition(f"`{' '.join(command[:2])}` exited with status {status}: {said}", reason="ReaderFailed")
+        raise FailedPrecondition(
+            f"`{' '.join(command[:2])}` exited with status {status}: {said}", reason="ReaderFailed"
+        )

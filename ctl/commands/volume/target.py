@@ -14,7 +14,7 @@ from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import transfer
 from cloudless.ctl.resources.volume import wait
-from cloudless.ctl.resources.volume.resource import STUB
+from cloudless.ctl.resources.volume.resource import STUB, uses
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unavailable
 from cloudless.resources.volume.model import INITIAL_BYTES
 
@@ -31,19 +31,27 @@ def room_for(size_bytes: int) -> int:
 
 
 def planned_node(app: App, workloads: Sequence[Any], volumes: Sequence[Any], key: tuple[str, str]) -> str:
-    """The node on which the scheduler would create the volume `key`. `workloads` and `volumes` have the `metadata` and
-    `spec` of the API. Raises FailedPrecondition (NoNode)."""
+    """The node on which the scheduler would create the volume `key`, for these workloads or else for any. `workloads`
+    and `volumes` have the `metadata` and `spec` of the API. Raises FailedPrecondition (NoNode)."""
     request = control_pb2.PlanWorkloadsRequest()
     for each in workloads:
-        request.workloads.add(metadata=each.metadata, spec=each.spec)
+        request.workloads.add(metadata=each.metadata, spec=each.spec).spec.ClearField("depends_on")
     for each in volumes:
         request.volumes.add(metadata=each.metadata, size_bytes=each.spec.size_bytes, node=each.spec.node)
+    if not any(uses(each, key[1]) and each.spec.replicas for each in workloads):
+        stand_in = request.workloads.add(metadata={"namespace": key[0], "name": "volume-import"}, spec={"replicas": 1})
+        stand_in.spec.volumes.add(name="data", persistent={"name": key[1]})
+        stand_in.spec.containers.add(name="main", image="none", volume_mounts=[{"name": "data", "mount_path": "/data"}])
     answer = app.client.call("Planning", "PlanWorkloads", request)
     for data in answer.data:
         if (data.namespace, data.name) == key and data.node_id:
             return str(data.node_id)
     causes = [f"{each.name}: {each.message}" for each in answer.workloads if each.message] or ["no replica uses it"]
-    raise FailedPrecondition(f"no node can take volume/{key[1]} ({'; '.join(causes)})", reason="NoNode")
+    raise FailedPrecondition(
+        f"no node can take volume/{key[1]} ({'; '.join(causes)})",
+        reason="NoNode",
+        remedy="free capacity on a node, or name one: with --node, or in x-cloudless of a Compose volume",
+    )
 
 
 @dataclass(frozen=True)
