@@ -181,7 +181,7 @@ class Containers:
     async def _diagnose(self, record: containers_pb2.Container) -> dict[str, str]:
         """Records the capability that a failed container seems to have lacked, and returns the new labels."""
         log_file = self._log_of(record.labels[labels.REPLICA], record.labels[labels.CONTAINER])
-        held = json.loads(record.spec.value).get("process", {}).get("capabilities", {}).get("permitted", ())
+        held = json.loads(record.spec.value or "{}").get("process", {}).get("capabilities", {}).get("permitted", ())
         name = missing_capability(await asyncio.to_thread(last_output, log_file), held=held)
         found = {labels.MISSING_CAPABILITY: name} if name else {}
         if found:

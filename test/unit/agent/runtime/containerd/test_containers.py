@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from pathlib import Path
 
 from cloudless.agent.core import model as m
 from cloudless.agent.core import replica
@@ -48,6 +49,7 @@ class Device:
             self.tasks,  # type: ignore[arg-type]
             [RECORD],
             cgroup_prefix="none",
+            log_of=lambda replica, name: Path("/nonexistent", replica, name),
             lock=self.locks.__getitem__,
         )
 
