@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_ONE_OFF, COMPOSE_PROJECT, COMPOSE_SERVICE
@@ -55,14 +55,24 @@ def check_app(app: Any | None, project: str) -> None:
         )
 
 
-def check_directory(model: ComposeModel, stored: Iterable[Any], are_two: AreTwoDirectories) -> None:
-    """Raises Conflict if one of the project's `stored` resources is from another directory of the same name. The two
-    need no service in common: each would take the services of the other for orphans."""
-    for each in stored if not model.is_named else ():
-        recorded = each.metadata.annotations.get(COMPOSE_DIRECTORY)
-        if recorded and are_two(str(model.directory), recorded):
+def directories(deployed: Deployed, namespace: str, project: str) -> Iterator[str]:
+    """Where the project's workloads and data came from, as far as that is recorded."""
+    stored = [each for kind in ("Workload", "Volume") for each in of_project(deployed, kind, namespace, project)]
+    yield from (each.metadata.annotations.get(COMPOSE_DIRECTORY, "") for each in stored)
+    app = find_app(deployed, namespace, project)
+    if app is not None and app.history:
+        volumes = (each.metadata.name for each in deployed.listed("Volume", [(namespace, "")], ""))
+        if stored or anonymous_volumes_of(app, list(volumes)):
+            yield app.history[-1].origin
+
+
+def check_directory(deployed: Deployed, namespace: str, model: ComposeModel, are_two: AreTwoDirectories) -> None:
+    """Raises Conflict if the deployed project is from another directory of the same name. The two need no service in
+    common: each would take the services of the other for orphans."""
+    for recorded in directories(deployed, namespace, model.name) if not model.is_named else ():
+        if recorded.startswith("/") and are_two(str(model.directory), recorded):
             raise Conflict(
-                f"the project {model.name!r} in namespace {each.metadata.namespace} is the one in {recorded}, not the "
+                f"the project {model.name!r} in namespace {namespace} is the one in {recorded}, not the "
                 f"one in {model.directory}",
                 reason="OtherProject",
                 remedy=f"give yours another name with -p, or another namespace with -n; if they are one project, add "
@@ -89,7 +99,7 @@ def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: 
     volumes = [each.metadata.name for each in deployed.listed("Volume", here, "")]
     for service, short in missing.items():
         prefixed = dns_label(f"{model.name}-{short}")
-        if any(_predates_labels(each, service, model.services[service]) for each in workloads) or (
+        if any(_predates_labels(each, service, model) for each in workloads) or (
             short not in taken and prefixed not in members and (short in members or anonymous_volumes(short, volumes))
         ):
             names[label_value(service)] = short
@@ -100,15 +110,25 @@ def is_one_off(workload: Any) -> bool:
     return bool(workload.metadata.labels.get(COMPOSE_ONE_OFF) == "True")
 
 
-def _predates_labels(workload: Any, service: str, written: Mapping[str, Any]) -> bool:
+def _predates_labels(workload: Any, service: str, model: ComposeModel) -> bool:
     """The first release did not label the workloads of a project without `name:`."""
     is_candidate = COMPOSE_PROJECT not in workload.metadata.labels and service_of(workload) == label_value(service)
-    return is_candidate and repository(workload.spec.containers[0].image) == repository(str(written.get("image")))
+    images = {
+        repository(str(each)) for each in (workload.spec.containers[0].image, model.services[service].get("image"))
+    }
+    return is_candidate and "name" not in model.content and len(images) == 1
 
 
 def anonymous_volumes(workload: str, volumes: Iterable[str]) -> list[str]:
     """They have no labels; see `anonymous_volume_name`."""
     return [each for each in volumes if re.fullmatch(rf"(.*-)?[0-9a-f]{{6}}-{workload}-\d+", each)]
+
+
+def anonymous_volumes_of(app: Any | None, volumes: Collection[str]) -> set[str]:
+    """Also those of workloads that `down` has removed."""
+    members = (each for revision in (app.history if app else ()) for each in revision.members)
+    workloads = {each.name for each in members if each.kind == "Workload"}
+    return {volume for name in workloads for volume in anonymous_volumes(name, volumes)}
 
 
 def orphans(workloads: Iterable[Any], model: ComposeModel) -> list[Any]:

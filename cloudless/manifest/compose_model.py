@@ -34,6 +34,13 @@ class ComposeModel:
         defined = self.services
         return {profile for name in services for profile in _words(defined[name].get("profiles"))}
 
+    def volumes_of(self, services: Iterable[str]) -> dict[str, Mapping[str, Any]]:
+        """The top-level volumes that these services mount. Compose ignores the others."""
+        defined = self.services
+        mounts = (each for name in services if isinstance(own := defined[name].get("volumes"), list) for each in own)
+        used = {str(each.get("source") if isinstance(each, dict) else each).partition(":")[0] for each in mounts}
+        return {name: each for name, each in self.section("volumes").items() if name in used}
+
     @property
     def enabled(self) -> list[str]:
         """The services of the enabled profiles."""

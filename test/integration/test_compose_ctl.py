@@ -23,6 +23,18 @@ volumes: {data: }
 secrets: {login: {file: login.txt}}
 configs: {notes: {content: text}}
 """
+# What the first release made of a project without `name:`.
+RELEASED = """
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {name: db, labels: {com.docker.compose.service: db}}
+spec:
+  securityContext: {readOnlyRootFilesystem: false}
+  volumes: [{name: volume-0, ephemeral: {}}]
+  containers: [{name: main, image: 'db:1', volumeMounts: [{name: volume-0, mountPath: /data}]}]
+---
+{apiVersion: cloudless.dev/v1, kind: Service, metadata: {name: db}, spec: {workload: db, ports: [{port: 5432}]}}
+"""
 DENIED = "  vpn: {image: 'vpn:1', privileged: true, ports: ['5000:5000']}\nvolumes:"
 
 
@@ -148,6 +160,39 @@ async def test_a_project_of_apply_is_adopted_and_keeps_its_names(shop: Shop) -> 
     await shop.ctl("compose down")
     await shop.ctl("compose --profile debug up -d")
     assert (shop.names("Workload"), shop.names("Volume")) == (["db", "shop-debug", "web"], volumes)
+
+
+async def test_a_project_of_the_first_release_is_adopted_without_a_rollout(shop: Shop) -> None:
+    shop.file.write_text("services: {db: {image: 'db:1', volumes: [/data]}}")
+    Path("../released.yaml").write_text(RELEASED)
+    await shop.ctl("apply -f ../released.yaml")
+    assert "takes over workload/db" in (await shop.ctl("compose up -d")).err
+    assert (shop.generations(), shop.names("Service")) == ({"db": 1}, ["db"])
+
+
+async def test_down_with_volumes_spares_those_of_other_profiles_and_projects(shop: Shop) -> None:
+    shop.edit("configs: [notes]", "volumes: ['dumps:/dumps']")
+    shop.edit("{data: }", "{data: {name: common}, dumps: }")
+    await shop.ctl("compose --profile debug up -d")
+    await shop.ctl("compose --profile debug down")
+    await shop.ctl("compose -p wiki up -d db")
+    await shop.ctl("compose down -v")
+    assert {"common", "shop-dumps"} <= set(shop.names("Volume"))
+    await shop.ctl("compose -p wiki down")
+    await shop.ctl("compose --profile debug down -v")
+    assert {"common", "shop-dumps"}.isdisjoint(shop.names("Volume"))
+
+
+async def test_a_namesake_does_not_get_the_anonymous_volumes_of_a_project_that_is_down(shop: Shop) -> None:
+    shop.file.write_text("services: {db: {image: db}}")
+    await shop.ctl("compose up -d")
+    await shop.ctl("compose down")
+    await shop.ctl("volume create data-12ab34-shop-db-0")
+    Path("../other/shop").mkdir(parents=True)
+    Path("../other/shop/compose.yaml").write_text("services: {db: {image: db}}")
+    await shop.ctl("compose --project-directory ../other/shop up -d", 1)
+    await shop.ctl("delete volume data-12ab34-shop-db-0")
+    await shop.ctl("compose --project-directory ../other/shop up -d")
 
 
 async def test_anonymous_volumes_of_a_deleted_project_are_found_again(shop: Shop) -> None:

@@ -208,6 +208,8 @@ def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashe
                 compare_hashes()
             for command in applied:
                 fabric.ctl(*command)
+            fabric.ctl("compose", "-f", str(tmp_path / "notes/compose.yaml"), "up", "-d")
+            assert [each["metadata"]["name"] for each in fabric.get("apps")] == ["notes"]
             compare_hashes()
 
         assert (containers(), replicas(fabric)) == (pids, before)

@@ -151,7 +151,7 @@ class AppApply:
                 self._await_gone(each)
         answer = self._call(dry_run=options.dry_run)
         for warning in answer.warnings:
-            if options.take_over or not warning.startswith("takes over "):
+            if not (options.take_over and warning.startswith("takes over ")):  # `prepare` has listed those
                 app.note(f"warning: {warning}")
         return answer
 

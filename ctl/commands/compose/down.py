@@ -57,8 +57,6 @@ def down(
     namespace, name = project.key
     record = compose_apps.find_app(deployed, namespace, project.name)
     compose_apps.check_app(record, project.name)
-    if project.has_file:
-        deployed.check_directory(project.model)
     stored = compose_apps.stored_resources(deployed, namespace, project.name)
     workloads = {key[1]: each for key, each in stored.items() if key[0] == "Workload"}
     services = project.services(names)
@@ -73,7 +71,7 @@ def down(
     own = compose_apps.needed_by(stored, going) if names else stored.keys()
     gone = [key for key in stored if key in own and key[0] != "Volume"]
     gone = [key for key in gone if key not in compose_apps.needed_by(stored, staying)]
-    destroyed, kept = _volumes(project, deployed, record, stored, going, destroy=volumes, is_partial=bool(names))
+    destroyed, kept = _volumes(project, deployed, record, stored, going, destroy=volumes, names=names)
     for each in orphans:
         if each.metadata.name in staying:
             app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
@@ -117,19 +115,18 @@ def _volumes(
     going: Mapping[str, Any],
     *,
     destroy: bool,
-    is_partial: bool,
+    names: Sequence[str],
 ) -> tuple[list[Any], list[Any]]:
     """The volumes to destroy, and the project's others. One that another workload mounts is never destroyed."""
     present = [each for each in deployed.listed("Volume", [project.key], "") if not each.deleting]
     others = [each for each in deployed.listed("Workload", [project.key], "") if each.metadata.name not in going]
-    members = [each for revision in (record.history if record else ()) for each in revision.members]
-    names = [each.metadata.name for each in present]
-    earlier = {v for m in members if m.kind == "Workload" for v in compose_apps.anonymous_volumes(m.name, names)}
-    named = _named(project, [name for kind, name in stored if kind == "Volume"])
+    every = [each.metadata.name for each in present]
+    earlier = compose_apps.anonymous_volumes_of(record, every)
+    named = _named(project, names, [name for kind, name in stored if kind == "Volume"])
     destroyed, kept = [], []
-    for volume, name in zip(present, names, strict=True):
+    for volume, name in zip(present, every, strict=True):
         is_mounted = any(uses(each, name) for each in going.values())
-        if any(uses(each, name) for each in others if not each.deleting) or (is_partial and not is_mounted):
+        if any(uses(each, name) for each in others if not each.deleting) or (names and not is_mounted):
             continue
         is_ours = ("Volume", name) in stored or (name in named and COMPOSE_PROJECT not in volume.metadata.labels)
         is_anonymous = any(uses(each, name, per_replica_only=True) for each in going.values())
@@ -140,11 +137,11 @@ def _volumes(
     return destroyed, kept
 
 
-def _named(project: Project, labelled: Sequence[str]) -> Collection[str]:
-    """The Volumes of the top-level `volumes`, without external ones."""
+def _named(project: Project, names: Sequence[str], labelled: Sequence[str]) -> Collection[str]:
+    """The named volumes of these services or the enabled ones, without external volumes."""
     if not project.has_file:
         return [each for each in labelled if not _OF_LOCAL_PATH.fullmatch(each)]
-    declared = project.model.section("volumes").items()
+    declared = project.model.volumes_of(project.model.services.keys() & (names or project.model.enabled)).items()
     return [
         dns_label(str(each.get("name") or f"{project.name}_{key}"))
         for key, each in declared

@@ -44,6 +44,7 @@ class Project:
 
     def __init__(self, app: App, files: Sequence[str], settings: ComposeSettings) -> None:
         self._app, self._given, self.settings = app, tuple(files), settings
+        self._is_checked = False
 
     @classmethod
     def of(cls, app: App) -> Project:
@@ -124,8 +125,9 @@ class Project:
     def deployed(self) -> list[Service]:
         """All deployed services, also orphans, each after those that it depends on. Read again on each call."""
         workloads = {w.metadata.name: w for w in self.listed("Workload") if _is_service(w)}
-        if self.has_file:
-            DeployedResources(self._app).check_directory(self.model, workloads.values())
+        if self.has_file and not self._is_checked:
+            DeployedResources(self._app).check_directory(self.model)
+            self._is_checked = True
         found = {
             name: [Service(each.metadata.labels[COMPOSE_SERVICE], each, each.spec.containers[0].name)]
             for name, each in workloads.items()

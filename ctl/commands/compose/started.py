@@ -35,6 +35,9 @@ class Watch:
         for name in sorted(self.names):
             if (workload := by_name.get(name)) is None:
                 raise NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
+            if workload.stopped_by:
+                what = f"the service {service_of(workload)} is stopped by {', '.join(workload.stopped_by)}"
+                raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that stop is lifted")
             own = [each for each in replicas if each.workload == name and not each.stopping]
             if has_started(workload, own):
                 continue
@@ -66,7 +69,7 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int)
 
 
 def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
-    if verdicts.is_available(workload) or workload.stopped_by or verdicts.pending_command(workload):
+    if verdicts.is_available(workload) or verdicts.pending_command(workload):
         return True
     current = [each for each in replicas if each.generation == workload.generation and _has_run(each)]
     return len(current) >= max(1, workload.status.desired)

@@ -190,7 +190,7 @@ def _attach(
     app: App, project: Project, following: logs.ServiceLogs, earlier: set[str], *, abort: bool, exit_code_from: str
 ) -> int:
     """As in Compose, only new lines of the replicas that ran `earlier` are shown."""
-    interrupted = threading.Event()
+    interrupted, is_starting = threading.Event(), True
     watch = started.Watch(app, {each.key[1] for each in following.services})
 
     def interrupt(_number: int) -> bool:
@@ -198,7 +198,8 @@ def _attach(
         return True
 
     def is_over(workloads: Sequence[Any], replicas: Sequence[Any]) -> bool:
-        watch.pending(workloads, replicas)
+        nonlocal is_starting
+        is_starting = is_starting and bool(watch.pending(workloads, replicas))
         ended = following.exit_codes
         return interrupted.is_set() or (bool(ended) if abort else exit_code_from in ended)
 

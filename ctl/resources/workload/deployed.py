@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import control_pb2
@@ -69,12 +68,9 @@ class DeployedResources:
         compose_apps.check_app(found, model.name)
         return compose_apps.adopted_names(self, namespace, model, found)
 
-    def check_directory(self, model: ComposeModel, stored: Iterable[Any] | None = None) -> None:
-        """Raises Conflict. `stored` are by default the project's workloads and volumes."""
-        if stored is None:
-            listed = (compose_apps.of_project(self, k, self._app.namespace, model.name) for k in ("Workload", "Volume"))
-            stored = chain.from_iterable(listed)
-        compose_apps.check_directory(model, stored, _are_two_directories)
+    def check_directory(self, model: ComposeModel) -> None:
+        """Raises Conflict."""
+        compose_apps.check_directory(self, self._app.namespace, model, _are_two_directories)
 
     def note_orphans(self, read: Parsed) -> None:
         for model in read.projects:
