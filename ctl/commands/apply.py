@@ -150,6 +150,8 @@ def apply(
         from cloudless.ctl.resources.workload import pinned_tags
 
         pinned_tags.note_unchecked(app, read.manifests, outcomes)
+    if any(COMPOSE_SERVICE in each.metadata.labels for each in whole.manifests):
+        deployed.note_idle(outcomes)
     if accepted and not server:
         deployed.remove(superseded)
     if not server:

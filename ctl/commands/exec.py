@@ -24,7 +24,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 User = Annotated[str, typer.Option("-u", "--user", metavar="USER[:GROUP]", help="Run as this user, by name or number.")]
 _QUEUE_MAX: Final = 64
 # A shell's exit statuses for a missing or non-executable program, for scripts that check only the status.
-_EXIT_CODES: Final = {"CommandNotFound": 127, "CommandNotExecutable": 126}
+EXIT_CODES: Final = {"CommandNotFound": 127, "CommandNotExecutable": 126}
 
 
 class ExecCommand(Command):
@@ -100,7 +100,7 @@ def execute(
             if error.reason == "FieldRequired" and not is_plain:
                 what = "the coordinator is too old for these options"
                 raise FailedPrecondition(what, reason="FeatureMissing", remedy="upgrade it") from None
-            code = _EXIT_CODES.get(error.reason)
+            code = EXIT_CODES.get(error.reason)
             if code is None:
                 raise
             app.note_error(error)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import Any
 
 from cloudless.core.replacing import replace
 from cloudless.core.rules.security import merged
@@ -12,13 +13,13 @@ from cloudless.errors import InvalidArgument
 _USER = re.compile(r"([A-Za-z0-9_][A-Za-z0-9_.$-]{0,63})(?::([A-Za-z0-9_][A-Za-z0-9_.$-]{0,63}))?")
 
 
-def user_fields(text: str) -> dict[str, str | int | None]:
+def user_fields(text: str) -> dict[str, Any]:
     """The fields of a security context for USER[:GROUP], each a name or a number. Raises InvalidArgument."""
     match = _USER.fullmatch(text)
     if match is None or any(each and each.isdecimal() and int(each) >= 2**31 for each in match.groups()):
         what = f"{text[:80]!r} is not a user"
         raise InvalidArgument(what, reason="BadUser", remedy="write USER or USER:GROUP, as names or numbers")
-    found: dict[str, str | int | None] = {}
+    found: dict[str, Any] = {}
     for key, word in zip(("user", "group"), match.groups(""), strict=True):
         found |= {key: "", f"run_as_{key}": int(word)} if word.isdecimal() else {key: word, f"run_as_{key}": None}
     return found

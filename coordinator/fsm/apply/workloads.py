@@ -51,6 +51,8 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
     check_admission(t, command.admission, before, metadata)
     given = image_digests.used_by(spec, command.image_digests)
     if before is None:
+        if versions.level(t.state) >= _STOPS_SCHEMA:
+            given = image_digests.of_service(t.state, metadata, spec) | given
         first = WorkloadRevision(1, spec, t.now_ms, image_digests=given)
         record = WorkloadRecord(
             metadata, spec, generation=1, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, history=(first,)

@@ -15,8 +15,8 @@ from cloudless.coordinator.workloads.core.records import rollouts, runs
 from cloudless.core.model import Replica, ReplicaStatus, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import is_digest, pinnable_tags, pull_policy
-from cloudless.core.spec import ImagePullPolicy, WorkloadSpec, WorkloadType, all_containers
-from cloudless.core.syntax.labels import APP
+from cloudless.core.spec import ImagePullPolicy, Metadata, WorkloadSpec, WorkloadType, all_containers
+from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF
 
 
 def digests_of(record: WorkloadRecord, generation: int | None = None) -> Mapping[str, str]:
@@ -42,6 +42,15 @@ def inherited(record: WorkloadRecord, spec: WorkloadSpec) -> dict[str, str]:
         return {}
     moving = {each.image for each in all_containers(spec) if pull_policy(each) is ImagePullPolicy.ALWAYS}
     return {tag: digest for tag, digest in used_by(spec, digests_of(record)).items() if tag not in moving}
+
+
+def of_service(state: State, metadata: Metadata, spec: WorkloadSpec) -> dict[str, str]:
+    """The digests for the job of a `compose run`. A newer image than its service's could migrate the service's data."""
+    if metadata.labels.get(COMPOSE_ONE_OFF) != "True":
+        return {}
+    own = {key: value for key, value in metadata.labels.items() if key != COMPOSE_ONE_OFF}
+    records = (state.workloads[key] for key in sorted(key for key in state.workloads if key[0] == metadata.namespace))
+    return next((used_by(spec, digests_of(each)) for each in records if each.metadata.labels == own), {})
 
 
 def set_digests(t: Transition, namespace: str, name: str, digests: Mapping[str, str], *, cause: str = "") -> bool:

@@ -32,6 +32,7 @@ _COMMANDS: Final = {
     "restart": ("compose.stopping:restart", "Stop services and start them again."),
     "kill": ("compose.stopping:kill", "Stop services at once, or send them a signal."),
     "exec": ("compose.executing:exec_", "Run a command in a running service."),
+    "run": ("compose.running:run", "Run one command in a new container of a service."),
     "ls": ("compose.listing:ls", "List the namespace's Compose projects."),
 }
 

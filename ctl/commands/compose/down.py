@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from cloudless.api.v1 import app_pb2
+from cloudless.api.v1 import app_pb2, spec_pb2
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl import resources
@@ -65,6 +65,8 @@ def down(
     chosen |= set(map(service_of, orphans)) if remove_orphans else set()
     going = {key: each for key, each in workloads.items() if service_of(each) in chosen}
     going |= {key: each for key, each in workloads.items() if compose_apps.is_one_off(each) and not names}
+    if not names:  # `run` leaves a service without replicas, also one of another profile
+        going |= {key: each for key, each in workloads.items() if _is_empty(each) and each not in orphans}
     staying = workloads.keys() - going.keys()
     if not (volumes or erase_data):
         deployed.refuse_deletion({(namespace, each) for each in going}, consequence=_NOTHING)
@@ -147,3 +149,7 @@ def _named(project: Project, names: Sequence[str], labelled: Sequence[str]) -> C
         for key, each in declared
         if each.get("external") in (None, False, "false")
     ]
+
+
+def _is_empty(workload: Any) -> bool:
+    return bool(workload.spec.type == spec_pb2.WORKLOAD_TYPE_SERVICE and not workload.spec.replicas)

@@ -53,7 +53,7 @@ class Watch:
         return lines
 
 
-def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int) -> None:
+def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int, warn: bool = True) -> None:
     """A service that starts and then fails gets a warning. Raises CloudlessError."""
     watch, end_ms = Watch(app, names), app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as progress:
@@ -63,7 +63,7 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int)
                 raise DeadlineExceeded(message, reason="NotAvailable", remedy=_GOES_ON)
             progress.show("; ".join(pending))
             time.sleep(POLL_S)
-    for each in workloads:
+    for each in workloads if warn else ():
         if each.metadata.name in names and (each.status.failed or each.status.reason):
             app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
 

@@ -90,7 +90,7 @@ def up(
         raise usage("no service is selected", "enable a profile with --profile, or name a service")
     before = {each.metadata.name: each for each in project.listed("Workload")}
     if names or no_recreate:
-        read = _restricted(read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys())
+        read = restricted(read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys())
     wanted = deploying.Options(
         settings=project.settings,
         timeout_ms=1000 * (wait_s or _TIMEOUT_S),
@@ -151,7 +151,7 @@ def _scaled(project: Project, texts: Sequence[str]) -> list[Source]:
     return [Source("scale.override.json", json.dumps({"services": services}))] if services else []
 
 
-def _restricted(read: Parsed, workloads: Collection[str], *, deployed: Collection[str]) -> Parsed:
+def restricted(read: Parsed, workloads: Collection[str], *, deployed: Collection[str]) -> Parsed:
     """With --no-deps, a service must not wait for one that does not exist."""
     documents = {(each.kind.name, each.metadata.name): each for each in read.documents}
     needed = compose_apps.needed_by(documents, workloads)

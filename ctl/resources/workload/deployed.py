@@ -81,6 +81,19 @@ class DeployedResources:
                     remedy = f"cloudlessctl -n {self._app.namespace} delete workload/{name} service/{name}"
                     self.note(compose_apps.orphan_warning(each, remedy))
 
+    def note_idle(self, outcomes: Iterable[Any]) -> None:
+        """`apply` starts nothing that was stopped or has exited, because a script that repeats it must not repeat a
+        migration or undo a stop."""
+        changes = {(each.namespace, each.name): each.changed for each in outcomes if not each.error_code}
+        old = [key for key, changed in changes.items() if changed != "created"]
+        for workload in self.listed("Workload", old, COMPOSE_SERVICE) if old else ():
+            key, status = (workload.metadata.namespace, workload.metadata.name), workload.status
+            has_exited = changes.get(key) == "unchanged" and (status.completed or status.failed)
+            if key in changes and (workload.stopped_by or has_exited):
+                state = "is stopped" if workload.stopped_by else f"has exited with status {status.exit_code}"
+                state = "has failed" if has_exited and status.failed and not status.exit_code else state
+                self.note(f"note: workload/{key[1]} {state}; to start it, run `cloudlessctl compose start`")
+
     def refuse_erasure(self, read: Parsed, *, consequence: str) -> None:
         """Raises FailedPrecondition (DataAtStake) if deleting the Compose services of `read` erases protected data."""
         keys = {each.key for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}

@@ -1,0 +1,142 @@
+"""The job of a `compose run`: a copy of a service's workload that runs one command.
+
+A container has no attachable streams. So in the foreground the job's container only waits, and the command is an exec
+in it. The job has a deadline that the CLI extends, so it ends and is deleted if the CLI dies.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+from cloudless.api.v1 import control_pb2, convert
+from cloudless.core import spec as s
+from cloudless.core.rules.exec_user import user_fields
+from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, NAME_LENGTH_MAX
+from cloudless.ctl.app import App
+from cloudless.errors import CloudlessError, NotFound
+
+LEASE_MS: Final = 120_000
+_RENEWAL_S: Final = 30.0
+_READ_MS: Final = 30_000  # for the CLI to read the result of a finished job
+_KEPT_MS: Final = 24 * 3_600_000
+_WAITING: Final = ("/bin/sh", "-c", "read never")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Overrides:
+    entrypoint: Sequence[str] | None  # None: the service's
+    program: Sequence[str]  # empty: the service's, unless there is an `entrypoint`
+    env: Mapping[str, str]
+    user: str
+    working_dir: str
+
+
+def metadata_of(service: s.Metadata, *, app: str, suffix: str) -> s.Metadata:
+    """The service's labels give the job its networks. Services select by the workload's name, so it is no endpoint."""
+    ending = f"-run-{suffix}"
+    name = service.name[: NAME_LENGTH_MAX - len(ending)].rstrip("-") + ending
+    return s.Metadata(name, service.namespace, {**service.labels, APP: app, COMPOSE_ONE_OFF: "True"})
+
+
+def spec_of(service: s.WorkloadSpec, given: Overrides, *, keep: bool) -> s.WorkloadSpec:
+    """A job that runs the command as its first process. With `keep`, its logs stay for a day."""
+    own = service.containers[0]
+    command, args = own.command, tuple(given.program) or own.args
+    if given.entrypoint is not None:
+        command, args = (*given.entrypoint, *given.program), ()
+    variables = (s.EnvVar(name, value) for name, value in given.env.items())
+    container = replace(
+        own,
+        command=command,
+        args=args,
+        env=(*(each for each in own.env if each.name not in given.env), *variables),
+        working_dir=given.working_dir or own.working_dir,
+        ports=(),
+        health_check=None,
+        startup_probe=None,
+        liveness_probe=None,
+        readiness_probe=None,
+        post_start=(),
+        pre_stop=(),
+    )
+    context = service.security_context
+    if given.user:
+        context = replace(context or s.SecurityContext(), **user_fields(given.user))
+    return replace(
+        service,
+        security_context=context,
+        type=s.WorkloadType.JOB,
+        replicas=1,
+        containers=(container,),
+        ordinals=None,
+        rollout=s.Rollout(),
+        restart_policy=s.RestartPolicy(s.RestartPolicyKind.NEVER, max_retries=s.NO_RETRIES),
+        completion=s.Completion(ttl_after_finished_ms=_KEPT_MS if keep else _READ_MS),
+        volumes=tuple(map(_own_volume, service.volumes)),
+        host_aliases=_aliases(service),
+    )
+
+
+def _own_volume(volume: s.Volume) -> s.Volume:
+    """As in Docker, anonymous volumes are not shared with the service."""
+    if volume.persistent is None or volume.persistent.per_replica is None:
+        return volume
+    return s.Volume(volume.name, ephemeral=s.EphemeralVolume(from_image=not volume.persistent.start_empty))
+
+
+def _aliases(service: s.WorkloadSpec) -> tuple[s.HostAlias, ...]:
+    """The service's names must lead to the service, as for `compose run db psql -h db`."""
+    return tuple(each for each in service.host_aliases if each.ip != "self")
+
+
+def waiting(spec: s.WorkloadSpec) -> s.WorkloadSpec:
+    own = replace(spec.containers[0], command=_WAITING, args=(), stdin=True, tty=False, init=False)
+    return replace(spec, containers=(replace(own, stop_signal="SIGKILL"),))
+
+
+def with_lease(spec: s.WorkloadSpec, elapsed_ms: int) -> s.WorkloadSpec:
+    """`completion` is no part of the template, so a new deadline replaces no replica."""
+    completion = s.Completion(ttl_after_finished_ms=_READ_MS, active_deadline_ms=elapsed_ms + LEASE_MS)
+    return replace(spec, completion=completion)
+
+
+def create(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
+    _write(app, "CreateWorkload", metadata, spec)
+
+
+@contextmanager
+def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[None]:
+    """Creates the job, keeps it alive, and deletes it. Raises CloudlessError."""
+    done, began_ms = threading.Event(), app.clock.monotonic_ms()
+
+    def extended() -> s.WorkloadSpec:
+        return with_lease(spec, app.clock.monotonic_ms() - began_ms)
+
+    def renew() -> None:
+        while not done.wait(_RENEWAL_S):
+            with suppress(CloudlessError):  # the next attempts are in time too
+                _write(app, "UpdateWorkload", metadata, extended())
+
+    create(app, metadata, extended())
+    try:
+        threading.Thread(target=renew, daemon=True).start()
+        yield
+    finally:
+        done.set()
+        request = control_pb2.DeleteWorkloadRequest(namespace=metadata.namespace, name=metadata.name)
+        try:
+            with suppress(NotFound):
+                app.client.call("Workload", "DeleteWorkload", request, write=True)
+        except CloudlessError as error:  # the command's result matters more
+            app.note(f"warning: workload/{metadata.name} is deleted within 3 minutes, not now: {error.message}")
+
+
+def _write(app: App, method: str, metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
+    request = getattr(control_pb2, f"{method}Request")()
+    convert.fill(metadata, request.metadata)
+    convert.fill(spec, request.spec)
+    app.client.call("Workload", method, request, write=True)

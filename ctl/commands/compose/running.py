@@ -1,0 +1,187 @@
+"""`compose run`: runs one command in a copy of a service."""
+
+from __future__ import annotations
+
+import secrets
+import shlex
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from cloudless.api.v1 import session_pb2
+from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.translated.compose_names import label_value
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.compose import deploying, one_off, started, up
+from cloudless.ctl.commands.compose import executing as flags
+from cloudless.ctl.commands.compose.project import Project
+from cloudless.ctl.commands.exec import EXIT_CODES, User, execute
+from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.deployed import compose_apps
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Parsed
+
+_TIMEOUT_MS: Final = 30 * 60_000
+
+
+@command("run", cls=flags.ProgramCommand, may_be_empty=("program", "entrypoint"))
+def run(
+    app: App,
+    *,
+    name: flags.ServiceName,
+    program: Annotated[tuple[str, ...], typer.Argument(metavar="[COMMAND...]")] = (),
+    remove: Annotated[bool, typer.Option("--rm", help="With -d: delete it when it ends, not a day later.")] = False,
+    detach: flags.Detach = False,
+    entrypoint: Annotated[str | None, typer.Option(metavar="COMMAND", help="Replace the entrypoint.")] = None,
+    env: flags.Variables = (),
+    no_deps: Annotated[bool, typer.Option("--no-deps", help="Do not start the services that it depends on.")] = False,
+    no_tty: flags.NoTty = False,
+    user: User = "",
+    workdir: flags.Workdir = "",
+    build: Annotated[bool, typer.Option("--build/--no-build", help="Build the services with `build:`.")] = True,
+    quiet_pull: Annotated[bool, typer.Option("--quiet-pull", hidden=True)] = False,
+    interactive: flags.Interactive = True,
+    tty: flags.Tty = False,
+) -> int:
+    """Run one command in a new container of a service, and exit with its status.
+
+    The container has the service's image, volumes, variables and networks. It publishes no port, and the service's
+    name does not lead to it. The services that it depends on are started first. Without -d, it is deleted afterwards,
+    also if this command is killed.
+
+    \b
+    cloudlessctl compose run --rm web python manage.py migrate
+    cloudlessctl compose run --rm -T db psql -h db -U postgres < dump.sql
+    """
+    project = Project.of(app)
+    project.require([name])
+    program = tuple(flags.without_separator(program))
+    if entrypoint is None and program and project.model.services[name].get("entrypoint") in ("", []):
+        entrypoint = ""
+    given = one_off.Overrides(
+        entrypoint=_words(entrypoint, has_program=bool(program)),
+        program=program,
+        env=flags.variables(app, env),
+        user=user,
+        working_dir=workdir,
+    )
+    service = _deploy(app, project, name, with_dependencies=not no_deps, build=build)
+    spec = one_off.spec_of(service.spec, given, keep=not remove)
+
+    def named() -> Metadata:
+        return one_off.metadata_of(service.metadata, app=project.key[1], suffix=secrets.token_hex(3))
+
+    if detach:
+        one_off.create(app, metadata := named(), spec)
+        app.print(_started(app, project, metadata).id)
+        return 0
+    terminal = flags.has_terminal() and not no_tty
+    with one_off.leased(app, metadata := named(), one_off.waiting(spec)):
+        if (replica := _started(app, project, metadata, unless=EXIT_CODES.__contains__)) is not None:
+            own = spec.containers[0]
+            extras = session_pb2.ExecOptions(entrypoint=not own.command)
+            words = (*own.command, *own.args)
+            return execute(app, replica, own.name, words, extras, interactive=interactive, tty=terminal)
+    app.note("note: the image has no /bin/sh, so the command gets no stdin, and its stderr goes to stdout")
+    return _run_with_logs(app, project, named(), spec)
+
+
+def _words(entrypoint: str | None, *, has_program: bool) -> list[str] | None:
+    try:
+        words = None if entrypoint is None else shlex.split(entrypoint)
+    except ValueError as error:
+        raise usage(f"--entrypoint: {error}") from None
+    if words == [] and not has_program:
+        raise usage("an empty --entrypoint needs a command", "give it after the service's name")
+    return words
+
+
+def _deploy(app: App, project: Project, name: str, *, with_dependencies: bool, build: bool) -> Any:
+    """Applies and starts what the service needs, but not the service. Returns its manifest."""
+    read = project.render([name], consequence=deploying.NOTHING)
+    (own,) = up.chosen_workloads(read, [name], with_dependencies=False)
+    needed = up.chosen_workloads(read, [name], with_dependencies=with_dependencies)
+    deployed = {each.key[1] for each in project.deployed()}
+    options = deploying.Options(settings=project.settings, timeout_ms=_TIMEOUT_MS, cause="compose run", build=build)
+    read = deploying.prepare(app, up.restricted(read, needed, deployed=deployed), options)
+    service = next(each for each in read.manifests if each.metadata.name == own)
+    if (host := compose_apps.service_of(service)) != label_value(name):
+        what = f"the service {name!r} shares the network of {host}, so it cannot run alone"
+        raise usage(what, f"use `cloudlessctl compose exec {name}`")
+    applied = _without(read, host) if own in deployed else _with_placeholder(read, service)
+    deploying.AppApply(app, applied, read.projects[0], options).send(start=sorted(needed - {own}))
+    started.wait(app, project, needed - {own}, timeout_ms=_TIMEOUT_MS)
+    depends_on = tuple(each for each in service.spec.depends_on if each.workload in needed)
+    return replace(service, spec=replace(service.spec, depends_on=depends_on))
+
+
+def _without(read: Parsed, service: str) -> Parsed:
+    """Also without the services that share its replica."""
+    workloads = {each.metadata.name for each in read.manifests if compose_apps.service_of(each) == service}
+    names = {compose_apps.service_of(each) for each in read.services if each.spec.workload in workloads}
+    kept = [each for each in read.documents if each.metadata.labels.get(COMPOSE_SERVICE) not in names]
+    return deploying.only(read, kept)
+
+
+def _with_placeholder(read: Parsed, service: Any) -> Parsed:
+    """A service that is not deployed gets no replica and no port, but its Service, which defines its networks."""
+    idle = replace(service.spec, type=WorkloadType.SERVICE, replicas=0, completion=None, depends_on=())
+
+    def unpublished(spec: Any) -> Any:
+        ports = (replace(each, node_port=0, auto_node_port=False, node_address="") for each in spec.ports)
+        return replace(spec, ports=tuple(each for each in ports if not each.node_only))
+
+    return replace(
+        read,
+        manifests=tuple(replace(each, spec=idle) if each is service else each for each in read.manifests),
+        services=tuple(
+            replace(each, spec=unpublished(each.spec)) if each.spec.workload == service.metadata.name else each
+            for each in read.services
+        ),
+    )
+
+
+def _started(app: App, project: Project, job: Metadata, *, unless: Callable[[str], bool] = lambda reason: False) -> Any:
+    """The job's replica once it has started; None if its container cannot start, for a reason of `unless`."""
+    try:
+        started.wait(app, project, [job.name], timeout_ms=_TIMEOUT_MS, warn=False)
+    except CloudlessError as error:
+        containers = [each for replica in _replicas(app, job) for each in replica.status.containers]
+        if any(unless(each.reason) for each in containers):
+            return None
+        if not any(each.started_at_ms for each in containers):
+            why = next((each.message for each in containers if each.message), "")
+            error.message += f": {why}" if why and why not in error.message else ""
+            error.remedy = "the command has not run"
+            raise
+    for replica in _replicas(app, job):
+        return replica
+    raise FailedPrecondition(f"workload/{job.name} has lost its replica", reason="ReplicaNotFound")
+
+
+def _replicas(app: App, job: Metadata) -> list[Any]:
+    return [each for each in list_replicas(app, namespace=job.namespace, workload=job.name) if not each.stopping]
+
+
+def _run_with_logs(app: App, project: Project, job: Metadata, spec: WorkloadSpec) -> int:
+    from cloudless.ctl.commands.logs.command import LogReader, request_of
+
+    with one_off.leased(app, job, spec):
+        replica = _started(app, project, job)
+        reader = LogReader(app, replica, request_of(replica, container="", follow=True, tail=-1))
+        reader.run()
+        if reader.error is not None:
+            raise reader.error
+        while replica := next((each for each in _replicas(app, job) if each.id == replica.id), None):
+            if (container := replica.status.containers[0]).state == "exited":
+                return int(container.exit_code)
+            time.sleep(started.POLL_S)
+    raise FailedPrecondition("the command's container was lost before it had ended", reason="ExecInterrupted")
