@@ -76,6 +76,8 @@ ERASING = {
     "update to no replicas": c.PutWorkload(NATIVE, service(replicas=0, image="db:1")),
     "scale down": c.ScaleWorkload(NAMESPACE, "db", 0),
     "restart": c.RestartWorkload(NAMESPACE, "db"),
+    "stop": c.StopWorkloads(NAMESPACE, ("db",), "user"),
+    "stop and start": c.StartWorkloads(NAMESPACE, ("db",), "user", restart=True),
     "undo": c.ControlRollout(NAMESPACE, "db", RolloutAction.UNDO),
     "drain": c.UpdateNode("a", cordoned=True, draining=True),
     "taint": c.UpdateNode("a", set_taints=(Taint("gone", "", s.TaintEffect.NO_EXECUTE),)),
