@@ -19,14 +19,18 @@ Name = tuple[str, str]  # a kind, as in a manifest, and a name
 KINDS: Final = ("Ingress", "Workload", "Service", "NetworkPolicy", "Secret", "ConfigMap", "Volume")  # users come first
 
 
-def find_app(deployed: Deployed, namespace: str, project: str) -> Any | None:
-    """The app with the project's name, whatever its source."""
+def _listed(deployed: Deployed, kind: str, namespace: str, label: str = "") -> list[Any]:
     try:
-        apps = list(deployed.listed("App", [(namespace, "")], ""))
+        return list(deployed.listed(kind, [(namespace, "")], label))
     except FailedPrecondition as error:
         if error.reason != "UpgradeNotFinished":
             raise
-        return None  # an older coordinator does not know the method
+        return []  # an older coordinator does not know the kind
+
+
+def find_app(deployed: Deployed, namespace: str, project: str) -> Any | None:
+    """The app with the project's name, whatever its source."""
+    apps = _listed(deployed, "App", namespace)
     return next((each for each in apps if each.metadata.name == dns_label(project)), None)
 
 
@@ -35,7 +39,7 @@ def is_app_of(app: Any | None, project: str) -> bool:
 
 
 def of_project(deployed: Deployed, kind: str, namespace: str, project: str) -> list[Any]:
-    found = deployed.listed(kind, [(namespace, "")], f"{COMPOSE_PROJECT}={label_value(project)}")
+    found = _listed(deployed, kind, namespace, f"{COMPOSE_PROJECT}={label_value(project)}")
     return [each for each in found if not getattr(each, "deleting", False)]
 
 

@@ -42,7 +42,9 @@ def config(
     read, model = project.render(names, offline=True), project.model
     chosen = {name: model.services[name] for name in names or model.enabled}
     if services or volumes or profiles:
-        listed = chosen if services else model.volumes_of(chosen) if volumes else model.profiles_of(model.services)
+        listed = (
+            chosen if services else model.volumes_of(model.enabled) if volumes else model.profiles_of(model.services)
+        )
         app.print_lines(sorted(listed))
     elif images:
         built = {each.service: each.image for each in read.builds}

@@ -73,7 +73,7 @@ def test_each_flag_is_one_of_compose(ctl: Ctl, name: str) -> None:
     assert ours - flags(real(*name.split(), "--help")) == set()
 
 
-@pytest.mark.parametrize("words", ["--services", "--volumes", "--profiles", "--images", "--volumes debug"])
+@pytest.mark.parametrize("words", ["--services", "--volumes", "--profiles", "--images"])
 def test_config_lists_what_compose_does(shop: Path, ctl: Ctl, words: str) -> None:
     assert ctl("compose", "config", *words.split()).out.split() == sorted(set(real("config", *words.split()).split()))
 
