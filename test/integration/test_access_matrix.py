@@ -51,7 +51,7 @@ EXPECTED = {
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         GenerateAccessToken ListAccessTokens RevokeAccessToken
-        PutApp DeleteApp ApplyApp RollbackApp GetAppContent
+        PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey GetStepLogs
         Infer StopWorkloads StartWorkloads
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
