@@ -77,6 +77,8 @@ def _empty(hint):
         return hint(**{name: _empty(each) for name, each in _hints(hint).items()})
     if type(None) in typing.get_args(hint):
         return None
+    if origin is typing.Union:  # a oneof
+        return _empty(typing.get_args(hint)[0])
     if origin:
         return () if origin is tuple else {}
     return next(iter(hint)) if issubclass(hint, Enum) else hint()
