@@ -137,7 +137,7 @@ def fabric(registry: images.DebianRegistry) -> Iterator[LocalFabric]:
 
 
 @pytest.fixture
-def ours(fabric: LocalFabric, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Tool]:
+def ours(fabric: LocalFabric, tmp_path: Path) -> Iterator[Tool]:
     (home := tmp_path / "shop").mkdir()
     environment = {**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file)}
     tool = Tool([str(fabric.programs / "cloudlessctl"), "compose"], environment, home)

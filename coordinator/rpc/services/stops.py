@@ -7,7 +7,7 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.core.commands import RestartWorkload, StartWorkloads, StopWorkloads
+from cloudless.coordinator.core import commands
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.services.admission import Admissions
@@ -23,19 +23,19 @@ class Stops(BaseHandlers):
     _admissions: Admissions
 
     async def StopWorkloads(self, request: pb.StopWorkloadsRequest, context: Any) -> pb.StopWorkloadsResponse:
-        command = StopWorkloads(*_checked(request), grace_ms=request.grace_ms)
+        command = commands.StopWorkloads(*_checked(request), grace_ms=request.grace_ms)
         return pb.StopWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
 
     async def StartWorkloads(self, request: pb.StartWorkloadsRequest, context: Any) -> pb.StartWorkloadsResponse:
-        command = StartWorkloads(*_checked(request), request.rerun, request.restart, request.grace_ms)
+        command = commands.StartWorkloads(*_checked(request), request.rerun, request.restart, request.grace_ms)
         if command.restart and not self._backend.remembers():
             for name in command.names:  # policies that deny a workload would leave it without replicas
-                restart = RestartWorkload(command.namespace, name)
+                restart = commands.RestartWorkload(command.namespace, name)
                 await self._admissions.decided(self._backend.state, restart, command.namespace)
         return pb.StartWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
 
     async def _write_all(
-        self, command: StopWorkloads | StartWorkloads, *, erase_data: bool
+        self, command: commands.StopWorkloads | commands.StartWorkloads, *, erase_data: bool
     ) -> list[types_pb2.Workload]:
         result = await self._admissions.write(command, command.namespace, erase_data=erase_data)
         views = (changed(self._backend.state, (command.namespace, name), result).workload for name in command.names)

@@ -20,7 +20,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import deploying, one_off, started, up
 from cloudless.ctl.commands.compose import executing as flags
-from cloudless.ctl.commands.compose.project import Project
+from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.commands.exec import EXIT_CODES, User, execute
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.deployed import compose_apps
@@ -107,8 +107,8 @@ def _words(entrypoint: str | None, *, has_program: bool) -> list[str] | None:
 def _deploy(app: App, project: Project, name: str, *, with_dependencies: bool, build: bool) -> Any:
     """Applies and starts what the service needs, but not the service. Returns its manifest."""
     read = project.render([name], consequence=deploying.NOTHING)
-    (own,) = up.chosen_workloads(read, [name], with_dependencies=False)
-    needed = up.chosen_workloads(read, [name], with_dependencies=with_dependencies)
+    (own,) = chosen_workloads(read, [name], with_dependencies=False)
+    needed = chosen_workloads(read, [name], with_dependencies=with_dependencies)
     deployed = {each.key[1] for each in project.deployed()}
     options = deploying.Options(settings=project.settings, timeout_ms=_TIMEOUT_MS, cause="compose run", build=build)
     read = deploying.prepare(app, up.restricted(read, needed, deployed=deployed), options)

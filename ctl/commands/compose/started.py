@@ -72,7 +72,7 @@ def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
     if verdicts.is_available(workload) or verdicts.pending_command(workload):
         return True
     current = [each for each in replicas if each.generation == workload.generation and _has_run(each)]
-    return len(current) >= max(1, workload.status.desired)
+    return len(current) >= max(1, int(workload.status.desired))
 
 
 def _has_run(replica: Any) -> bool:

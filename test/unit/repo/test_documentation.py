@@ -11,6 +11,8 @@ import typer
 from cloudless import config
 from cloudless.core.spec import WorkloadSpec
 from cloudless.ctl.cli.tree import Group, root
+from cloudless.ctl.cli.words import with_separator
+from cloudless.ctl.commands.compose.executing import ProgramCommand
 from cloudless.manifest import schema
 from cloudless.resources.workflow.model import WorkflowSpec
 
@@ -65,11 +67,16 @@ def test_every_command_and_flag_exists(document, call):
     position = 0
     while True:
         flags |= {flag for p in command.get_params(context) for flag in (*p.opts, *p.secondary_opts)}
+        valued = {flag for p in command.params if not getattr(p, "is_flag", False) for flag in p.opts}
+        while command.name == "compose" and position < len(words) and words[position] in valued:
+            position += 2  # its flags go before its command
         if not isinstance(command, Group) or position >= len(words) or words[position].startswith("-"):
             break
         inner = command.get_command(context, words[position])
         assert inner is not None, f"{document}: {call!r}: there is no command {words[position]!r}"
         command, position = inner, position + 1
+    if isinstance(command, ProgramCommand):
+        words = words[:position] + with_separator(words[position:], valued=command.valued_flags)
     if "--" in words:
         words = words[: words.index("--")]
     for word in words[position:]:
