@@ -16,7 +16,7 @@ from typing import Final
 
 from cloudless.agent.volumes import copy_from, imports
 from cloudless.agent.volumes.copy_from import NEWEST, WITHHELD, Ledger, Verdict
-from cloudless.archive.digests import DELETED, DIRECTORY, TOP
+from cloudless.archive.digests import DELETED, DIRECTORY, FORGOTTEN, TOP
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import opened
 
@@ -43,7 +43,8 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
     """Moves the staged entries into place, and deletes those whose digest is DELETED. Returns the paths that changed,
     and those that stay as the application left them. Raises FailedPrecondition too."""
     staged = {name: str(index) for index, name in enumerate(sorted(digests))}
-    wanted = {name: digest for name, digest in sorted(digests.items()) if digest != DELETED and name != TOP}
+    gone = {name for name, digest in digests.items() if digest in (DELETED, FORGOTTEN)}
+    wanted = {name: digest for name, digest in sorted(digests.items()) if name not in gone and name != TOP}
     changed, kept = list[str](), list[str]()
     with (
         copy_from.locked(data),
@@ -57,8 +58,10 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             top = os.stat(staged[TOP], dir_fd=staging, follow_symlinks=False)
             os.chown(root, top.st_uid, top.st_gid)
             os.chmod(root, stat.S_IMODE(top.st_mode))
-        for name in sorted((name for name in newest if digests.get(name) == DELETED), reverse=True):
-            if copy_from.stored(root, name) is not None:
+        if TOP in digests:
+            newest[TOP] = digests[TOP]
+        for name in sorted(gone & newest.keys(), reverse=True):
+            if digests[name] == DELETED and copy_from.stored(root, name) is not None:
                 (changed if _delete(root, name, ledger) else kept).append(name)
             del newest[name]
             withheld.pop(name, None)

@@ -7,8 +7,10 @@ import os
 from typing import Final
 
 HASHED_BYTES_MAX: Final = 2 * 2**20  # more than any source of a file volume holds
-DIRECTORY, DELETED = "directory", ""  # digests
+# In the place of digests. FORGOTTEN: it has left the source, and stays in the volume.
+DIRECTORY, DELETED, FORGOTTEN = "directory", "", "forgotten"
 TOP: Final = "."  # the path of the mirrored directory itself
+MIRRORED: Final = "mirrored"  # its digest, from the moment that deletions are followed
 
 
 def link_digest(target: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from pathlib import Path
 
 
@@ -23,12 +24,29 @@ class ImageBuild:
     may_pull: bool = False  # the service also names an image, which nodes can pull if there is no builder
 
 
+class Holds(StrEnum):
+    """What the Volume of a local path holds. The values are those of its annotation COMPOSE_CONTENT."""
+
+    DATA = "data"  # imported once
+    SETTINGS = "settings"  # mirrored at each apply
+    NOTHING = "undecided"  # the path had no files
+    UNRECORDED = ""  # small, and only `copyFrom` follows it, which deletes nothing
+
+
 @dataclass(frozen=True, slots=True)
 class VolumeUpload:
-    """A local directory that is too large for config maps. It is copied into its Volume once, when that is created."""
+    """A local path, or else a Docker volume, that the CLI copies into a Volume."""
 
     at: str
     namespace: str
     volume: str
     directory: Path
-    size_bytes: int
+    holds: Holds = Holds.DATA
+    is_small: bool = False  # the manifests have its files too
+    owner: tuple[int, int] | None = None  # of settings: the `user:` that must be able to write them
+    docker_volume: str = ""
+
+    @property
+    def source(self) -> str:
+        """As `volume import` takes it."""
+        return f"docker:{self.docker_volume}" if self.docker_volume else str(self.directory)

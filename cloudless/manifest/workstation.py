@@ -10,11 +10,15 @@ import os
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
+from typing import Final
 
 from cloudless.compose_settings import ComposeSettings
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.yamlfile.loader import BYTES_MAX
+
+_SORTED_MAX: Final = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +30,9 @@ class Workstation:
     settings: ComposeSettings = ComposeSettings()
     # Decides for each project whether it is an app: returns its `ComposeSettings.adopted`, or else None.
     app_names: Callable[[ComposeModel], Mapping[str, str] | None] | None = field(default=None, kw_only=True)
+    # What a deployed Volume is recorded to hold (`Holds`), by its name; None if it does not exist. Only a client that
+    # can copy into volumes has this. Without it, the manifests carry every directory that is small enough.
+    volume_content: Callable[[str], str | None] | None = field(default=None, kw_only=True)
 
     def resolve(self, name: str, base: Path | None = None) -> Path:
         """An absolute path without `..`, with `~` expanded. As in Compose, symbolic links are not resolved."""
@@ -59,11 +66,11 @@ class Workstation:
         return data
 
     def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
-        """All entries except directories, in a stable order. The status is None for anything but a regular file or a
-        link to one within `directory`. Raises OSError."""
+        """All entries except directories, in a stable order unless there are very many. The status is None for anything
+        but a regular file or a link to one within `directory`. Raises OSError."""
         root, waiting = Path(os.path.realpath(directory)), [directory]
         while waiting:
-            for path in sorted(waiting.pop().iterdir()):
+            for path in _entries(waiting.pop()):
                 status = path.lstat()
                 if stat.S_ISDIR(status.st_mode):
                     waiting.append(path)
@@ -72,3 +79,11 @@ class Workstation:
                     yield path, path.stat() if is_within else None
                 else:
                     yield path, status if stat.S_ISREG(status.st_mode) else None
+
+
+def _entries(directory: Path) -> Iterator[Path]:
+    """Reads a large directory only as far as the caller does."""
+    with os.scandir(directory) as found:
+        paths = (directory / each.name for each in found)
+        yield from sorted(islice(paths, _SORTED_MAX))
+        yield from paths

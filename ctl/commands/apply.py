@@ -75,6 +75,8 @@ def apply(
         ),
     ] = False,
     erase_data: options.EraseData = False,
+    import_data: options.ImportData = None,
+    read_with: options.ReadWith = None,
     format: Annotated[str, options.output("table", "name", "json", "yaml")] = "table",
 ) -> int:
     """Create or update resources from manifests.
@@ -112,6 +114,8 @@ def apply(
         build=not no_build,
         take_over=take_over,
         erase_data=erase_data,
+        import_data=import_data,
+        read_with=read_with or "",
     )
     deployed = DeployedResources(app)
     whole = deploying.prepare(app, read, wanted)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.compose_settings import ComposeSettings
-from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
+from cloudless.core.syntax.labels import APP, COMPOSE_CONTENT, COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import dns_label, label_value
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -49,7 +50,7 @@ def read_all(
     if compose is not None and not offline:
         from cloudless.ctl.resources.workload.deployed import DeployedResources
 
-        local = replace(local, app_names=DeployedResources(app).app_names)
+        local = replace(local, app_names=DeployedResources(app).app_names, volume_content=volume_content(app))
     return read_sources(app, sources, local, consequence=consequence)
 
 
@@ -57,6 +58,19 @@ def workstation(app: App, compose: ComposeSettings) -> Workstation:
     from cloudless.manifest.workstation import Workstation
 
     return Workstation(working_directory(), app.environment, compose)
+
+
+def volume_content(app: App) -> Callable[[str], str | None]:
+    """`Workstation.volume_content`. Lists the volumes on first use."""
+
+    @cache
+    def recorded() -> dict[str, str]:
+        from cloudless.ctl.resources.workload.deployed import DeployedResources
+
+        volumes = DeployedResources(app).listed("Volume", [(app.namespace, "")], "")
+        return {each.metadata.name: each.metadata.annotations.get(COMPOSE_CONTENT, "") for each in volumes}
+
+    return lambda name: recorded().get(name)
 
 
 def read_sources(app: App, sources: Sequence[Source], workstation: Workstation, *, consequence: str = "") -> Parsed:

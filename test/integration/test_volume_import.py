@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
+import stat
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,13 +22,18 @@ from cloudless.ctl.commands.volume.target import Target
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.images.postgres_image import build_postgres_image
+from cloudless.testing.fixtures.containerd import enterable_directory
+from cloudless.testing.fixtures.docker import Docker, program, running_docker
+from cloudless.testing.images.postgres_image import DATA, build_postgres_image
 from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("volume-import"), pytest.mark.timeout(600)]
 
 IMAGE = "test.local/postgres:import"
 MIB = 2**20
+# Where only root can enter the checkout, root without any capability stands in. It cannot read others' files either.
+_NEEDED = (Path(__file__).resolve(), Path(sys.executable), Path(sys.executable).resolve())
+USER = 4321 if all(each.stat().st_mode & stat.S_IXOTH for path in _NEEDED for each in path.parents) else 0
 
 
 def node(root: Path) -> AgentPlan:
@@ -136,9 +144,122 @@ def test_archives_and_paths_of_a_node_replace_a_volume_only_when_whole(fabric: L
     for path in (tmp_path, source.parent / "way-out"):
         said = fabric.ctl("volume", "import", "files", f"node/n1:{path}", "--replace", check=False).stderr
         assert "owner set --host-paths" in said
-    assert facts(data) == before
+    token = fabric.directory / "token"
+    token.write_text(fabric.ctl("auth", "token", "create", "--role", "operator@default").stdout)
+    denied = fabric.ctl(f"--token-file={token}", "volume", "import", "new", f"node/n1:{source}", check=False)
+    assert "needs the role admin" in denied.stderr
+    assert (facts(data), len(fabric.get("volumes"))) == (before, 1)
 
     (source / "again").unlink()
     fabric.ctl("volume", "import", "files", f"node/n1:{source}", "--replace")
     assert facts(data) == facts(source)
     assert sorted(each.name for each in data.parent.iterdir()) == ["data", "import.json", "lost+found"]
+
+
+@pytest.fixture
+def home() -> Iterator[Path]:
+    """A directory of an ordinary user."""
+    with tempfile.TemporaryDirectory(prefix="cloudless-home-") as made:
+        os.chown(made, USER, USER)
+        yield Path(made)
+
+
+def as_user(fabric: LocalFabric, home: Path, docker: Docker, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Runs the CLI in `home` without privileges. The user may use the test's Docker engine."""
+    shutil.copyfile(fabric.context_file, home / "config")
+    os.chown(home / "config", USER, USER)
+    (home / "config").chmod(0o600)
+    path = f"{Path(program('docker')).parent}:{os.environ['PATH']}"
+    environment = docker.environment | {"HOME": str(home), "PATH": path, "CLOUDLESS_CONFIG": str(home / "config")}
+    drop = (
+        "setpriv",
+        f"--reuid={USER}",
+        f"--regid={USER}",
+        "--clear-groups",
+        "--securebits=+noroot",
+        "--inh-caps=-all",
+    )
+    command = [*drop, str(fabric.programs / "cloudlessctl"), *arguments]
+    return subprocess.run(command, cwd=home, env=environment, input="", capture_output=True, text=True)
+
+
+def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(fabric: LocalFabric, home: Path) -> None:
+    with enterable_directory() as engine, running_docker(engine) as docker:
+        os.chown(engine / "docker.sock", USER, USER)
+        docker("load", "--input", str(fabric.directory / "postgres.tar"))
+        mounts = (f"--volume={home}/postgres:{DATA}", "--volume=shop_files:/files")
+        docker("run", "--detach", "--name=db", "--network=none", "--env=POSTGRES_PASSWORD=x", *mounts, IMAGE)
+        insert = "create table orders as select generate_series(1, 1000) as id"
+        script = f"until pg_isready; do sleep 0.1; done; psql -U postgres -c '{insert}'; echo photo >/files/a"
+        docker("exec", "db", "sh", "-ec", script)
+        volumes = [f"./postgres:{DATA}", "files:/files"]
+        project(home, {"user": "999:999", "command": "postgres", "volumes": volumes}, volumes={"files": {}})
+        assert ((home / "postgres").stat().st_uid, (home / "postgres").stat().st_mode) == (999, 0o40700)
+
+        def said(*arguments: str) -> str:
+            done = as_user(fabric, home, docker, *arguments)
+            return f"{'failed' if done.returncode else 'passed'}: {done.stderr}"
+
+        up = ("compose", "up", "--wait")
+        assert said(*up, "--dry-run").startswith("passed")
+        assert re.search(r"(?s)^failed.*postgres.*docker:shop_files.*--no-import-data", said(*up))
+        assert re.search(r"(?s)^failed.*docker stop db", said(*up, "--import-data"))
+        docker("stop", "db")
+        assert re.search(r"(?s)^failed.*--read-with docker, or --read-with sudo", said(*up, "--import-data"))
+        assert fabric.get("volumes") == []
+        outcome = said(*up, "--import-data", "--read-with", "docker")
+        assert outcome.startswith("passed"), outcome
+        assert (docker("ps", "-aq").count("\n"), docker("images", "-q").count("\n")) == (1, 1)
+
+        query = "psql -U postgres -Atc 'select count(*) from orders'; cat /files/a; test -s /files/a"
+        rows = until(fabric, "rows", lambda: shell(fabric, f"set -e; {query}", "shop-db"))
+        assert rows.split() == ["1000", "photo"]
+        replicas = [each["id"] for each in fabric.get("replicas")]
+        assert said(*up).startswith("passed")
+        shutil.rmtree(home / "postgres")
+        assert said(*up).startswith("passed")
+        assert [each["id"] for each in fabric.get("replicas")] == replicas
+    fabric.ctl("delete", "app", "shop")
+
+
+def shell(fabric: LocalFabric, script: str, workload: str = "db") -> str:
+    return fabric.ctl("exec", f"workload/{workload}", "--", "sh", "-c", script).stdout
+
+
+def test_a_new_volume_suits_the_user_of_its_service(fabric: LocalFabric, tmp_path: Path) -> None:
+    service = {"user": "999:999", "command": "postgres", "environment": ["POSTGRES_PASSWORD=x"]}
+    fabric.ctl("apply", "-f", project(tmp_path, service | {"volumes": [f"./data:{DATA}"]}))
+    assert until(fabric, "initdb", lambda: shell(fabric, "psql -U postgres -Atc 'select 1'")) == "1\n"
+
+
+def test_settings_follow_their_source_at_any_size_and_keep_their_owners(fabric: LocalFabric, tmp_path: Path) -> None:
+    for name in ("small/gone", "small/edited", "site/gone", "site/deep/gone", "site/edited", "rows/app.db"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("1")
+    (tmp_path / "site/large").write_bytes(bytes(3 * MIB))
+    (tmp_path / "empty").mkdir()
+    for name in ("rows", "rows/app.db", "empty"):
+        os.chown(tmp_path / name, 1234, 1234)
+        (tmp_path / name).chmod(0o700)
+    file = project(tmp_path, {"volumes": ["./small:/small", "./site:/site:ro", "./rows:/rows", "./empty:/empty"]})
+
+    def applied() -> list[str]:
+        fabric.ctl("apply", "-f", file, "--wait")
+        return [each["id"] for each in fabric.get("replicas") if not each.get("stopping")]
+
+    first = applied()
+    assert shell(fabric, "stat -c %u:%a /rows /rows/app.db /empty").split() == ["1234:700"] * 3
+    assert applied() == first
+    shutil.rmtree(tmp_path / "site/deep")
+    (tmp_path / "site/gone").unlink()
+    (tmp_path / "site/edited").write_text("2")
+    (tmp_path / "site/large").write_bytes(bytes(4 * MIB))
+    assert applied() != first
+    assert shell(fabric, "cd /site; ls; cat edited; wc -c <large").split() == ["edited", "large", f"2{4 * MIB}"]
+
+    shell(fabric, "echo own >/small/edited; touch /small/own")
+    for name in ("small/gone", "small/edited", "site/large"):
+        (tmp_path / name).unlink()
+    (tmp_path / "small/large").write_bytes(bytes(MIB))
+    applied()
+    assert shell(fabric, "ls /site; ls /small").split() == ["edited", "edited", "large", "own"]

@@ -41,6 +41,13 @@ class Options:
     erase_data: bool = False
     remove_orphans: bool = False
     pull: str = ""
+    import_data: bool | None = None
+    read_with: str = ""
+
+    @property
+    def offers_import(self) -> bool:
+        """`apply` imports directories without asking, and looks for Docker volumes only when it is told to."""
+        return self.cause != "apply"
 
 
 def prepare(app: App, read: Parsed, options: Options) -> Parsed:
@@ -61,10 +68,11 @@ def prepare(app: App, read: Parsed, options: Options) -> Parsed:
 
 
 def upload(app: App, read: Parsed, options: Options) -> None:
-    if read.uploads and not options.dry_run:
+    if (read.uploads or options.offers_import or options.import_data) and not options.dry_run:
         from cloudless.ctl.commands.cp import volume_uploads
 
-        volume_uploads.upload_all(app, read, timeout_ms=options.timeout_ms)
+        choice = volume_uploads.Choice(options.offers_import, options.import_data, options.read_with)
+        volume_uploads.upload_all(app, read, timeout_ms=options.timeout_ms, choice=choice)
 
 
 def only(read: Parsed, documents: Collection[Document]) -> Parsed:
@@ -138,7 +146,7 @@ class AppApply:
         leaving = self.orphans if options.remove_orphans else []
         # A renamed database must have stopped before its successor opens the same files.
         first = self._joined + [each for each in leaving if not mounted.isdisjoint(_volumes(each.spec))]
-        if not options.dry_run and (first or self._large or self._read.uploads):
+        if not options.dry_run and (first or self._large or mounted):
             self._call(dry_run=True)
             upload(app, self._read, options)
             for request in self._large:

@@ -92,6 +92,7 @@ class Project:
         local = manifests.workstation(self._app, replace(self.settings, profiles=profiles, app=True))
         if not offline:
             local = replace(local, app_names=partial(DeployedResources(self._app).app_names, adopting=True))
+            local = replace(local, volume_content=manifests.volume_content(self._app))
         read = manifests.read_sources(self._app, [*self.sources, *more], local, consequence=consequence)
         if read.projects[1:]:
             raise usage("these files are separate projects, with different names", "give the files of one project")

@@ -64,12 +64,16 @@ def up(
         bool, _flag("--take-over", help="Replace resources of the same name that belong to another project or none.")
     ] = False,
     erase_data: options.EraseData = False,
+    import_data: options.ImportData = None,
+    read_with: options.ReadWith = None,
     dry_run: DryRun = False,
 ) -> int:
     """Create or update the project's app, and start its services.
 
     All resources change together, or none does. Stopped and exited services start again. Services that are not named,
     or whose profile is not enabled, stay as they are. A project that `apply` deployed becomes an app without a restart.
+
+    If the project has data on this machine, in a directory or a Docker volume, it offers to import that once.
 
     Without -d or --wait, it prints the logs until all services have exited, and Ctrl-C stops the services.
 
@@ -99,6 +103,8 @@ def up(
         build=build,
         take_over=take_over,
         erase_data=erase_data,
+        import_data=import_data,
+        read_with=read_with or "",
         remove_orphans=remove_orphans or _is_set(app, "COMPOSE_REMOVE_ORPHANS"),
         pull="always" if pull == "always" else "",
     )

@@ -1,92 +1,257 @@
-"""Copies the large bind mounts of a Compose file into their new volumes, before any replica uses them."""
+"""Fills the volumes of a Compose project from this machine before its workloads are applied: imports data once, and
+mirrors settings each time. `apply` and `compose up` both call `upload_all`."""
 
 from __future__ import annotations
 
 import shlex
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.api.v1 import control_pb2, convert
+from cloudless.api.v1 import control_pb2, session_pb2, volume_pb2
+from cloudless.core.syntax.labels import COMPOSE_CONTENT, COMPOSE_SERVICE
+from cloudless.core.translated.compose_names import dns_label
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.cp.transfer import is_empty, upload
-from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.commands.cp import changed_files, transfer
+from cloudless.ctl.commands.volume import importer, mirror, sources
+from cloudless.ctl.commands.volume.sources import Source
+from cloudless.ctl.commands.volume.target import Target, planned_node, room_for
+from cloudless.ctl.output import table
+from cloudless.ctl.resources.replica.calls import list_workloads
 from cloudless.ctl.resources.stub import fill_spec
-from cloudless.ctl.resources.volume import wait
-from cloudless.ctl.resources.volume.resource import STUB, VOLUME, phase
-from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.ctl.resources.volume.resource import phase, uses
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.manifest.local_work import Holds, VolumeUpload
 from cloudless.resources.volume.manifest import VolumeManifest
-from cloudless.resources.volume.model import INITIAL_BYTES
+from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
-    from cloudless.manifest.local_work import VolumeUpload
 
-_AGAIN: Final = "apply again; no workload was applied"
-_UPLOADING: Final = "compose.cloudless.dev/uploading"  # annotation, until `apply` writes the volume's own manifest
-
-
-def upload_all(app: App, parsed: Parsed, *, timeout_ms: int) -> None:
-    """Fills empty volumes, and completes an upload that was interrupted. Any other volume holds the data of an
-    application, a restore or `cp`, and is left alone. Raises CloudlessError."""
-    volumes = {each.key: each for each in parsed.of(VolumeManifest)}
-    due = {(each.namespace, each.volume): each for each in parsed.uploads if _is_due(app, each, timeout_ms)}
-    for key, each in due.items():
-        room_bytes = volumes[key].spec.size_bytes or INITIAL_BYTES * (1 + 2 * each.size_bytes // INITIAL_BYTES)
-        volumes[key] = replace(volumes[key], spec=replace(volumes[key].spec, size_bytes=room_bytes))
-    for key, each in due.items():
-        node = _node_for(app, parsed, list(volumes.values()), each)
-        assert VOLUME.put is not None
-        metadata = replace(volumes[key].metadata, annotations={**volumes[key].metadata.annotations, _UPLOADING: "true"})
-        VOLUME.put(
-            app, [replace(volumes[key], metadata=metadata, spec=replace(volumes[key].spec, node=node))], dry_run=False
-        )
-        wait.created(app, *key, timeout_ms=timeout_ms, bound=True)
-        app.note(f"copying {each.directory} ({rough_bytes(each.size_bytes)}) to volume/{each.volume} on node/{node}")
-        source = f"{each.directory}/." if each.directory.is_dir() else str(each.directory)
-        if upload(app, source, (f"volume/{each.volume}", "/"), keep_owners=True, namespace=each.namespace):
-            what = f"{each.at}: some files of {each.directory} were not copied"
-            raise FailedPrecondition(what, reason="UploadIncomplete", remedy=f"correct or remove them, and {_AGAIN}")
+# Annotation, until `apply` writes the volume's own manifest: a copy to a node of an earlier release is under way.
+_UPLOADING: Final = "compose.cloudless.dev/uploading"
 
 
-def _is_due(app: App, wanted: VolumeUpload, timeout_ms: int) -> bool:
-    try:
-        volume = STUB.get(app, wanted.namespace, wanted.volume)
-    except NotFound:
-        return True
-    if volume.status.epoch or volume.spec.HasField("source"):
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """`imports` is the user's flag. Without it, `asks` (`compose up`) asks on a terminal and else refuses; `apply`
+    imports directories, and does not look for Docker volumes."""
+
+    asks: bool = False
+    imports: bool | None = None
+    read_with: str = ""
+
+
+def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Choice()) -> None:
+    """Every question is asked before the first write. Raises CloudlessError."""
+    work = _Uploads(app, parsed, timeout_ms, choice)
+    data = [each for each in parsed.uploads if each.holds is Holds.DATA and work.lacks_data(each)]
+    decided = work.decide(data + work.docker_volumes())
+    for each, source in decided:
+        if source is not None:
+            work.import_(each, source)
+    for each in parsed.uploads:
+        if each.holds is not Holds.DATA:
+            work.mirror(each)
+
+
+class _Uploads:
+    def __init__(self, app: App, parsed: Parsed, timeout_ms: int, choice: Choice) -> None:
+        self._app, self._parsed, self._timeout_ms, self._choice = app, parsed, timeout_ms, choice
+        self._volumes = {each.key: volume_pb2.PersistentVolume() for each in parsed.of(VolumeManifest)}
+        for manifest in parsed.of(VolumeManifest):
+            fill_spec(manifest, self._volumes[manifest.key])
+        self._unfinished: set[str] = set()  # volumes with an import that was begun
+
+    def _target(self, each: VolumeUpload) -> Target:
+        return Target(self._app, each.namespace, each.volume, self._timeout_ms)
+
+    def docker_volumes(self) -> list[VolumeUpload]:
+        """The named volumes that have nothing yet, and a namesake in the user's Docker."""
+        if not (self._choice.asks if self._choice.imports is None else self._choice.imports):
+            return []
+        keys = {
+            (manifest.metadata.namespace, each.persistent.name)
+            for manifest in self._parsed.manifests
+            for each in manifest.spec.volumes
+            if COMPOSE_SERVICE in manifest.metadata.labels and each.persistent and each.persistent.name == each.name
+        }
+        found = [VolumeUpload("", *key, Path()) for key in sorted(keys)]
+        found = [each for each in found if not _was_used(self._target(each).get())]
+        names = sources.ask_docker(self._app, "volume", "ls", "--quiet") if found else []
+        named = [
+            replace(each, docker_volume=name) for each in found for name in names if dns_label(name) == each.volume
+        ]
+        return [each for each in named if self.lacks_data(each)]
+
+    def lacks_data(self, each: VolumeUpload) -> bool:
+        """Any other volume holds the data of an application, an import, a restore or `cp`, and is left alone."""
+        target = self._target(each)
+        if (volume := target.get()) is None or not (volume.status.node_id or volume.spec.HasField("source")):
+            return True
+        recorded = volume.metadata.annotations.get(COMPOSE_CONTENT, "")
+        if _was_used(volume):
+            try:
+                state = target.state()
+            except CloudlessError:  # its node is away, and no import could go on
+                state = None
+        else:
+            target.ready()
+            if (state := target.state()) is not None:
+                is_empty = not state.has_files
+            else:
+                is_empty = transfer.is_empty(self._app, each.namespace, each.volume)
+            if (is_empty or _UPLOADING in volume.metadata.annotations) and not (state and state.importing):
+                return True
+        if state is not None and state.importing and not state.has_files:
+            self._unfinished.add(each.volume)
+            return True
+        if recorded == Holds.NOTHING or (recorded != Holds.DATA and not volume.status.epoch):
+            self._app.note(f"warning: volume/{each.volume} already has files or users, so {each.source} is not copied")
+            self._app.note(f"hint: to replace its files: {_command(each)} --replace")
         return False
-    if _UPLOADING in volume.metadata.annotations or not volume.status.node_id:
-        return True
-    wait.created(app, wanted.namespace, wanted.volume, timeout_ms=timeout_ms)
-    if phase(volume) != "Unclaimed" and is_empty(app, wanted.namespace, wanted.volume):
-        return True
-    source = f"{wanted.directory}/." if wanted.directory.is_dir() else str(wanted.directory)
-    app.note(f"warning: volume/{wanted.volume} already has files, so {wanted.directory} is not copied")
-    command = f"cloudlessctl -n {wanted.namespace} cp -a {shlex.quote(source)} volume/{wanted.volume}:/"
-    app.note(f"hint: to overwrite them: {command}")
-    return False
+
+    def decide(self, due: list[VolumeUpload]) -> list[tuple[VolumeUpload, Source | None]]:
+        """Also lets volumes start empty, or wait for data that cannot be read."""
+        choice, wanted = self._choice, []
+        for each in due:
+            answer = "no" if choice.imports is False else "yes"
+            if choice.asks and choice.imports is None:
+                question = f"{each.source} has data. Import it into volume/{each.volume}? With no, that starts empty."
+                answer = sources.ask(table.safe(question), ("yes", "no"))
+            if not answer:
+                names = listed([one.source for one in due])
+                raise FailedPrecondition(
+                    f"this project has data on this machine: {names}; nothing was applied",
+                    reason="DataNotImported",
+                    remedy="take it along with `compose up --import-data` (add --read-with docker or "
+                    "--read-with sudo if you cannot read it), or start empty with `compose up --no-import-data`",
+                )
+            wanted += [each] * (answer == "yes")
+        found = [(each, self._source(each)) for each in wanted]
+        for each in due:
+            if each not in wanted:
+                self._app.note(f"note: volume/{each.volume} starts empty, and {each.source} is not imported")
+                if each.volume in self._unfinished:
+                    importer.step(self._target(each), session_pb2.IMPORT_ACTION_CANCEL)
+        for each, source in found:
+            if source is None:
+                self._hold(each)
+        return found
+
+    def _source(self, each: VolumeUpload) -> Source | None:
+        """None: `apply` goes on without what it cannot read."""
+        choice = self._choice
+        if choice.asks or choice.imports:
+            sources.refuse_if_in_use(self._app, each.source)
+        if each.docker_volume:
+            return sources.docker_volume(self._app, each.docker_volume)
+        try:
+            return sources.local(self._app, each.directory, read_with=choice.read_with)
+        except FailedPrecondition as error:
+            if error.reason != sources.UNREADABLE or choice.asks or choice.imports:
+                raise
+            self._app.note(f"warning: {error.message}, so the services of volume/{each.volume} wait for its data")
+            self._app.note("hint: apply again with --read-with docker or --read-with sudo, or with --no-import-data")
+            return None
+
+    def _hold(self, each: VolumeUpload) -> None:
+        self._place(each, holds=True)
+        if not importer.state_of(self._target(each)).importing:
+            importer.step(self._target(each), session_pb2.IMPORT_ACTION_BEGIN)
+
+    def import_(self, each: VolumeUpload, source: Source) -> None:
+        target = self._target(each)
+        volume = self._place(each, holds=True, size_bytes=source.size_bytes)
+        self._app.note(f"importing {source.name} into volume/{each.volume} on node/{volume.status.node_id}")
+        if source.size_bytes and target.repeated(target.state) is None:
+            self._copy_to_earlier_release(each, volume)
+            return
+        work = importer.Import(target, source, may_replace=_UPLOADING in volume.metadata.annotations)
+        self._app.note(work.summary(work.run()))
+
+    def _copy_to_earlier_release(self, each: VolumeUpload, volume: Any) -> None:
+        volume.metadata.annotations[_UPLOADING] = "true"
+        self._target(each).put(volume, size_bytes=volume.spec.size_bytes)
+        source = f"{each.directory}/." if each.directory.is_dir() else str(each.directory)
+        place = (f"volume/{each.volume}", "/")
+        if transfer.upload(self._app, source, place, keep_owners=True, namespace=each.namespace):
+            what = f"{each.at}: some files of {each.directory} were not copied"
+            remedy = "correct or remove them, and apply again; no workload was applied"
+            raise FailedPrecondition(what, reason="UploadIncomplete", remedy=remedy)
+
+    def mirror(self, each: VolumeUpload) -> None:
+        """The manifests carry a small directory too (`copyFrom`), though without owners and deletions."""
+        target, is_settings = self._target(each), each.holds is Holds.SETTINGS
+        is_new = (before := target.get()) is None or not before.status.node_id
+        if not (is_new or is_settings):
+            return
+        listing = mirror.listing_of(each.directory, each.owner)
+        size_bytes = sum(item.entry.size for item in listing.items.values() if item.entry)
+        try:
+            volume = self._place(each, holds=False, size_bytes=size_bytes)
+            state = target.state()
+        except CloudlessError as error:
+            if not each.is_small:
+                raise
+            missed = "their owners" if is_new else "their deletions until the next apply"
+            self._app.note(f"warning: {error.message}; the files of {each.directory} arrive without {missed}")
+            return
+        if state is None:
+            if not each.is_small and (is_new or _UPLOADING in volume.metadata.annotations):
+                self._copy_to_earlier_release(each, volume)
+            elif not each.is_small:
+                what = f"node/{volume.status.node_id} or the coordinator runs an earlier release"
+                self._app.note(f"warning: {what}, so changes of {each.directory} are not copied; upgrade it")
+            return
+        changed, kept = mirror.mirror(target, listing, deletes=is_settings)
+        if gone := [name for name, has_left in kept.items() if has_left]:
+            names = table.safe(listed(gone))
+            self._app.note(f"warning: volume/{each.volume} keeps {names}, which the application may have changed")
+        if not each.is_small:  # else the translator and `changed_files` have warned, and the workloads change
+            transfer.note_left_out(self._app, listing.report)
+            for line in changed_files.kept_lines(each.namespace, each.volume, [n for n in kept if n not in gone]):
+                self._app.note(line)
+            if changed and volume.status.epoch:
+                self._app.note(f"note: volume/{each.volume} follows your change of {table.safe(listed(changed))}")
+                self._restart_users(each)
+
+    def _restart_users(self, each: VolumeUpload) -> None:
+        """Unlike a new rollout, this keeps their images."""
+        applied = {manifest.key for manifest in self._parsed.manifests}
+        for workload in list_workloads(self._app, each.namespace):
+            name = workload.metadata.name
+            if (each.namespace, name) not in applied or workload.stopped_by or not uses(workload, each.volume):
+                continue
+            request = control_pb2.StartWorkloadsRequest(namespace=each.namespace, names=[name], restart=True)
+            try:
+                self._app.client.call("Workload", "StartWorkloads", request, write=True)
+                self._app.note(f"workload/{name} restarted")
+            except FailedPrecondition as error:
+                self._app.note(f"warning: workload/{name} has the new files, but was not restarted: {error.message}")
+
+    def _place(self, each: VolumeUpload, *, holds: bool, size_bytes: int = 0) -> Any:
+        """Returns the volume once it is on a node."""
+        target, key = self._target(each), (each.namespace, each.volume)
+        if (stored := target.get()) is None or not stored.status.node_id:
+            external = stored or volume_pb2.PersistentVolume(metadata={"namespace": key[0], "name": key[1]})
+            wanted, room_bytes = self._volumes.setdefault(key, external), room_for(size_bytes)
+            planned = volume_pb2.PersistentVolume(metadata=wanted.metadata, spec=wanted.spec)
+            planned.spec.size_bytes = wanted.spec.size_bytes or room_bytes
+            request = control_pb2.PlanWorkloadsRequest()
+            for manifest in self._parsed.manifests:
+                fill_spec(manifest, request.workloads.add())
+            volumes = list((self._volumes | {key: planned}).values())
+            node = wanted.spec.node or planned_node(self._app, request.workloads, volumes, key)
+            target.create(wanted, node=node, room_bytes=room_bytes, holds=holds)
+        return target.ready()
 
 
-def _node_for(app: App, parsed: Parsed, volumes: list[VolumeManifest], wanted: VolumeUpload) -> str:
-    """The volume's node, or the one on which the scheduler would create it."""
-    try:
-        if node := STUB.get(app, wanted.namespace, wanted.volume).status.node_id:
-            return str(node)
-    except NotFound:
-        pass
-    request = control_pb2.PlanWorkloadsRequest()
-    for manifest in parsed.manifests:
-        fill_spec(manifest, request.workloads.add())
-    for volume in volumes:
-        planned = request.volumes.add(size_bytes=volume.spec.size_bytes, node=volume.spec.node)
-        convert.fill(volume.metadata, planned.metadata)
-    answer = app.client.call("Planning", "PlanWorkloads", request)
-    for data in answer.data:
-        if (data.namespace, data.name) == (wanted.namespace, wanted.volume) and data.node_id:
-            return str(data.node_id)
-    causes = [f"{each.name}: {each.message}" for each in answer.workloads if each.message] or ["no replica uses it"]
-    raise FailedPrecondition(
-        f"{wanted.at}: no node can take volume/{wanted.volume} for {wanted.directory} ({'; '.join(causes)})",
-        reason="NoNode",
-        remedy=f"free capacity on a node, and {_AGAIN}",
-    )
+def _was_used(volume: Any | None) -> bool:
+    if volume is None:
+        return False
+    return bool(volume.status.epoch or volume.spec.HasField("source") or phase(volume) in ("Unclaimed", "Lost"))
+
+
+def _command(each: VolumeUpload) -> str:
+    return f"cloudlessctl -n {each.namespace} volume import {each.volume} {shlex.quote(each.source)}"

@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
 from cloudless.manifest.foreign.compose import app_names, fields, sharing
-from cloudless.manifest.foreign.compose.binds import local_path
+from cloudless.manifest.foreign.compose.binds import note_local_paths
 from cloudless.manifest.foreign.compose.build import built
 from cloudless.manifest.foreign.compose.configs import granted
 from cloudless.manifest.foreign.compose.container import from_files, init_containers, program
@@ -145,10 +145,7 @@ def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
     is_empty = bool(defined.names())
     for name in defined.names():
         source = defined.inner(name, fields.SERVICE)
-        for mount in mounts_of(Reader(Translation(""), source.node, "")).values():
-            if mount.kind == "bind" and (path := local_path(mount, project)) is not None:
-                project.written |= set() if mount.read_only else {path}
-                project.from_home |= {path} if mount.source.startswith("~") else set()
+        note_local_paths(source, project)
         own = set(strings(source, "profiles"))
         profiles |= own
         if not _SERVICE_NAME.fullmatch(name):

@@ -1,7 +1,7 @@
 """Converts bind mounts. An absolute source is a path on the node; a local one is uploaded or becomes a Volume.
 
-Whether a local directory is a Volume depends on the project alone, never on what the directory holds, so that applying
-from another checkout finds the same data.
+Whether a writable directory is a Volume, and which, depends on the project alone, never on what the directory holds, so
+that applying from another checkout finds the same data. `contents` decides how its files get there.
 """
 
 from __future__ import annotations
@@ -9,20 +9,20 @@ from __future__ import annotations
 import os
 import re
 import stat
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
-from cloudless.manifest.foreign.compose import uploads
-from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT
+from cloudless.manifest.foreign.compose import contents, uploads
+from cloudless.manifest.foreign.compose.contents import Content
+from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean, mounts_of
 from cloudless.manifest.foreign.compose.origins import scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
 from cloudless.manifest.foreign.compose.security import HOST_ACCESS, add_device
-from cloudless.manifest.foreign.compose.values import put
-from cloudless.manifest.local_work import VolumeUpload
-
-ENTRIES_MAX: Final = 200_000  # of one directory
+from cloudless.manifest.foreign.compose.values import put, set_entry, strings
+from cloudless.manifest.foreign.reading import Reader, Translation
+from cloudless.manifest.local_work import Holds, VolumeUpload
 
 _ENGINE_SOCKET: Final = re.compile(r"/(docker|podman|containerd)\.sock(\.raw)?$")
 _TIME_ZONE: Final = ("/etc/localtime", "/etc/timezone")
@@ -41,6 +41,25 @@ def local_path(mount: Mount, project: Project) -> Path | None:
     path = project.workstation.resolve(mount.source, scope_of(mount.at).directory)
     is_within = path.is_relative_to(project.directory) and len(project.directory.parts) > 2
     return path if is_within or not mount.source.startswith("/") else None
+
+
+def note_local_paths(source: Reader, project: Project) -> None:
+    """Call for every service, enabled or not, before any is converted."""
+    paths = {}
+    for mount in mounts_of(Reader(Translation(""), source.node, "")).values():
+        if mount.kind == "bind" and (path := local_path(mount, project)) is not None:
+            paths[mount.target] = path
+            project.written |= set() if mount.read_only else {path}
+            project.from_home |= {path} if mount.source.startswith("~") else set()
+    own = source.inner("x-cloudless")
+    for holds in (Holds.DATA, Holds.SETTINGS):
+        for target, at in strings(own, holds.value).items():
+            if (path := paths.get(clean(target))) is None:
+                what, remedy = f"no local path is mounted at {target[:80]!r}", "name a path in the container"
+                source.translation.report(at, own.below(holds.value), what, remedy)
+            elif project.stated.setdefault(path, holds) != holds:
+                what = f"{project.shown(path)} is named both as data and as settings"
+                source.translation.report(at, own.below(holds.value), what, "remove one of the two")
 
 
 def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
@@ -88,74 +107,66 @@ def _time_zone(mounter: Mounter, mount: Mount, project: Project) -> None:
     mounter.warn(mount.at, f"the container gets a copy of this machine's {path}, not the node's")
 
 
-@dataclass(slots=True)
-class Content:
-    """The contents of a local path. `files` is None if they are too large for config maps and secrets."""
-
-    files: list[uploads.File] | None = field(default_factory=list)
-    size_bytes: int = 0
-    skipped: list[Path] = field(default_factory=list)
-
-
-def content_of(project: Project, path: Path, status: os.stat_result | None) -> Content:
-    """Raises OSError."""
-    assert project.workstation is not None
-    content, entries = Content(), []
-    is_directory = status is not None and stat.S_ISDIR(status.st_mode)
-    below = project.workstation.files_below(path) if is_directory else [(path, status)] if status else []
-    for count, (each, own) in enumerate(below):
-        if count >= ENTRIES_MAX:
-            raise OSError(0, f"it has more than {ENTRIES_MAX} files")
-        if own is None or not each.name.isprintable() or each.name.startswith(".."):
-            content.skipped.append(each)
-            continue
-        content.size_bytes += own.st_size
-        entries.append((each, own.st_mode))
-    if len(entries) > uploads.FILES_MAX or content.size_bytes > uploads.BYTES_MAX:
-        return replace(content, files=None)
-    base = path if is_directory else path.parent
-    files = [
-        uploads.local_file(str(each.relative_to(base)), project.workstation.read(each), mode) for each, mode in entries
-    ]
-    return replace(content, files=files if uploads.fits(files) else None)
-
-
 def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None:
-    assert project.workstation is not None
-    status = project.workstation.status(path)
+    status, is_hidden = _status(project, path)
     is_file = status is not None and not stat.S_ISDIR(status.st_mode)
     if status is not None and is_file and not stat.S_ISREG(status.st_mode):
         mounter.refuse(mount.at, f"{project.shown(path)} is a socket or device of this machine", "remove the mount")
         return
-    if status is None and not mount.may_create:
+    if status is None and not is_hidden and not mount.may_create:
         project.unreadable(path, FileNotFoundError(), mount.at)
         return
     if status is not None and is_file:
-        root, is_data = path, path in project.written and bool(not status.st_size or _DATA_FILE.search(path.name))
+        root, is_written = path, path in project.written and bool(not status.st_size or _DATA_FILE.search(path.name))
         mount = replace(mount, sub_path=path.name)
     else:
         # A directory inside a writable one is the same data. The project's own directory is only source code.
         above = [
             each for each in path.parents if each in project.written and not project.directory.is_relative_to(each)
         ]
-        root, is_data = above[-1] if above else path, bool(above) or path in project.written
+        root, is_written = above[-1] if above else path, bool(above) or path in project.written
         mount = replace(mount, sub_path=str(path.relative_to(root)) if above else "")
-        status = project.workstation.status(root)
-    content = content_of(project, root, status)
-    if content.skipped and content.files is not None:
+        status, is_hidden = _status(project, root)
+    if root != path and path in project.stated:
+        what = f"x-cloudless names {project.shown(path)}, which is part of the mounted {project.shown(root)}"
+        mounter.refuse(mount.at, what, "name the mount of that directory instead")
+    try:
+        content = contents.UNREADABLE if is_hidden else contents.content_of(project, root, status)
+    except OSError as error:
+        if not contents.is_denied(error):
+            raise
+        content = contents.UNREADABLE
+    if content.files and uploads.runs_as_other_user(mounter):  # uploaded files belong to root
+        content = replace(content, files=[replace(each, mode=each.mode | 0o044) for each in content.files])
+    place = _Place(root, _identity(project, root), is_file, status)
+    name = _name(project, place)
+    is_kept = project.stated.get(root) == Holds.DATA or contents.recorded(project, name) in (Holds.DATA, Holds.SETTINGS)
+    holds = None
+    if is_written or is_kept or content.files is None:
+        is_written = is_written or root in project.written
+        holds = contents.decide(project, root, content, volume=name, is_file=is_file, is_written=is_written)
+    if content.skipped and content.files is not None and holds in (None, Holds.UNRECORDED):
         what = f"{project.shown(content.skipped[0])} is left out: it is not a file, or links to none in the directory"
         mounter.warn(mount.at, what + (f" ({len(content.skipped)} such entries)" if content.skipped[1:] else ""))
-    if content.files and uploads.runs_as_other_user(mounter):  # uploaded files belong to root
-        content.files = [replace(each, mode=each.mode | 0o044) for each in content.files]
-    place = _Place(root, _identity(project, root), is_file, exists=status is not None)
-    if is_data or content.files is None:
-        _in_volume(mounter, mount, project, place, content)
+    if holds is not None:
+        _in_volume(mounter, mount, project, place, content, holds)
     elif content.files:
         _in_files(mounter, mount, project, place, content.files)
     else:
         mounter.mount(mounter.volume(f"directory-{digest(place.identity)}", {"ephemeral": {}}, mount.at), mount)
-        state = "is empty" if place.exists else "does not exist"
+        state = "is empty" if status else "does not exist"
         mounter.warn(mount.at, f"{project.shown(root)} {state}, so an empty directory is mounted", "check the path")
+
+
+def _status(project: Project, path: Path) -> tuple[os.stat_result | None, bool]:
+    """Also whether a directory that the user cannot enter hides the path. Raises OSError."""
+    assert project.workstation is not None
+    try:
+        return project.workstation.status(path), False
+    except OSError as error:
+        if not contents.is_denied(error):
+            raise
+        return None, True
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +174,7 @@ class _Place:
     path: Path
     identity: str  # the same in every checkout
     is_file: bool
-    exists: bool
+    status: os.stat_result | None
 
 
 def _identity(project: Project, path: Path) -> str:
@@ -188,24 +199,50 @@ def _in_files(mounter: Mounter, mount: Mount, project: Project, place: _Place, f
         mounter.warn(mount.at, what, "add :ro, or mount its directory if the container must write")
 
 
-def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content) -> None:
-    name, shown, source = _name(project, place), project.shown(place.path), None
+def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds) -> None:
+    name, source = _name(project, place), None
     is_new = ("Volume", name) not in project.documents
-    put(project.declare("Volume", name, mount.at), "spec", {}, mount.at)
-    what, remedy = f"{shown} becomes volume/{name} on a node", "`cloudlessctl cp` reads and writes it"
-    if content.files is None:
-        what += "; its files are copied once, when that is created, and later changes are not"
-        if is_new:
-            at = f"{scope_of(mount.at).file}:{mount.at[0]}"
-            project.uploads.append(VolumeUpload(at, "", name, place.path, content.size_bytes))
-    elif content.files:
-        what += "; a file is copied there when it changes only here, and nothing is copied back"
+    document = project.declare("Volume", name, mount.at)
+    put(document, "spec", {}, mount.at)
+    if content.files and holds is not Holds.DATA:
         kind, _ = uploads.packed(mounter, project, name, content.files, mount.at)
         source = mounter.volume(f"seed-{digest(place.identity)}", kind, mount.at)
-    elif not place.exists and _HAS_SUFFIX.search(place.path.name):
-        what, remedy = f"{shown} does not exist, so it becomes a directory, volume/{name}", "create it if it is a file"
     if is_new:
-        mounter.warn(mount.at, what, remedy)
+        if holds:
+            set_entry(document, "metadata.annotations", COMPOSE_CONTENT, holds.value, mount.at)
+        _upload(mounter, mount, project, place, content, holds)
+        mounter.warn(mount.at, *_outcome(project, mount, place, content, holds))
     volume = (BIND_FILE if place.is_file else BIND_DIRECTORY) + digest(place.identity)
     mounter.volume(volume, {"persistent": {"name": name, "startEmpty": True, "copyFrom": source}}, mount.at)
     mounter.mount(volume, mount)
+
+
+def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds) -> None:
+    assert project.workstation is not None
+    if content.files == [] and not content.skipped:
+        # Root's is left out, because Docker creates a missing directory for root, whichever user needs it.
+        if not (place.status and place.status.st_uid and contents.is_foreign(project, place.status)):
+            return
+        holds = Holds.NOTHING
+    is_small = content.files is not None and holds is not Holds.DATA
+    if not is_small or project.workstation.volume_content is not None:
+        at, owner = f"{scope_of(mount.at).file}:{mount.at[0]}", None if mount.read_only else uploads.user_ids(mounter)
+        project.uploads.append(VolumeUpload(at, "", _name(project, place), place.path, holds, is_small, owner))
+
+
+def _outcome(project: Project, mount: Mount, place: _Place, content: Content, holds: Holds) -> tuple[str, str]:
+    """A message and a remedy."""
+    name, shown = _name(project, place), project.shown(place.path)
+    what, otherwise = f"{shown} becomes volume/{name} on a node", "add x-cloudless: {%s: [%s]} to the service"
+    if holds is Holds.DATA:
+        why = f" because {content.sign}" if content.sign and place.path not in project.stated else ""
+        what += f"; it is data{why}, so it is imported once, and the local copy is ignored afterwards"
+        return what, "to mirror it instead, " + otherwise % ("settings", mount.target)
+    if holds is Holds.SETTINGS:
+        what += "; it is settings, so each apply copies changes and deletions, and nothing is copied back"
+        return what, "to import it only once, " + otherwise % ("data", mount.target)
+    if content.files:
+        what += "; a file is copied there when it changes only here, and nothing is copied back"
+    elif not place.status and _HAS_SUFFIX.search(place.path.name):
+        return f"{shown} does not exist, so it becomes a directory, volume/{name}", "create it if it is a file"
+    return what, "`cloudlessctl cp` reads and writes it"

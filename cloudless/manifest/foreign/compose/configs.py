@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from cloudless.manifest.foreign.compose import fields, uploads
-from cloudless.manifest.foreign.compose.binds import content_of
+from cloudless.manifest.foreign.compose.contents import content_of
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean
 from cloudless.manifest.foreign.compose.origins import scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label

@@ -26,6 +26,13 @@ EXTENDS: Final = _table("extends", {"file": honoured("local files only")}, "serv
 ENV_FILE: Final = _table("env_file", {}, "path", "format", "required")
 ULIMIT: Final = _table("ulimits", {}, "soft", "hard")
 EXTERNAL: Final = _table("external", {}, "name")
+OWN_SERVICE: Final = Table(
+    "service x-cloudless",
+    {
+        "data": honoured("mount paths whose local directory is imported once"),
+        "settings": honoured("mount paths whose local directory is mirrored at each apply"),
+    },
+)
 OWN_VOLUME: Final = Table("volume x-cloudless", {"size": honoured("a fixed size, such as 10Gi"), "node": honoured()})
 OWN_NETWORK: Final = Table(
     "network x-cloudless", {"namespaces": honoured("other namespaces whose apps may join, if they list this one")}
@@ -186,6 +193,7 @@ MOUNT: Final = _table(
 SERVICE: Final = _table(
     "service",
     {
+        "x-cloudless": honoured(of=OWN_SERVICE),
         "annotations": honoured("as annotations of the workload"),
         "attach": satisfied("apply never follows logs"),
         "blkio_config": ignored("disk bandwidth is not limited"),

@@ -38,6 +38,7 @@ class Project:
     documents: dict[tuple[str, str], Writer] = field(default_factory=dict)  # other than workloads and services
     volumes: dict[str, str] = field(default_factory=dict)  # Compose's name of each named Volume
     written: set[Path] = field(default_factory=set)  # local paths that some service mounts writable
+    stated: dict[Path, str] = field(default_factory=dict)  # local paths that x-cloudless calls data or settings
     from_home: set[Path] = field(default_factory=set)  # local paths that are written with ~
     builds: list[ImageBuild] = field(default_factory=list)
     uploads: list[VolumeUpload] = field(default_factory=list)  # without their namespace

@@ -52,6 +52,13 @@ def runs_as_other_user(mounter: Mounter) -> bool:
     return context is not None and (word(context, "runAsUser") or word(context, "user")) not in ("", "0", "root")
 
 
+def user_ids(mounter: Mounter) -> tuple[int, int] | None:
+    """Of `user:`, if that is a number other than root's."""
+    context = written(mounter.target, "spec.securityContext")
+    uid, gid = (word(context, key) if context is not None else "" for key in ("runAsUser", "runAsGroup"))
+    return (int(uid), int(gid) if gid.isdecimal() else 0) if uid.isdecimal() and int(uid) else None
+
+
 def packed(
     mounter: Mounter, project: Project, name: str, files: list[File], at: At, *, versioned: bool = False
 ) -> tuple[dict[str, Any], str]:

@@ -127,3 +127,22 @@ async def test_only_a_tombstone_deletes_and_only_after_the_last_writer(node: Nod
         assert (node.runs(), node.presence()) == (["a"], [VolumePresence.PRESENT])
         await asyncio.sleep(30)
         assert (node.presence(), node.device.volume_disk.volumes) == ([VolumePresence.DELETED], {})
+
+
+@story
+async def test_no_replica_starts_from_the_beginning_of_an_import_to_its_end(node: Node) -> None:
+    disk = node.device.volume_disk.volumes
+    async with node.agent():
+        await node.give(VOLUME)
+        async with node.supervisor.volumes.exclusively("v1", holds=True) as in_use:
+            await node.give(VOLUME, writer("a", 1))
+            disk["v1"] = replace(disk["v1"], importing=True)
+        node.supervisor.volumes.replicas_changed()  # before the next scan
+        await asyncio.sleep(3600)
+        assert (in_use, node.runs(), node.why("a")) == (False, [], "VolumeImporting")
+    async with node.agent():
+        await node.give(VOLUME, writer("a", 1))
+        assert node.runs() == []
+        disk["v1"] = replace(disk["v1"], importing=False)
+        await asyncio.sleep(30)
+        assert node.runs() == ["a"]

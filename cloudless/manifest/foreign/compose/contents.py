@@ -1,0 +1,108 @@
+"""Decides whether a mounted local path holds data, which is imported once, or settings, which follow their source.
+
+Only the first entries of a directory are looked at. The answer is recorded on the Volume, and stays.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from dataclasses import dataclass, field, replace
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from cloudless.manifest.foreign.compose import uploads
+from cloudless.manifest.foreign.compose.project import Project
+from cloudless.manifest.local_work import Holds
+
+SETTINGS_FILES_MAX: Final = 2_000  # of a writable directory, when it is first applied
+SETTINGS_BYTES_MAX: Final = 100 * 2**20
+
+_DATA_DIRECTORY: Final = re.compile(r"(data|db|database)$", re.IGNORECASE)
+_DATABASE: Final = re.compile(r"\.(db|sqlite3?|duckdb|rdb|aof|wt)$|^(PG_VERSION|ibdata1)$")
+
+
+@dataclass(frozen=True, slots=True)
+class Content:
+    """The contents of a local path. `files` is None if config maps and secrets cannot hold them."""
+
+    files: list[uploads.File] | None = field(default_factory=list)
+    skipped: list[Path] = field(default_factory=list)
+    sign: str = ""  # why it looks like data; empty: it does not
+    is_unreadable: bool = False
+
+
+UNREADABLE: Final = Content(None, sign="you cannot read it", is_unreadable=True)
+
+
+def is_denied(error: OSError) -> bool:
+    """By the file system. A workstation that has no such files raises errors without a file name."""
+    return isinstance(error, PermissionError) and error.filename is not None
+
+
+def content_of(project: Project, path: Path, status: os.stat_result | None) -> Content:
+    """Raises OSError."""
+    assert project.workstation is not None
+    is_directory = status is not None and stat.S_ISDIR(status.st_mode)
+    below = project.workstation.files_below(path) if is_directory else [(path, status)] if status else []
+    entries, skipped = list[tuple[Path, os.stat_result]](), []
+    for each, own in islice(below, SETTINGS_FILES_MAX + 1):
+        if own is None or not each.name.isprintable() or each.name.startswith(".."):
+            skipped.append(each)
+        else:
+            entries.append((each, own))
+    size_bytes = sum(own.st_size for _, own in entries)
+    if len(entries) + len(skipped) > SETTINGS_FILES_MAX or size_bytes > SETTINGS_BYTES_MAX:
+        return Content(None, sign=f"it has more than {SETTINGS_FILES_MAX:,} files or {SETTINGS_BYTES_MAX >> 20} MiB")
+    content = Content(None, skipped, _sign(project, [(path, status), *entries]) if status else "")
+    if len(entries) > uploads.FILES_MAX or size_bytes > uploads.BYTES_MAX:
+        return content
+    base, read = path if is_directory else path.parent, project.workstation.read
+    files = [uploads.local_file(str(each.relative_to(base)), read(each), own.st_mode) for each, own in entries]
+    return replace(content, files=files if uploads.fits(files) else None)
+
+
+def _sign(project: Project, entries: list[tuple[Path, os.stat_result]]) -> str:
+    if database := next((path.name for path, _ in entries if _DATABASE.search(path.name)), ""):
+        return f"it has {database[:60]}"
+    if other := [status.st_uid for _, status in entries if is_foreign(project, status)]:
+        return f"user {other[0]} owns files in it"
+    return "of its name" if _DATA_DIRECTORY.search(entries[0][0].name) else ""
+
+
+def is_foreign(project: Project, status: os.stat_result) -> bool:
+    """Whether it belongs to another user than the project's directory does."""
+    try:
+        home = project.workstation and project.workstation.status(project.directory)
+    except OSError:
+        return False
+    return home is not None and status.st_uid != home.st_uid
+
+
+def decide(project: Project, path: Path, content: Content, *, volume: str, is_file: bool, is_written: bool) -> Holds:
+    """For a path that is in the Volume `volume`."""
+    if (known := project.stated.get(path) or recorded(project, volume)) in (Holds.DATA, Holds.SETTINGS):
+        return Holds(known)
+    if content.is_unreadable:
+        return Holds.DATA
+    if not is_written:
+        return Holds.SETTINGS
+    is_older = known == Holds.UNRECORDED  # its workloads keep what earlier applies gave them, and so do not restart
+    if content.files is None:
+        return Holds.DATA if content.sign or is_file or is_older else Holds.SETTINGS
+    assert project.workstation is not None
+    if project.workstation.volume_content is None or is_file:
+        return Holds.UNRECORDED
+    if not content.files:
+        return Holds.NOTHING
+    if not content.sign:
+        return Holds.SETTINGS
+    return Holds.DATA if project.workstation.settings.app and not is_older else Holds.UNRECORDED
+
+
+def recorded(project: Project, volume: str) -> str | None:
+    """None if the Volume does not exist, or the fabric cannot be asked."""
+    ask = project.workstation and project.workstation.volume_content
+    return ask(volume) if ask else None

@@ -1,0 +1,146 @@
+"""Sends what has changed in a local directory of settings to its volume. The node decides what it may replace."""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from cloudless.archive import digests
+from cloudless.archive.report import Report
+from cloudless.archive.tarstream import END, Entry, Kind, header, padding
+from cloudless.ctl.commands.cp import transfer
+from cloudless.ctl.commands.volume.target import Target
+from cloudless.ctl.output.progress import Progress
+
+_BATCH_ENTRIES: Final = 2_000
+_BATCH_BYTES: Final = 256 * 2**20
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    digest: str
+    entry: Entry | None = None  # None: it is deleted
+
+
+@dataclass(slots=True)
+class Listing:
+    """The entries of a source by path. `unknown` are the paths that could not be read."""
+
+    items: dict[str, Item] = field(default_factory=dict)
+    unknown: set[str] = field(default_factory=set)
+    report: Report = field(default_factory=Report)
+
+    def changes(self, copied: Mapping[str, str], *, deletes: bool) -> list[tuple[str, Item]]:
+        """In the order in which they can be made. `copied` is the node's listing.
+
+        A source without files deletes nothing: it is more likely a disk that is not mounted, or an incomplete checkout.
+        What left the source while only `copyFrom` followed it stays too, because the user was promised that."""
+        items, is_mirrored = dict(self.items), copied.get(digests.TOP) == digests.MIRRORED
+        has_files = any(each.digest != digests.DIRECTORY for each in items.values())
+        top = items.pop(digests.TOP, None)
+        gone = {name for name in copied if name != digests.TOP and self._has_left(name, copied[name])}
+        gone = gone if deletes and (has_files or not is_mirrored) else set()
+        leaving = Item(digests.DELETED if is_mirrored else digests.FORGOTTEN)
+        changes = [(name, leaving) for name in sorted(gone, reverse=True)]
+        if top is not None and not is_mirrored:
+            changes.append((digests.TOP, replace(top, digest=digests.MIRRORED) if deletes else top))
+        return changes + [(name, each) for name, each in sorted(items.items()) if copied.get(name) != each.digest]
+
+    def _has_left(self, name: str, digest: str) -> bool:
+        if (item := self.items.get(name)) is not None:  # a directory cannot replace a file in one step
+            return (item.digest == digests.DIRECTORY) != (digest == digests.DIRECTORY)
+        return not self.unknown or self.unknown.isdisjoint([name, *map(str, Path(name).parents)])
+
+
+def listing_of(path: Path, owner: tuple[int, int] | None = None) -> Listing:
+    """`owner` gets the entries that belong to this user or to root."""
+    listing, root = Listing(), Path(os.path.realpath(path))
+    waiting = [(digests.TOP if os.path.isdir(path) else path.name, root)]
+    while waiting:
+        name, at = waiting.pop()
+        try:
+            item = _item(at, root, name)
+            below = os.listdir(at) if item.digest == digests.DIRECTORY else []
+        except OSError as error:
+            listing.unknown.add(name)
+            listing.report.leave_out(str(at), error.strerror or str(error))
+            continue
+        if owner is not None and item.entry is not None and item.entry.uid in (0, os.getuid()):
+            item = replace(item, entry=replace(item.entry, uid=owner[0], gid=owner[1]))
+        listing.items[name] = item
+        waiting += [(each if name == digests.TOP else f"{name}/{each}", at / each) for each in below]
+    return listing
+
+
+def _item(at: Path, root: Path, name: str) -> Item:
+    """As in an upload to a config map, a link to a file of the directory counts as that file."""
+    if not name.isprintable():
+        raise OSError(0, "its name is not printable")
+    status = at.lstat()
+    if stat.S_ISLNK(status.st_mode) and Path(os.path.realpath(at)).is_relative_to(root) and at.is_file():
+        status = at.stat()
+    entry = Entry(str(at), Kind.FILE, stat.S_IMODE(status.st_mode), uid=status.st_uid, gid=status.st_gid)
+    entry = replace(entry, mtime_ns=status.st_mtime_ns, atime_ns=status.st_mtime_ns)
+    if stat.S_ISDIR(status.st_mode):
+        return Item(digests.DIRECTORY, replace(entry, kind=Kind.DIRECTORY))
+    if stat.S_ISLNK(status.st_mode):
+        return Item(digests.link_digest(to := os.readlink(at)), replace(entry, kind=Kind.SYMLINK, target=to))
+    if not stat.S_ISREG(status.st_mode):
+        raise OSError(0, "not a file, directory or link")
+    with at.open("rb") as file:
+        is_large = status.st_size > digests.HASHED_BYTES_MAX
+        digest = digests.large_digest(status) if is_large else digests.upload_digest(file.read(), status.st_mode)
+    return Item(digest, replace(entry, size=status.st_size))
+
+
+def mirror(target: Target, listing: Listing, *, deletes: bool) -> tuple[list[str], dict[str, bool]]:
+    """Returns the paths that changed in the volume, and for each that stays as the application left it, whether it has
+    left the source. Raises CloudlessError."""
+    call = transfer.CopyCall(target.app, target.start(mirror={}))
+    copied = json.loads(target.repeated(lambda: b"".join(call.received())))
+    changes = listing.changes(copied, deletes=deletes)
+    changed, kept, done = [], {}, 0
+    with Progress(target.app) as line:
+        for batch in batches(changes):
+            line.show(f"volume/{target.name}: {done:,} of {len(changes):,} changes sent")
+            step = {"digests": {name: each.digest for name, each in batch.items()}}
+            report = target.send(partial(archive, batch), lambda _: None, mirror=step).compared
+            changed += report.replaced
+            kept |= {name: batch[name].entry is None for name in report.kept}
+            done += len(batch)
+    return changed, kept
+
+
+def batches(changes: list[tuple[str, Item]]) -> Iterator[dict[str, Item]]:
+    batch, size_bytes = dict[str, Item](), 0
+    for name, item in changes:
+        if name in batch or len(batch) >= _BATCH_ENTRIES or size_bytes >= _BATCH_BYTES:
+            yield batch
+            batch, size_bytes = {}, 0
+        batch[name] = item
+        size_bytes += item.entry.size if item.entry else 0
+    if batch:
+        yield batch
+
+
+def archive(batch: Mapping[str, Item]) -> Iterator[bytes]:
+    """Raises OSError."""
+    for index, name in enumerate(sorted(batch)):
+        if (entry := batch[name].entry) is None:
+            continue
+        yield header(replace(entry, path=str(index)))
+        if left := entry.size:
+            with open(entry.path, "rb") as file:
+                while left and (data := file.read(min(left, transfer.FRAME_BYTES))):
+                    left -= len(data)
+                    yield data
+                if left or os.fstat(file.fileno()).st_mtime_ns != entry.mtime_ns:
+                    raise OSError(0, f"{entry.path} changed while it was read")
+            yield padding(entry.size)
+    yield END
