@@ -68,6 +68,8 @@ def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int,
         ledger, kept = read_ledger(data), []
         before = json.dumps(ledger)
         own, newest, withheld = (ledger.setdefault(key, {}) for key in (workload, NEWEST, WITHHELD))
+        for name in own.keys() - digests.keys() - newest.keys():  # a mirror deleted it, and a rollback brings it back
+            del own[name]
         decided = verdicts(root, ledger, digests, workload=workload)
         for name, digest in digests.items():
             verdict = Verdict.CREATE if is_new else decided.get(name)

@@ -187,7 +187,8 @@ def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(f
     with enterable_directory() as engine, running_docker(engine) as docker:
         os.chown(engine / "docker.sock", USER, USER)
         docker("load", "--input", str(fabric.directory / "postgres.tar"))
-        mounts = (f"--volume={home}/postgres:{DATA}", "--volume=shop_files:/files")
+        mounts: tuple[str, ...] = (f"--volume={home}/postgres:{DATA}", "--volume=shop_files:/files", "--volume=/cache")
+        mounts += ("--label=com.docker.compose.project=shop",)
         docker("run", "--detach", "--name=db", "--network=none", "--env=POSTGRES_PASSWORD=x", *mounts, IMAGE)
         insert = "create table orders as select generate_series(1, 1000) as id"
         script = f"until pg_isready; do sleep 0.1; done; psql -U postgres -c '{insert}'; echo photo >/files/a"
@@ -202,7 +203,9 @@ def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(f
 
         up = ("compose", "up", "--wait")
         assert said(*up, "--dry-run").startswith("passed")
-        assert re.search(r"(?s)^failed.*postgres.*docker:shop_files.*--no-import-data", said(*up))
+        assert re.search(
+            r"(?s)^failed.*/cache in an anonymous.*postgres, docker:shop_files.*--no-import-data", said(*up)
+        )
         assert re.search(r"(?s)^failed.*docker stop db", said(*up, "--import-data"))
         docker("stop", "db")
         assert re.search(r"(?s)^failed.*--read-with docker, or --read-with sudo", said(*up, "--import-data"))

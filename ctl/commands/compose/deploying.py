@@ -108,6 +108,7 @@ class AppApply:
         deployed, namespace = DeployedResources(app), app.namespace
         stored = compose_apps.stored_resources(deployed, namespace, model.name)
         workloads = {name: each for (kind, name), each in stored.items() if kind == "Workload"}
+        self._is_new = not workloads
         self.orphans = compose_apps.orphans(workloads.values(), model)
         applied = {(each.kind.name, each.metadata.name) for each in read.documents}
         services = {each.metadata.labels.get(COMPOSE_SERVICE) for each in read.documents}
@@ -146,7 +147,7 @@ class AppApply:
         leaving = self.orphans if options.remove_orphans else []
         # A renamed database must have stopped before its successor opens the same files.
         first = self._joined + [each for each in leaving if not mounted.isdisjoint(_volumes(each.spec))]
-        if not options.dry_run and (first or self._large or mounted):
+        if not options.dry_run and (first or self._large or mounted or self._is_new):
             self._call(dry_run=True)
             upload(app, self._read, options)
             for request in self._large:

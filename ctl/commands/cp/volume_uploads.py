@@ -70,6 +70,7 @@ class _Uploads:
         """The named volumes that have nothing yet, and a namesake in the user's Docker."""
         if not (self._choice.asks if self._choice.imports is None else self._choice.imports):
             return []
+        self._warn_of_anonymous_volumes()
         keys = {
             (manifest.metadata.namespace, each.persistent.name)
             for manifest in self._parsed.manifests
@@ -83,6 +84,17 @@ class _Uploads:
             replace(each, docker_volume=name) for each in found for name in names if dns_label(name) == each.volume
         ]
         return [each for each in named if self.lacks_data(each)]
+
+    def _warn_of_anonymous_volumes(self) -> None:
+        """Their counterparts are created with the replicas, so nothing can be imported before."""
+        deployed = {each.metadata.name for each in list_workloads(self._app, self._app.namespace)}
+        if deployed.isdisjoint(each.metadata.name for each in self._parsed.manifests):
+            for project in self._parsed.projects:
+                for path, name in sources.anonymous_volumes(self._app, project.name):
+                    self._app.note(f"warning: Docker keeps {path} in an anonymous volume, which is not imported")
+                    self._app.note(
+                        f"hint: stop its service, and run: cloudlessctl volume import VOLUME {name} --replace"
+                    )
 
     def lacks_data(self, each: VolumeUpload) -> bool:
         """Any other volume holds the data of an application, an import, a restore or `cp`, and is left alone."""

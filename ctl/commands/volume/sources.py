@@ -6,6 +6,7 @@ import contextlib
 import csv
 import io
 import os
+import re
 import shutil
 import stat
 import subprocess
@@ -21,6 +22,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.archive.packing import Packer
 from cloudless.archive.report import Report
 from cloudless.archive.tarstream import END
+from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.cp import transfer
@@ -98,6 +100,14 @@ def ask_docker(app: App, *arguments: str) -> list[str]:
         return _run(app, (DOCKER, *arguments), timeout_s=_QUERY_S).split()
     except FailedPrecondition:
         return []
+
+
+def anonymous_volumes(app: App, project: str) -> list[tuple[str, str]]:
+    """The mount path and the source's name of each that a container of this Compose project has."""
+    containers = ask_docker(app, "ps", "--all", "--quiet", f"--filter=label={COMPOSE_PROJECT}={project}")
+    template = "--format={{range .Mounts}}{{.Name}}:{{.Destination}} {{end}}"
+    mounts = (each.partition(":") for each in (ask_docker(app, "inspect", template, *containers) if containers else ()))
+    return sorted({(path, f"docker:{name}") for name, _, path in mounts if re.fullmatch("[0-9a-f]{64}", name)})
 
 
 def refuse_if_in_use(app: App, name: str) -> None:

@@ -130,3 +130,16 @@ def test_it_continues_from_copy_from_and_from_an_upload_without_a_record(pair: P
     assert pair.mirror({"gone": None, "large": LARGE}) == []
     assert pair.mirror({"large": None, "a": "2"}) == []
     assert pair.files() == {"a": "2", "gone": "1"}, "`copyFrom` had promised to delete nothing"
+
+
+def test_a_rollback_brings_a_deleted_file_back(pair: Pair) -> None:
+    def start() -> Files:
+        copy_changed(pair.source, pair.data, workload="app", uid=0, gid=0)
+        return pair.files()
+
+    pair.mirror(first := {"a": "1", "b": "1"})
+    assert start() == first
+    pair.mirror({"b": None})
+    assert start() == {"a": "1"}
+    pair.edit({"b": "1"})
+    assert start() == first
