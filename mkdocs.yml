@@ -43,6 +43,7 @@ nav:
           - Deploy a Compose file: compose-files.md
           - Deploy Kubernetes manifests: kubernetes.md
           - Apps, revisions and Helm charts: apps.md
+          - Apps from git: app-git.md
           - Pull and import images: images.md
           - Configure an application: configuration.md
           - Use secrets: secrets.md

@@ -6,5 +6,5 @@ task          what each executor gets, returns and raises
 exchange      one bounded HTTP request with its redirects
 http_step, ai_step, notifications, lineage   the executors
 
-Its image holds only what `agent.images.builtin_worker` lists.
+Its image holds only what `agent.images.builtin_images` lists.
 """

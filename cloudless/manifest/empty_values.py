@@ -91,6 +91,12 @@ REPLACED: Final[Mapping[str, str]] = {
     "BucketSpec.storageClass": "the class is hot",
     "BucketSpec.quota": "there is no limit",
     "CorsRule.maxAgeSeconds": "the browser's default applies",
+    # Apps
+    "AppGitSource.branch": "the default branch is followed, unless there is a tag",
+    "AppGitSource.files": "the directory's Compose project or manifests apply",
+    "AppGitSource.interval": "the interval is 1m",
+    "AppGitSource.hostKeys": "the first key that the server presents is pinned",
+    "AppGitSource.builderImage": "the default image applies",
     # Autoscalers
     "AutoscalerSpec.minReplicas": "at least 1 replica runs: without one there is no use to scale up on",
     "AutoscalerSpec.metrics": "the target is 80 percent of the CPU request",

@@ -9,6 +9,7 @@ from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules import (
     backups,
     coordinators,
+    git,
     incidents,
     ingresses,
     nodes,
@@ -30,6 +31,7 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     volumes.problems,
     snapshots.problems,
     workloads.problems,
+    git.problems,
     services.problems,
     ingresses.problems,
     incidents.problems,

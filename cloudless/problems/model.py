@@ -49,6 +49,7 @@ class Facts:
     storage: Any = None  # GetStorageStatusResponse
     tasks: Sequence[Any] = ()  # HumanTask
     pipelines: Sequence[Any] = ()
+    apps: Sequence[Any] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,5 +83,6 @@ SOURCES: Final = (
     Source("incidents", "WorkflowRun", "ListIncidents", "incidents", pages_max=20),
     Source("tasks", "HumanTask", "ListHumanTasks", "tasks", pages_max=20, only="undelivered"),
     Source("pipelines", "Trigger", "ListPipelines", "pipelines"),
+    Source("apps", "App", "ListApps", "apps"),
     Source("storage", "Repair", "GetStorageStatus"),
 )

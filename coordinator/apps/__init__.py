@@ -1,6 +1,7 @@
 """Apps: the resources of a Compose project, a Helm chart or a set of manifests, changed as one unit.
 
 definitions  the App kind, and the RPCs that apply, roll back and delete an app in one log entry
+git          apps that follow a repository: their follower, their builds and their webhook
 core         pure: which resources an app owns, what a change removes, the history and the status
 
 Clients render an app's source into native resources. The coordinator reads no source, and calls no address.
@@ -17,11 +18,14 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
-    return []
+    from cloudless.coordinator.apps.git.controller import GitController
+
+    return [GitController(backend.store)]
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("definitions",),
-    api=("definitions",),
+    state=("definitions", "git"),
+    api=("definitions", "git"),
+    routes=("git",),
     loops=_loops,
 )

@@ -14,6 +14,7 @@ from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 
 DEFAULT_NAMESPACE: Final = "default"
 WORKER: Final = "worker"  # the caller kind of the built-in worker's replicas
+FOLLOWER: Final = "follower"  # that of the replicas that follow git repositories and build their images
 API: Final = "/cloudless.api.v1."
 
 Namespaces: TypeAlias = Callable[[Any], Iterable[str] | None]
@@ -85,6 +86,7 @@ ANY_CALLER: Final = Rule(frozenset({NODE, USER, COORDINATOR}))
 ANY_USER: Final = Rule(_USERS)
 AGENT: Final = Rule(frozenset({NODE}))
 BUILTIN_WORKER: Final = Rule(frozenset({WORKER}))
+GIT_FOLLOWER: Final = Rule(frozenset({FOLLOWER}))
 MEMBER: Final = Rule(frozenset({COORDINATOR}))
 CLUSTER_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER)
 CLUSTER_OPERATOR: Final = Rule(_USERS, Role.OPERATOR, Scope.CLUSTER)

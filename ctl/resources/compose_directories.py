@@ -9,18 +9,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from cloudless.compose_settings import listed_files as listed_files
 from cloudless.ctl.app import App
 
 _NATIVE: Final = re.compile(rb"""apiVersion["']?: *["']?cloudless\.dev/""")
 _APPLICABLE: Final = re.compile(rb"^(kind|services):", re.MULTILINE)
 _SNIFFED_BYTES: Final = 2**20
 _NAMED_MAX: Final = 5
-
-
-def listed_files(variables: Mapping[str, str], directory: Path) -> list[str]:
-    """The files that COMPOSE_FILE names."""
-    names = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
-    return [str(directory / name) for name in names if name]
 
 
 def nearest_project(environment: Mapping[str, str], directory: Path) -> list[str]:
@@ -61,28 +56,17 @@ def divide(app: App, directory: Path, entries: list[Path]) -> tuple[dict[Path, l
 
 def note_overrides(app: App, files: Sequence[str]) -> None:
     """Like Compose, -f FILE reads no override file. The user may expect that it does."""
-    from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
+    from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES, first_file
 
     path = Path(files[0])
-    if len(files) == 1 and path.name in DEFAULT_NAMES and (override := _first(path.parent, OVERRIDE_NAMES)):
+    if len(files) == 1 and path.name in DEFAULT_NAMES and (override := first_file(path.parent, OVERRIDE_NAMES)):
         app.note(f"note: as in Compose, -f FILE does not read {override[0]}; to merge it, use -f {path.parent}")
 
 
 def _project_files(environment: Mapping[str, str], home: Path) -> list[Path]:
-    from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
+    from cloudless.manifest.compose_files import project_files
 
-    main, dotenv = _first(home, DEFAULT_NAMES), _start(home / ".env")
-    variables = dict(environment) if main else {}
-    if b"COMPOSE_FILE" in dotenv:
-        from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
-
-        with suppress(DotenvError):  # the parser reports it
-            variables = {name: value for name, (value, _) in parse_dotenv(dotenv, environment.get).items()} | variables
-    return [Path(name) for name in listed_files(variables, home)] or (main and main + _first(home, OVERRIDE_NAMES))
-
-
-def _first(directory: Path, names: Sequence[str]) -> list[Path]:
-    return [directory / name for name in names if os.path.isfile(directory / name)][:1]
+    return project_files(environment, home, _start(home / ".env"))
 
 
 def _start(path: Path) -> bytes:

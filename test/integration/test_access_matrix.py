@@ -52,6 +52,7 @@ EXPECTED = {
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages
+        SyncApp ApproveAppCommit
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey GetStepLogs
         Infer StopWorkloads StartWorkloads
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
@@ -82,10 +83,12 @@ EXPECTED = {
         CompleteUpload AbortUpload
     """,
     "worker": "PollBuiltinTasks GetBuiltinTaskSecrets RenewBuiltinTask SettleBuiltinTask",
+    "follower": "WaitForGitWork GetGitSecrets GetGitDeployment ReportGitProgress ApplyGitCommit ImportBuiltImage",
     "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin
+        NotifyAppPush
     """,
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}

@@ -11,7 +11,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from cloudless.agent.images import builtin_worker
+from cloudless.agent.images import builtin_images
 from cloudless.agent.network import egress, families, isolation, load_balancer, policies, ports, shaping
 from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, idmap, init, profiles, security
 from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
@@ -21,7 +21,6 @@ from cloudless.core.model import Feature
 from cloudless.core.rules.security import USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.core.storage import volume_tasks
 from cloudless.errors import FailedPrecondition
-from cloudless.workflow.engine import builtin
 
 # The container process label of our policy module. MCS categories are added for each replica.
 SELINUX_LABEL = "system_u:system_r:cloudless_container_t:s0"
@@ -136,7 +135,10 @@ def features(
         Feature("containerd.volume-from-image", True, "copied at the first start"),
         _unless(filesystems.FEATURE, no_volumes, f"{' and '.join(filesystems.available())} on loop devices"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
-        _unless(builtin.FEATURE, builtin_worker.why_unavailable(), "assembled on this node"),
+        *(
+            _unless(program.feature, builtin_images.why_unavailable(program), "assembled on this node")
+            for program in builtin_images.PROGRAMS
+        ),
         Feature("containerd.shm-size", True, "tmpfs shared by the replica"),
         _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
         Feature("containerd.volume-limit", True, held),

@@ -37,6 +37,7 @@ from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.rules import security as security_rules
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition
+from cloudless.git_follower.names import may_have_token
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +110,8 @@ class Planner:
         address = self.config.process_address if self.sandboxes[sandbox.replica_id].host_network else ""
         variables = fabric_variables(sandbox, node_name=self.node_name, address=address)
         variables |= self.accounts.variables(sandbox, CONTAINER_PATH)
+        if not may_have_token(sandbox.spec.service_account, container.image):
+            account = {}
         secrets = await self.secrets.variables(sandbox.replica_id, container)
         resolved = environment.resolve(sandbox, container, facts=facts, known=variables, secrets=secrets)
         storage = await self.mounter.make(sandbox, resolved.container, facts, owner=owner)

@@ -82,7 +82,6 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.observe import tracing
-from cloudless.workflow.engine import builtin
 
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent.runtime")
@@ -408,8 +407,8 @@ class ContainerdRuntime:
         if not container.image:
             return ""
         await self._planner.fetch_secrets(sandbox, container, self._lock(sandbox.replica_id))
-        if container.image == builtin.IMAGE:
-            await self._images.worker.ensure()
+        if builtin := self._images.builtin.get(container.image):
+            await builtin.ensure()
         record = None
         if sandbox.signatures:
             record = await self._tasks.find(labels.container_id(sandbox.replica_id, container.name))

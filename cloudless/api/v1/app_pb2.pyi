@@ -398,14 +398,16 @@ class DeleteAppResponse(_message.Message):
     def __init__(self, changes: _Optional[_Iterable[_Union[AppChange, _Mapping]]] = ...) -> None: ...
 
 class PutApp(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision")
+    __slots__ = ("metadata", "spec", "expected_revision", "role")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    ROLE_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: AppSpec
     expected_revision: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    role: str
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., role: _Optional[str] = ...) -> None: ...
 
 class AddAppRevision(_message.Message):
     __slots__ = ("namespace", "name", "revision")

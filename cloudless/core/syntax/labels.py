@@ -19,6 +19,7 @@ COMPOSE_RESTART_WITH: Final = "compose.cloudless.dev/restart-with"  # annotation
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
 COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether a Volume has data or settings
 AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume
+GIT_OF: Final = "cloudless.dev/git-of"  # label: the app for which `app follow` created a secret
 # The name prefixes of a workload's volumes for a local directory or file.
 BIND_DIRECTORY: Final = "bind-directory-"
 BIND_FILE: Final = "bind-file-"

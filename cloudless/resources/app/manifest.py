@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.resources import registered
+from cloudless.resources.app import git
 from cloudless.resources.app.model import AppSpec, validate_app
 from cloudless.resources.document import Document
 
@@ -21,6 +22,7 @@ class AppManifest(Document):
             "updates": "When the app looks for new images, and what happens if they fail.",
             "git": "The repository that the app follows.",
         },
+        git.AppGitSource: git.SPEC_DOCS,
     }
 
     def schema(self) -> int:

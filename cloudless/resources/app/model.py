@@ -10,7 +10,7 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
-from cloudless.resources.app.git import AppCommit, AppGitSource, AppGitState
+from cloudless.resources.app.git import AppCommit, AppGitSource, AppGitState, git_violations
 from cloudless.resources.app.updates import AppUpdatePolicy, AppUpdateState
 
 REVISIONS_MAX: Final = 10
@@ -85,3 +85,5 @@ class App:
 
 def validate_app(metadata: Metadata, spec: AppSpec) -> Iterator[Violation]:
     yield from validate_metadata(metadata)
+    if spec.git is not None:
+        yield from git_violations(spec.git)

@@ -11,13 +11,14 @@ from typing import Any, Final
 
 from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import AGENT, WORKER
+from cloudless.coordinator.rpc.access import AGENT, FOLLOWER, WORKER
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.call import Principal, current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.core.model import Replica, ReplicaPhase, RoleBinding
 from cloudless.errors import NotFound, PermissionDenied, Unauthenticated
+from cloudless.git_follower import names as git_follower
 from cloudless.identity.spiffe import USER
 from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
 from cloudless.workflow.engine import builtin
@@ -41,7 +42,8 @@ class ReplicaTokens:
             raise PermissionDenied(
                 f"no such replica with a service account is assigned to node {node}", reason="ReplicaNotAssigned"
             )
-        if (replica.namespace, name) not in state.table(ServiceAccount) and not _is_builtin_worker(state, replica):
+        is_builtin = name == git_follower.NAME or _is_builtin_worker(state, replica)
+        if (replica.namespace, name) not in state.table(ServiceAccount) and not is_builtin:
             raise NotFound(
                 f"service account {replica.namespace}/{name} does not exist",
                 reason="ServiceAccountMissing",
@@ -65,6 +67,10 @@ class ReplicaTokens:
                 return Principal(
                     WORKER, replica_id, "", int(expiry), token_id=token_id, actor=actor, claims=replica.namespace
                 )
+            if _account_name(state, replica) == git_follower.NAME:  # its RPCs check the replica's spec
+                actor = f"{FOLLOWER}/{replica.namespace}/{replica.workload}"
+                self._refuse_expired(int(expiry), actor=actor, token_id=token_id)
+                return Principal(FOLLOWER, replica_id, "", int(expiry), token_id=token_id, actor=actor, claims=replica)
             account = state.table(ServiceAccount).get((replica.namespace, _account_name(state, replica)))
         if account is None:
             raise Unauthenticated(

@@ -10,6 +10,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import WorkloadPhase, WorkloadRecord, WorkloadStatus
 from cloudless.core.spec import WorkloadType
+from cloudless.resources.app.git import AppGitState, troubles
 from cloudless.resources.app.model import App, AppMember, AppStatus
 
 
@@ -30,6 +31,8 @@ def app_status(state: State, app: App, resources: Members) -> AppStatus:
         phase, message = "Degraded", f"workload {missing[0]} was deleted"
     else:
         phase, message = _summary([(record, statuses[name]) for name, record in records.items()])
+    trouble = next(troubles(app.git or AppGitState(), app.metadata.name), None)
+    message = "; ".join(filter(None, (message, trouble and trouble[1].partition("\n")[0].rstrip(":"))))
     return AppStatus(phase, message, len(wanted), ready, orphans)
 
 

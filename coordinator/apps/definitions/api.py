@@ -24,8 +24,11 @@ from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_metadata, in_namespace, namespace_or_default, operate
+from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method
+from cloudless.coordinator.rpc.request_reading import expected_revision
+from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.coordinator.storage.buckets.state import PutBucket
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow
@@ -48,7 +51,8 @@ class Apps(KindHandlers[App, AppSpec]):
         stored = self._backend.state.table(App).get((metadata.namespace, metadata.name))
         if stored is not None and (project := stored.metadata.labels.get(COMPOSE_PROJECT)):
             metadata = replace(metadata, labels={COMPOSE_PROJECT: project, **metadata.labels})  # see `members.belongs`
-        return await super().write(request, metadata, spec)
+        command = PutApp(metadata, spec, expected_revision(request), role_in(current().caller, metadata.namespace))
+        return await self._backend.write_or_dry_run(command, dry_run=request.dry_run)
 
     def renderer(self, state: State) -> Callable[[App], Message]:
         resources = cache(partial(resources_in, state))

@@ -20,8 +20,10 @@ from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.core.commands import StartWorkloads
 from cloudless.coordinator.network.core.app_networks import lone_networks
+from cloudless.coordinator.rpc import call
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current as current_call
+from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core import stops
 from cloudless.core.model import Role
@@ -112,7 +114,8 @@ class Applying:
                 reason="RevisionMismatch",
                 remedy="look at the change with `cloudlessctl app history`, and try again",
             )
-        await self._stage.backend.write(PutApp(self._metadata, spec, before.revision))
+        role = role_in(call.current().caller, self._metadata.namespace)
+        await self._stage.backend.write(PutApp(self._metadata, spec, before.revision, role))
 
     def _is_foreign(self, name: Name) -> bool:
         record = self._existing.get(name)

@@ -12,6 +12,7 @@ from cloudless.coordinator.apps.definitions.state import DeleteApp
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import GIT_OF
 from cloudless.resources.hostgrant.model import HostGrant
 
 
@@ -51,6 +52,9 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
         await stage.backend.write(DeleteApp(namespace, request.name))
         for command in contents.unused(stage.state, app.metadata):
             await stage.backend.write(command)
+        for name, record in remaining.items():
+            if name[0] == "Secret" and members.metadata_of(record).labels.get(GIT_OF) == request.name:
+                await delete(name)
         if (namespace, request.name) in stage.state.table(HostGrant):  # the next app of this name is another
             await stage.backend.write(DeleteHostGrant(namespace, request.name))
             changes["HostGrant", request.name] = "deleted"

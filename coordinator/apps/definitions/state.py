@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.history import TABLE
+from cloudless.coordinator.apps.git.state import source_put
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -24,6 +25,7 @@ class PutApp(Command):
     metadata: Metadata = Metadata()
     spec: AppSpec = AppSpec()
     expected_revision: int | None = None
+    role: str = ""
 
 
 @quick_frozen
@@ -52,6 +54,14 @@ def _with_history(t: Transition, before: App | None, app: App) -> App:
     return app if before is None else replace(before, metadata=app.metadata, spec=app.spec, updated_at_ms=t.now_ms)
 
 
+def put_app(t: Transition, command: PutApp) -> ApplyResult:
+    key = command.metadata.namespace, command.metadata.name
+    source = t.state.table(App).get(key, App()).spec.git
+    result = _KIND.put(t, command)
+    source_put(t, source, history.find_app(t.state, *key), command.role)
+    return result
+
+
 def add_app_revision(t: Transition, command: AddAppRevision) -> ApplyResult:
     history.add_revision(t, history.find_app(t.state, command.namespace, command.name), command.revision)
     return t.accepted("updated")
@@ -69,7 +79,7 @@ def record_pulled_images(t: Transition, command: RecordPulledImages) -> ApplyRes
 
 _KIND: Final = PlainKind(TABLE, "app", "apps", prepare=_with_history)
 COMMANDS: Final = (
-    CommandType(PutApp, _KIND.put, since=17),
+    CommandType(PutApp, put_app, since=17),
     CommandType(AddAppRevision, add_app_revision, since=17),
     CommandType(RecordPulledImages, record_pulled_images, since=17),
     CommandType(DeleteApp, _KIND.delete, since=17),

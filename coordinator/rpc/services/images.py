@@ -11,7 +11,7 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
-from cloudless.coordinator.rpc.backend import BaseHandlers, required
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
@@ -36,18 +36,7 @@ class Images(BaseHandlers):
     async def ImportImage(self, stream: ImportStream, context: Any) -> None:
         start = await start_message(stream, "ImportImage")
         node = listing.exact(NODES, self._backend.state, required(start.node_id, "node_id"))
-        opening = session_pb2.OpenChannel(import_image=session_pb2.ImportOpen(reference=start.reference))
-        upload = _Upload(stream)
-        async with await self._backend.hub.open_channel(node.id, opening) as channel, uploading(upload.run(channel)):
-            images = await _images(channel)
-        log.info(
-            "image.imported",
-            caller=current().caller.actor,
-            node=node.id,
-            images=[image.reference for image in images],
-            bytes=upload.received_bytes,
-        )
-        await stream.send(pb.ImportImageResponse(received_bytes=upload.received_bytes, images=images))
+        await import_image(self._backend, stream, node.id, start.reference, pb.ImportImageResponse)
 
     async def ListImages(self, request: pb.ListImagesRequest, context: Any) -> pb.ListImagesResponse:
         node = listing.by_prefix(NODES, self._backend.state, required(request.node_id, "node_id"))
@@ -89,11 +78,27 @@ class Images(BaseHandlers):
         return pb.PruneImagesResponse(images=images)
 
 
+async def import_image(backend: Backend, stream: Any, node_id: str, reference: str, response: Any) -> None:
+    """Forwards the rest of a stream of `data` and `end` to a node. `response` is the class of its responses."""
+    opening = session_pb2.OpenChannel(import_image=session_pb2.ImportOpen(reference=reference))
+    upload = _Upload(stream, response)
+    async with await backend.hub.open_channel(node_id, opening) as channel, uploading(upload.run(channel)):
+        images = await _images(channel)
+    log.info(
+        "image.imported",
+        caller=current().caller.actor,
+        node=node_id,
+        images=[image.reference for image in images],
+        bytes=upload.received_bytes,
+    )
+    await stream.send(response(received_bytes=upload.received_bytes, images=images))
+
+
 class _Upload:
     """Forwards the client's archive to the node, with a progress message every few megabytes."""
 
-    def __init__(self, stream: ImportStream) -> None:
-        self._stream = stream
+    def __init__(self, stream: ImportStream, response: Any) -> None:
+        self._stream, self._response = stream, response
         self.received_bytes = 0
 
     async def run(self, channel: Channel) -> None:
@@ -116,7 +121,7 @@ class _Upload:
             self.received_bytes += len(message.data)
             if self.received_bytes - reported_bytes >= PROGRESS_BYTES:
                 reported_bytes = self.received_bytes
-                await self._stream.send(pb.ImportImageResponse(received_bytes=reported_bytes))
+                await self._stream.send(self._response(received_bytes=reported_bytes))
         raise InvalidArgument("the archive ended without `end`", reason="ArchiveIncomplete")
 
 

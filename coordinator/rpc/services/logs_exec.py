@@ -32,7 +32,8 @@ from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import Replica
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax.labels import is_dns_label
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from cloudless.git_follower import names as git_follower
 
 COMMAND_BYTES_MAX: Final = 128 * 1024
 ALL_LINES: Final = -1
@@ -89,7 +90,7 @@ class LogsAndExec(Replicas):
         options = start.options if start.HasField("options") else None
         if options is None and not 0 < sum(len(word) for word in start.command) <= COMMAND_BYTES_MAX:
             raise InvalidArgument(f"a command of 1 to {COMMAND_BYTES_MAX} bytes is required", reason="FieldRequired")
-        replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
+        replica = self._entered(start.namespace, start.replica_id)
         if options is not None:
             await self._check_options(start, replica)
         opening = session_pb2.OpenChannel(
@@ -147,6 +148,14 @@ class LogsAndExec(Replicas):
                     return text, event.metadata["node"]
             raise
         return replica.id, replica.node_id
+
+    def _entered(self, namespace: str, replica_id: str) -> Replica:
+        """The replica whose processes and files a call gets. Also raises PermissionDenied (ReplicaSealed)."""
+        replica = self._placed(self._exact_replica(namespace, replica_id))
+        if (spec := self._backend.state.spec_of(replica)) and spec.service_account == git_follower.NAME:
+            what = f"{replica.workload} acts with the rights of other users, so it cannot be entered"
+            raise PermissionDenied(what, reason="ReplicaSealed", remedy="its logs can be read")
+        return replica
 
     @staticmethod
     def _placed(replica: Replica) -> Replica:

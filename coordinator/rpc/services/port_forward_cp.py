@@ -77,7 +77,7 @@ class ReplicaAccess(LogsAndExec):
             self._check_node_path(start)
             node_id, asked.of_node = start.node_id, True
         else:
-            replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
+            replica = self._entered(start.namespace, start.replica_id)
             node_id, asked.replica_id, asked.container = replica.node_id, replica.id, start.container
         named = {"volume": asked.volume, "replica": asked.replica_id, "node": node_id}
         target = {key: name for key, name in named.items() if name}

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import re
 import tempfile
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.ctl.app import App
@@ -21,18 +20,11 @@ from cloudless.ctl.commands.image import source as image_source
 from cloudless.ctl.commands.image.transfer import NODES_AT_ONCE, lister, ready_nodes, send
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.manifest.built_images import ARCH, PinnedImage, using
 
 if TYPE_CHECKING:
     from cloudless.manifest import Manifest, Parsed
     from cloudless.manifest.local_work import ImageBuild
-
-_ARCH: Final = "arch"  # the node label
-
-
-@dataclass(frozen=True, slots=True)
-class _PinnedImage:
-    reference: str  # with a digest
-    architecture: str
 
 
 def build(app: App, parsed: Parsed) -> Parsed:
@@ -44,24 +36,24 @@ def build(app: App, parsed: Parsed) -> Parsed:
             raise
         app.note(f"warning: {error.message}; nodes will pull the images that `image:` names")
         return parsed
-    pinned: dict[str, _PinnedImage] = {}
+    pinned: dict[str, PinnedImage] = {}
     for each in parsed.builds:
         if each.image not in pinned:
             app.note(f"building {each.image} with {builder.name}")
             with tempfile.TemporaryDirectory(prefix="cloudless-build-") as work:
                 image = builder.build(each, Path(work))
                 pinned[each.image] = _distribute(app, builder, each, image, Path(work) / "image.tar")
-    return replace(parsed, manifests=tuple(_using(manifest, pinned) for manifest in parsed.manifests))
+    return replace(parsed, manifests=tuple(using(manifest, pinned) for manifest in parsed.manifests))
 
 
 def without_building(app: App, parsed: Parsed) -> Parsed:
     """`parsed` with the images of the last `apply` that built them, for commands that build nothing."""
     names = {each.image for each in parsed.builds}
     app.note(f"note: not building {', '.join(sorted(names))}; changes to their sources are not considered")
-    return replace(parsed, manifests=tuple(_using(each, _deployed(app, each, names)) for each in parsed.manifests))
+    return replace(parsed, manifests=tuple(using(each, _deployed(app, each, names)) for each in parsed.manifests))
 
 
-def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _PinnedImage]:
+def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, PinnedImage]:
     wanted = {container.name: container.image for container in manifest.spec.containers if container.image in names}
     assert WORKLOAD.stub is not None
     try:
@@ -71,7 +63,7 @@ def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _Pinne
     if stored is None:
         return {}
     return {
-        wanted[container.name]: _PinnedImage(container.image, stored.placement.node_selector.get(_ARCH, ""))
+        wanted[container.name]: PinnedImage(container.image, stored.placement.node_selector.get(ARCH, ""))
         for container in stored.containers
         if container.name in wanted and container.image.startswith(f"{BUILT_REGISTRY}/")
     }
@@ -79,7 +71,7 @@ def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _Pinne
 
 def _distribute(
     app: App, builder: builders.Builder, build: ImageBuild, image: builders.BuiltImage, archive: Path
-) -> _PinnedImage:
+) -> PinnedImage:
     nodes = ready_nodes(app, architecture=image.architecture)
     repository = _repository(build.image)
     tagged = f"{repository}:{image.id[:16]}"
@@ -97,7 +89,7 @@ def _distribute(
             else:
                 raise outcome
     app.note(f"{build.image} is on {len(digests)} of {len(nodes)} ready {image.architecture} nodes")
-    return _PinnedImage(f"{repository}@{next(iter(digests.values()))}", image.architecture)
+    return PinnedImage(f"{repository}@{next(iter(digests.values()))}", image.architecture)
 
 
 def _already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
@@ -115,18 +107,3 @@ def _already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]
 def _repository(image: str) -> str:
     name = re.sub(r"(:[^/]*)?(@.*)?$", "", image)
     return f"{BUILT_REGISTRY}/{re.sub(r'[^a-z0-9]+', '-', name.lower()).strip('-')}"
-
-
-def _using(manifest: Manifest, pinned: Mapping[str, _PinnedImage]) -> Manifest:
-    spec = manifest.spec
-    used = [pinned[container.image] for container in spec.containers if container.image in pinned]
-    if not used:
-        return manifest
-    containers = tuple(
-        replace(each, image=pinned[each.image].reference, image_pull_policy=None) if each.image in pinned else each
-        for each in spec.containers
-    )
-    # The image exists for one architecture only.
-    selector = {**spec.placement.node_selector, **({_ARCH: used[0].architecture} if used[0].architecture else {})}
-    placement = replace(spec.placement, node_selector=selector)
-    return replace(manifest, spec=replace(spec, containers=containers, placement=placement))

@@ -9,6 +9,7 @@ from cloudless.api.v1 import app_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.app.git import git_lines
 from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
@@ -46,6 +47,7 @@ def _describe(app: App, item: Any) -> Iterator[str]:
     yield pair("Ready", f"{status.ready_workloads} of {status.workloads} workloads")
     if revision.number:
         yield pair("Source", ", ".join(filter(None, (revision.source_type, revision.origin))))
+    yield from git_lines(item, app.clock.now_ms())
     if status.orphans:
         yield pair("Orphans", ", ".join(f"{each.kind.lower()}/{each.name}" for each in status.orphans))
     yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])

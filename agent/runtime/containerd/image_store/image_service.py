@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.images.builtin_worker import WorkerImage
+from cloudless.agent.images.builtin_images import PROGRAMS, BuiltinImage
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pins import Pins
@@ -54,9 +54,13 @@ class ImageService:
         self.manager = ImageManager(store, registry, self._pulls, SignatureVerifier(store.signatures, registry))
         self.pins = Pins(store, self.manager)
         self.exporter = BlobExporter(client)
-        self.worker = WorkerImage(
-            spool, architecture=this_platform().architecture, import_archive=store.import_archive, target=store.target
-        )
+        architecture = this_platform().architecture
+        self.builtin = {
+            each.image: BuiltinImage(
+                each, spool, architecture=architecture, import_archive=store.import_archive, target=store.target
+            )
+            for each in PROGRAMS
+        }
 
     async def prune(
         self, keep: frozenset[str], *, used_before_ms: int, enough: Callable[[], bool] | None

@@ -32,6 +32,7 @@ from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, Worklo
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.core.syntax import quantity
+from cloudless.git_follower import names as git_follower
 from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
 from cloudless.resources.service.networks import FEATURE as APP_NETWORKS_FEATURE
 from cloudless.workflow.engine import builtin
@@ -289,6 +290,8 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
             needed.add("containerd.init")
         if any(container.image == builtin.IMAGE for container in all_containers(spec)):
             needed.add(builtin.FEATURE)
+        if any(container.image == git_follower.IMAGE for container in all_containers(spec)):
+            needed.add(git_follower.FEATURE)
         if spec.shm_size_bytes:
             needed.add("containerd.shm-size")
     limits = [container.resources.limits for container in all_containers(spec)]

@@ -1,6 +1,6 @@
-"""Assembles the image of the built-in worker from the agent's own installation, so that it needs no registry.
+"""Assembles the images of the built-in programs from the agent's own installation, so that they need no registry.
 
-The image has the interpreter, its standard library, the packages below, the shared libraries of all these, and the
+An image has the interpreter, its standard library, its packages, the shared libraries of all these, and the
 node's CA certificates. The same installation always gives the same digest.
 """
 
@@ -29,14 +29,37 @@ import cloudless
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import FailedPrecondition
+from cloudless.git_follower import names as git_follower
 from cloudless.host.deferred_imports import deferred
-from cloudless.workflow.engine.builtin import IMAGE
+from cloudless.workflow.engine import builtin
 
 with deferred("tarfile"):  # every agent asks `why_unavailable`, and few build the image
     import tarfile
 
-_DISTRIBUTIONS: Final = ("grpcio", "protobuf", "httpx", "jsonschema", "google-re2", "msgspec")
-_OWN_PACKAGES: Final = ("aio", "api", "builtin_worker", "core", "host", "identity", "workflow")
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """`package` is the one that the image runs. `own_packages` are the others below `cloudless` that it imports."""
+
+    image: str
+    feature: str
+    package: str
+    own_packages: tuple[str, ...]
+    distributions: tuple[str, ...]
+
+
+_OWN: Final = ("aio", "api", "core", "host", "identity", "workflow")
+_LIBRARIES: Final = ("grpcio", "protobuf", "jsonschema", "google-re2", "msgspec")
+PROGRAMS: Final = (
+    Program(builtin.IMAGE, builtin.FEATURE, "builtin_worker", _OWN, (*_LIBRARIES, "httpx")),
+    Program(
+        git_follower.IMAGE,
+        git_follower.FEATURE,
+        "git_follower",
+        (*_OWN, "client", "deployed", "manifest", "observe", "resources", "yamlfile"),
+        (*_LIBRARIES, "dulwich", "paramiko", "PyYAML", "cronsim", "tzdata", "defusedxml", "cel-expr-python"),
+    ),
+)
 _NEVER_LOADED: Final = re.compile(r"tests?|.*\.(opt-\d\.pyc|pyi|a)")
 _UNUSED_STDLIB: Final = re.compile(
     r"(site|dist)-packages|config-.*|_test.*|idlelib|ensurepip|lib2to3|distutils|pydoc_data|turtledemo"
@@ -52,7 +75,6 @@ _TEXTS: Final = {
     "etc/nsswitch.conf": "hosts: files dns\n",
 }
 _CONFIG: Final = {
-    "Entrypoint": ["/python/bin/python3", "-S", "-B", "-m", "cloudless.builtin_worker"],
     "Env": [
         "PYTHONHOME=/python",
         "PYTHONPATH=/python/packages",
@@ -66,10 +88,10 @@ _CONFIG: Final = {
 
 
 @functools.cache
-def why_unavailable() -> str:
+def why_unavailable(program: Program) -> str:
     if shutil.which("ldd") is None:
         return "ldd is not installed"
-    for name in _DISTRIBUTIONS:
+    for name in program.distributions:
         try:
             if metadata.distribution(name).read_text("RECORD") is None:  # as in Debian's packages
                 return f"the Python package {name} does not list its files; install the agent in a virtual environment"
@@ -79,9 +101,10 @@ def why_unavailable() -> str:
 
 
 @dataclass(eq=False)
-class WorkerImage:
+class BuiltinImage:
     """`import_archive` imports an archive; `target` gives the digest that a name stands for, or "" if there is none."""
 
+    program: Program
     spool: Path
     _: KW_ONLY
     architecture: str
@@ -96,30 +119,31 @@ class WorkerImage:
         """Assembles the image once per agent start, because the agent may have been upgraded. Assembles it again if it
         was pruned or replaced. Raises FailedPrecondition, ResourceExhausted."""
         async with self._lock:
-            if self._digest and await self.target(IMAGE) == self._digest:
+            if self._digest and await self.target(self.program.image) == self._digest:
                 return
             try:
                 self.spool.mkdir(mode=0o700, parents=True, exist_ok=True)
                 check_space(self.spool, needed=_SPACE_BYTES)
                 with tempfile.NamedTemporaryFile(prefix="import-", suffix=".tar", dir=self.spool) as archive:
-                    await asyncio.to_thread(write_archive, Path(archive.name), architecture=self.architecture)
+                    await asyncio.to_thread(write_archive, self.program, Path(archive.name), self.architecture)
                     await self.import_archive(Path(archive.name))
             except (OSError, subprocess.SubprocessError) as error:
                 raise FailedPrecondition(
-                    f"cannot assemble the image of the built-in worker: {error}", reason="ImageMissing"
+                    f"cannot assemble the image {self.program.image}: {error}", reason="ImageMissing"
                 ) from None
-            self._digest = await self.target(IMAGE)
+            self._digest = await self.target(self.program.image)
 
 
-def write_archive(path: Path, *, architecture: str) -> None:
+def write_archive(program: Program, path: Path, architecture: str) -> None:
     """Fills an existing file, in the format of `docker save`."""
     with path.open("r+b") as file, tempfile.TemporaryFile(dir=path.parent) as layer:
-        _write_layer(layer, contents())
+        _write_layer(layer, contents(program))
         size = layer.tell()
         layer.seek(0)
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.file_digest(layer, 'sha256').hexdigest()}"]}
-        config = {"architecture": architecture, "os": "linux", "config": _CONFIG, "rootfs": rootfs}
-        manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
+        settings = {"Entrypoint": ["/python/bin/python3", "-S", "-B", "-m", f"cloudless.{program.package}"], **_CONFIG}
+        config = {"architecture": architecture, "os": "linux", "config": settings, "rootfs": rootfs}
+        manifest = [{"Config": "config.json", "RepoTags": [program.image], "Layers": ["layer.tar"]}]
         with tarfile.open(fileobj=file, mode="w") as archive:
             _add_text(archive, "manifest.json", json.dumps(manifest))
             _add_text(archive, "config.json", json.dumps(config))
@@ -127,7 +151,7 @@ def write_archive(path: Path, *, architecture: str) -> None:
             archive.addfile(_entry("layer.tar", size=size), layer)
 
 
-def contents() -> dict[str, Path]:
+def contents(program: Program) -> dict[str, Path]:
     """The files of this machine, by their paths in the image."""
     library = f"python/{sys.platlibdir}/{Path(sysconfig.get_path('stdlib')).name}"
     own = Path(cloudless.__file__).parent
@@ -136,9 +160,9 @@ def contents() -> dict[str, Path]:
     for extensions in (Path(each) for each in sys.path if each.endswith("lib-dynload")):
         files |= _tree(extensions, f"{library}/lib-dynload", stdlib=True)
     files |= {f"python/packages/cloudless/{each.name}": each for each in own.glob("*.py")}
-    for package in _OWN_PACKAGES:
+    for package in (program.package, *program.own_packages):
         files |= _tree(own / package, f"python/packages/cloudless/{package}")
-    for distribution in _with_requirements(_DISTRIBUTIONS):
+    for distribution in _with_requirements(program.distributions):
         for each in distribution.files or ():
             unused = ".." in each.parts or any(map(_NEVER_LOADED.fullmatch, each.parts))
             if not unused and (found := Path(each.locate())).is_file():

@@ -1,0 +1,46 @@
+"""The connection to the API, through the relay of the replica's agent."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import grpc
+
+from cloudless.api.v1 import app_follower_pb2_grpc
+from cloudless.identity.bearer import AUTHORIZATION_METADATA
+from cloudless.identity.channel import channel_options, error_from_rpc
+
+TIMEOUT_S: Final = 120.0
+_UPLOAD_S: Final = 1800.0
+
+
+class Api:
+    """Each call has its own connection, which reaches the coordinator that the agent uses at that time. Methods raise
+    CloudlessError."""
+
+    def call(self, method: str, request: Any) -> Any:
+        with _connected() as (stub, metadata):
+            return getattr(stub, method)(request, timeout=TIMEOUT_S, metadata=metadata)
+
+    def upload(self, requests: Iterator[Any]) -> list[Any]:
+        """The images that a node imported."""
+        with _connected() as (stub, metadata):
+            responses = stub.ImportBuiltImage(requests, timeout=_UPLOAD_S, metadata=metadata)
+            return [image for response in responses for image in response.images]
+
+
+@contextmanager
+def _connected() -> Iterator[tuple[Any, Any]]:
+    credentials = grpc.ssl_channel_credentials(Path(os.environ["CLOUDLESS_CA_FILE"]).read_bytes())
+    token = Path(os.environ["CLOUDLESS_TOKEN_FILE"]).read_text().strip()
+    options = channel_options(os.environ["CLOUDLESS_TRUST_DOMAIN"])
+    with grpc.secure_channel(os.environ["CLOUDLESS_API"], credentials, options=options) as channel:
+        stub = app_follower_pb2_grpc.GitFollowerServiceStub(channel)  # type: ignore[no-untyped-call]
+        try:
+            yield stub, ((AUTHORIZATION_METADATA, f"Bearer {token}"),)
+        except grpc.RpcError as error:
+            raise error_from_rpc(error) from None

@@ -1,0 +1,75 @@
+"""Writes the files of a commit, and confines the parser to them. Nothing in a repository is trusted."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from dulwich.objects import S_ISGITLINK
+from dulwich.repo import Repo
+
+from cloudless.errors import FailedPrecondition
+from cloudless.manifest.workstation import Workstation
+
+ENTRIES_MAX: Final = 100_000
+BYTES_MAX: Final = 2**30
+
+
+def write_tree(repository: Repo, tree_id: Any, root: Path) -> None:
+    """Creates `root`. Each entry is created exclusively, so none is written through a link. As after `git clone`, a
+    submodule is an empty directory. Raises FailedPrecondition."""
+    root.mkdir(parents=True)
+    entries = size_bytes = 0
+    waiting = [(root, tree_id)]
+    while waiting:
+        directory, tree_id = waiting.pop()
+        tree: Any = repository[tree_id]
+        for name, mode, object_id in tree.iteritems():
+            path = directory / os.fsdecode(name)
+            if name.lower() in (b"", b".", b"..", b".git") or b"/" in name or os.path.lexists(path):
+                raise FailedPrecondition(f"the commit has an invalid or repeated file name: {name[:100]!r}")
+            is_directory = stat.S_ISDIR(mode) or S_ISGITLINK(mode)
+            data = b"" if is_directory else repository[object_id].as_raw_string()
+            entries, size_bytes = entries + 1, size_bytes + len(data)
+            if entries > ENTRIES_MAX or size_bytes > BYTES_MAX:
+                raise FailedPrecondition(f"the commit has more than {ENTRIES_MAX:,} files or {BYTES_MAX >> 30} GiB")
+            if is_directory:
+                path.mkdir(0o755)
+                waiting += [(path, object_id)] if stat.S_ISDIR(mode) else []
+            elif stat.S_ISLNK(mode):
+                path.symlink_to(os.fsdecode(data))
+            else:
+                path.touch(0o755 if mode & 0o100 else 0o644, exist_ok=False)
+                path.write_bytes(data)
+
+
+@dataclass(frozen=True, slots=True)
+class Checkout(Workstation):
+    """A workstation that has only the files below `root`, which must be a path without links."""
+
+    root: Path = Path("/nonexistent")
+
+    def contains(self, path: Path) -> bool:
+        return "\0" not in str(path) and Path(os.path.realpath(path)).is_relative_to(self.root)
+
+    def status(self, path: Path) -> os.stat_result | None:
+        return Workstation.status(self, self._within(path))
+
+    def is_file(self, path: Path) -> bool:
+        return self.contains(path) and Workstation.is_file(self, path)
+
+    def read(self, path: Path) -> bytes:
+        return Workstation.read(self, self._within(path))
+
+    def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
+        return Workstation.files_below(self, self._within(directory))
+
+    def _within(self, path: Path) -> Path:
+        if not self.contains(path):
+            raise OSError(errno.EXDEV, "it is outside the repository")
+        return path

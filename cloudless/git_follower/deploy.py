@@ -1,0 +1,96 @@
+"""Fetches and renders one commit, and applies it with its images."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from cloudless.api.v1 import app_follower_pb2 as pb
+from cloudless.api.v1 import app_git_pb2
+from cloudless.client._apps import app_request
+from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.errors import CloudlessError, Unavailable
+from cloudless.git_follower import build_script
+from cloudless.git_follower.api import Api
+from cloudless.git_follower.checkout import write_tree
+from cloudless.git_follower.remote import Remote
+from cloudless.git_follower.render import render
+from cloudless.manifest.built_images import PinnedImage, using
+from cloudless.manifest.compose_model import ComposeModel
+from cloudless.manifest.local_work import ImageBuild
+from cloudless.request_size import check_request_size
+
+
+def prepare(
+    api: Api, work: pb.GitWork, secrets: pb.GetGitSecretsResponse, commit: app_git_pb2.AppCommit, directory: Path
+) -> tuple[pb.ApplyGitCommitRequest, dict[str, ImageBuild]]:
+    """The request that applies the commit, and the builds that it still needs, by the hash of their inputs. The request
+    names such an image by that hash as a tag. Completes `commit`, and leaves the checkout in `directory`.
+
+    Raises Unavailable to be retried, and any other CloudlessError if the commit is at fault."""
+    root = directory / "source" / work.app
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir()
+    repository, found = Remote(work.source, secrets.credentials, work.state.host_key).fetch(
+        commit.id, directory / "git"
+    )
+    with repository:
+        commit.subject = found.message.partition(b"\n")[0][:200].decode(errors="replace")
+        commit.author = found.author.partition(b" <")[0][:200].decode(errors="replace")
+        write_tree(repository, found.tree, root)
+    shutil.rmtree(directory / "git")
+    deployed = pb.GetGitDeploymentResponse()
+
+    def app_names(model: ComposeModel) -> Mapping[str, str]:
+        services = {name: str(each.get("image", "")) for name, each in model.services.items()}
+        deployed.CopyFrom(call(api, "GetGitDeployment", pb.GetGitDeploymentRequest(app=work.app, services=services)))
+        return dict(deployed.adopted)
+
+    parsed, source = render(work, root, secrets.env, app_names)
+    request = pb.ApplyGitCommitRequest(app=work.app, epoch=work.state.epoch, commit=commit)
+    unbuilt, pinned = {}, {}
+    for build in parsed.builds:
+        key = build_script.input_hash(build, root, work.source.builder_image)
+        if key not in deployed.images:
+            unbuilt[key] = build
+        tagged = f"{deployed.architecture} {BUILT_REGISTRY}/{work.namespace}/{work.app}:{key}"
+        request.images[key] = deployed.images.get(key, tagged)
+        architecture, reference = request.images[key].split()
+        pinned[build.image] = PinnedImage(reference, architecture)
+    parsed = replace(parsed, manifests=tuple(using(each, pinned) for each in parsed.manifests))
+    whole, uploads = app_request(work.app, work.namespace, parsed.documents, source)
+    request.content.CopyFrom(whole.content)
+    request.uploads.extend(uploads)
+    check_request_size(request)
+    return request, unbuilt
+
+
+def call(api: Api, method: str, request: Any) -> Any:
+    """Raises only Unavailable. The coordinators record a commit's faults, so their errors are never the commit's."""
+    try:
+        return api.call(method, request)
+    except CloudlessError as error:
+        raise Unavailable(str(error), reason=error.reason) from None
+
+
+def deploy(api: Api, work: pb.GitWork, secrets: pb.GetGitSecretsResponse, directory: Path) -> None:
+    """Settles the commit, or hands it to a build job. Raises Unavailable to be retried."""
+    report = pb.ReportGitProgressRequest(app=work.app, epoch=work.state.epoch, commit={"id": work.state.commit.id})
+    try:
+        request, unbuilt = prepare(api, work, secrets, report.commit, directory)
+        if not unbuilt:
+            call(api, "ApplyGitCommit", request)
+            return
+        report.needs_build = True
+    except Unavailable:
+        raise
+    except CloudlessError as error:
+        report.failure = str(error).encode(errors="replace").decode()  # a file's name may be any bytes
+    except MemoryError:
+        report.failure = "the commit needs too much memory"
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+    call(api, "ReportGitProgress", report)

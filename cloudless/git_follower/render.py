@@ -1,0 +1,92 @@
+"""Renders a checkout into the resources of an app, as `compose up` does with a directory."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from cloudless.api.v1 import app_follower_pb2 as pb
+from cloudless.api.v1 import app_pb2
+from cloudless.compose_settings import ComposeSettings
+from cloudless.errors import FailedPrecondition
+from cloudless.git_follower.checkout import Checkout
+from cloudless.manifest import Parsed, Source, parse
+from cloudless.manifest.compose_files import project_files
+from cloudless.manifest.compose_model import ComposeModel
+
+_SUFFIXES: Final = (".yaml", ".yml", ".json")
+_PROBLEMS_SHOWN: Final = 5
+
+
+def render(
+    work: pb.GitWork, root: Path, env: bytes, app_names: Callable[[ComposeModel], Mapping[str, str]]
+) -> tuple[Parsed, app_pb2.AppSource]:
+    """The files get no variable of this process. Raises FailedPrecondition."""
+    source = work.source
+    directory = Path(os.path.realpath(root / source.path))
+    settings = ComposeSettings(tuple(source.profiles), project_name=work.project, project_directory=str(directory))
+    checkout = Checkout(directory, {}, settings, root=root, app_names=app_names)
+    if not checkout.contains(directory) or not directory.is_dir():
+        raise FailedPrecondition(f"the commit has no directory {source.path}")
+    with _with_env(checkout, env):
+        sources = list(_sources(checkout, source.files))
+        parsed = parse(sources, namespace=work.namespace, workstation=checkout)
+    if parsed.problems:
+        more = len(parsed.problems) - _PROBLEMS_SHOWN
+        lines = [*map(str, parsed.problems[:_PROBLEMS_SHOWN]), *([f"... and {more} more"] if more > 0 else [])]
+        raise FailedPrecondition("\n".join(lines))
+    if not parsed.every:  # it would remove the whole app
+        raise FailedPrecondition(f"there is no service or manifest in {', '.join(each.name for each in sources)}")
+    for upload in parsed.uploads:
+        what = f"{upload.at}: {checkout.shown(upload.directory)} is too large to be mounted from a repository"
+        raise FailedPrecondition(what, remedy="copy it into the image, or import it into a named volume")
+    files = {each.name: each.data for each in sources}
+    files |= {os.path.relpath(path, directory): data for each in parsed.projects for path, data in each.files.items()}
+    flags = [*(("-f", each.name) for each in sources), *(("--profile", each) for each in source.profiles)]
+    return parsed, app_pb2.AppSource(
+        type="compose" if parsed.projects else "manifests",
+        origin=source.url,
+        files=files,  # type: ignore[arg-type]
+        variables={name: value for each in parsed.projects for name, value in each.variables.items()},
+        arguments=[word for flag in flags for word in flag],
+    )
+
+
+def _sources(checkout: Checkout, named: Sequence[str]) -> Iterator[Source]:
+    home = checkout.directory
+    dotenv = _read(checkout, home / ".env") if checkout.is_file(home / ".env") else b""
+    paths = [home / name for name in named] or project_files({}, home, dotenv)
+    paths = paths or sorted(each for each in home.iterdir() if each.suffix in _SUFFIXES and each.name[0] != ".")
+    if not paths:
+        raise FailedPrecondition("the commit has no compose.yaml and no manifest", remedy="check --path, or give -f")
+    for path in paths:
+        yield Source(os.path.relpath(path, home), _read(checkout, path))
+
+
+def _read(checkout: Checkout, path: Path) -> bytes:
+    try:
+        return checkout.read(path)
+    except OSError as error:
+        raise FailedPrecondition(f"cannot read {checkout.shown(path)}: {error.strerror}") from None
+
+
+@contextmanager
+def _with_env(checkout: Checkout, env: bytes) -> Iterator[None]:
+    """Appends the app's variables to .env while it is parsed, so that `COPY . .` does not put them into an image."""
+    if not env:
+        yield
+        return
+    path, aside = checkout.directory / ".env", checkout.root.with_name(".env")
+    committed = _read(checkout, path) + b"\n" if checkout.is_file(path) else b""
+    if exists := os.path.lexists(path):
+        path.rename(aside)
+    path.write_bytes(committed + env)
+    try:
+        yield
+    finally:
+        path.unlink()
+        if exists:
+            aside.rename(path)

@@ -1,0 +1,135 @@
+"""Plans and applies a commit as the app's owner. Its resources and its outcome are one log entry."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any, Final
+
+from cloudless.api.v1 import app_follower_pb2 as pb
+from cloudless.api.v1 import app_pb2
+from cloudless.coordinator.apps.core.history import find_app
+from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
+from cloudless.coordinator.apps.git import losses, rights
+from cloudless.coordinator.apps.git.state import RecordAppGit, followed
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.staging import Stage, transact
+from cloudless.coordinator.storage.buckets.state import PutBucket
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import APP, COMPOSE_UPLOAD
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
+from cloudless.identity.spiffe import USER
+from cloudless.resources.app.git import APPLIED, BUILDING, FAILED, FETCHING, WAITING, AppCommit, AppGitState
+from cloudless.resources.app.model import App
+from cloudless.resources.configmap.model import ConfigMap
+
+MESSAGE_MAX: Final = 2000
+_IMAGES_MAX: Final = 100
+_TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
+_ALONE: Final = (PutBucket, PutWorkflow)
+
+
+def outdated() -> FailedPrecondition:
+    return FailedPrecondition("the app has another commit or other settings by now", reason="GitWorkOutdated")
+
+
+def unsettled(app: App, epoch: int, commit_id: str) -> AppGitState:
+    """The app's state, if it still waits for the outcome of this commit. Raises FailedPrecondition."""
+    _, git = followed(app)
+    if (git.epoch, git.commit.id) != (epoch, commit_id) or git.phase not in (FETCHING, BUILDING):
+        raise outdated()
+    return git
+
+
+def printable(text: str, length_max: int = MESSAGE_MAX) -> str:
+    """A repository's text ends up in terminals."""
+    return "".join(each if each.isprintable() or each == "\n" else " " for each in text[:length_max]).strip()
+
+
+def commit_of(message: Any) -> AppCommit:
+    subject, author = (" ".join(printable(each, 200).split()) for each in (message.subject, message.author))
+    return AppCommit(message.id, subject, author)
+
+
+class CommitApplying:
+    """Raises only if the call should be repeated or is outdated. The commit's own faults become its outcome."""
+
+    def __init__(self, backend: Backend, app: App, given: pb.ApplyGitCommitRequest) -> None:
+        self._backend, self._app, self._given = backend, app, given
+        self._key = app.metadata.namespace, app.metadata.name
+        self._commit = commit_of(given.commit)
+        self._approved = unsettled(app, given.epoch, given.commit.id).approved == given.commit.id
+
+    async def run(self) -> None:
+        call, (_, git) = current(), followed(self._app)
+        bindings = rights.owner_bindings(self._backend.state, self._app)
+        call.principal = dataclasses.replace(call.caller, kind=USER, actor=git.owner, bindings=bindings)
+        try:
+            outcome = await self._planned_and_applied()
+        except CloudlessError as error:
+            if error.code in _TRANSIENT or error.reason in ("GitWorkOutdated", "DecidedBefore", "RevisionMismatch"):
+                raise
+            outcome = WAITING if error.reason == "DataAtStake" else FAILED, str(error)
+        if outcome is not None:
+            await self._backend.write_prepared(lambda state: self._settled(state, *outcome))
+
+    async def _planned_and_applied(self) -> tuple[str, str] | None:
+        """Returns the phase and the message if nothing was applied."""
+        before, lost = self._backend.state, []
+        try:
+            outcome, after = await self._plan(erase_data=self._approved)
+        except FailedPrecondition as error:
+            if error.reason != "DataAtStake":
+                raise
+            lost.append(error.message)
+            outcome, after = await self._plan(erase_data=True)  # an approval covers everything, so list everything
+        lost += losses.detached(before, after, self._app.metadata, outcome.changes)
+        if lost and not self._approved:
+            return WAITING, "; ".join(lost)
+        old, new = self._app.current, find_app(after, *self._key).current
+        is_same = (old.content_secret, old.images) == (new.content_secret, new.images)
+        # In a repository of many apps, most commits concern others. They must not push the revisions out.
+        if old.commit and is_same and set(outcome.changes.values()) <= {"unchanged"}:
+            return APPLIED, f"it changes nothing since revision {old.number}"
+        await self._upload()
+        await transact(self._backend, self._apply, dry_run=False, alone=_ALONE)
+        return None
+
+    def _request(self, **flags: bool) -> app_pb2.ApplyAppRequest:
+        """A repository cannot change the app's settings, or take what belongs to others."""
+        return app_pb2.ApplyAppRequest(
+            metadata={"namespace": self._key[0], "name": self._key[1]},
+            content=self._given.content,
+            cause=f"commit {self._commit.id[:12]}",
+            commit={"id": self._commit.id, "subject": self._commit.subject, "author": self._commit.author},
+            expected_number=self._app.current.number,
+            **flags,
+        )
+
+    async def _plan(self, *, erase_data: bool) -> tuple[Outcome, State]:
+        stage = Stage(self._backend, dry_run=True)
+        return await Applying(stage, self._request(dry_run=True, erase_data=erase_data)).run(), stage.state
+
+    async def _upload(self) -> None:
+        """Each is named after its content, so it changes nothing that runs."""
+        for number, upload in enumerate(self._given.uploads):
+            upload.metadata.namespace, upload.metadata.labels[APP] = self._key
+            if COMPOSE_UPLOAD not in upload.metadata.labels:
+                raise InvalidArgument("only the files of a directory can be uploaded", reason="BadAppContent")
+            if (self._key[0], upload.metadata.name) not in self._backend.state.table(ConfigMap):
+                stage = Stage(self._backend, dry_run=False)
+                await stage.call("PutConfigMap", upload)
+                for command in stage.commands:
+                    await self._backend.write(command, suffix=f"/upload/{number}")
+
+    async def _apply(self, stage: Stage) -> None:
+        outcome = await Applying(stage, self._request(erase_data=self._approved)).run()
+        await stage.backend.write(self._settled(stage.state, APPLIED, "\n".join(outcome.warnings)))
+
+    def _settled(self, state: State, phase: str, message: str) -> RecordAppGit:
+        git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)
+        images = {key[:64]: value[:400] for key, value in sorted(self._given.images.items())[:_IMAGES_MAX]}
+        after = replace(git, commit=self._commit, phase=phase, message=printable(message), approved="", images=images)
+        return RecordAppGit(*self._key, git, replace(after, fetch_error=""))

@@ -1,0 +1,121 @@
+"""Decides which follower and build jobs a namespace needs, and what their trouble means for its apps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.apps.git import rights, workloads
+from cloudless.coordinator.apps.git.state import RecordAppGit, followed
+from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.views import workload_status
+from cloudless.core.model import WorkloadPhase, WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.rules.security import USER_NAMESPACES_FEATURE
+from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.errors import FailedPrecondition
+from cloudless.git_follower.names import FEATURE, NAME, build_name
+from cloudless.resources.app.git import BUILDING, FAILED
+from cloudless.resources.app.model import App
+
+MANAGED: Final = {"cloudless.dev/managed-by": "git"}
+UNPLACED_MS: Final = 15_000
+PATIENCE_MS: Final = 180_000  # a node needs some of it to assemble the image
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    """Why a workload does not run. It is reported once it has lasted `patience_ms`."""
+
+    text: str
+    patience_ms: int = 0
+
+
+def is_managed(record: WorkloadRecord) -> bool:
+    return MANAGED.items() <= record.metadata.labels.items()
+
+
+def keep_follower(state: State, namespace: str) -> PutWorkload | None:
+    """A user's changes are undone, except to the placement."""
+    record = state.workloads.get((namespace, NAME))
+    if record is None:
+        return _put(NAME, namespace, workloads.FOLLOWER, 0)
+    if record.deleting or not is_managed(record):
+        return None
+    wanted = replace(workloads.FOLLOWER, placement=record.spec.placement)
+    return None if record.spec == wanted else _put(NAME, namespace, wanted, record.revision)
+
+
+def keep_build(state: State, app: App) -> PutWorkload | DeleteWorkload | RecordAppGit | None:
+    """A finished job stays until the next commit, for its log."""
+    namespace, name, (_, git) = app.metadata.namespace, build_name(app.metadata.name), followed(app)
+    record = state.workloads.get((namespace, name))
+    if record is None:
+        return _put(name, namespace, _placed_build(state, app), 0) if git.phase == BUILDING else None
+    if record.deleting or not is_managed(record):
+        return None
+    if not workloads.is_build_of(record.spec, app):
+        return DeleteWorkload(namespace, name)
+    status = workload_status(state, record)
+    if git.phase == BUILDING and status.phase in (WorkloadPhase.FAILED, WorkloadPhase.AVAILABLE):
+        return build_failed(app, f"its job has ended ({status.message}); see `cloudlessctl describe workload {name}`")
+    return None
+
+
+def build_failed(app: App, cause: str) -> RecordAppGit:
+    _, git = followed(app)
+    after = replace(git, phase=FAILED, message=f"the build failed: {cause}", blocked="")
+    return RecordAppGit(app.metadata.namespace, app.metadata.name, git, after)
+
+
+def obstacles(state: State, app: App) -> Iterator[Obstacle]:
+    """The most important one first."""
+    try:
+        rights.owner_bindings(state, app)
+    except FailedPrecondition as error:
+        yield Obstacle(str(error))
+    yield from _not_running(state, app.metadata.namespace, NAME, "the follower does not run")
+    if followed(app)[1].phase == BUILDING:
+        yield from _not_running(state, app.metadata.namespace, build_name(app.metadata.name), "the build cannot start")
+
+
+def report(app: App, text: str) -> RecordAppGit | None:
+    """The details after a colon may change every second, so they alone cause no entry."""
+    _, git = followed(app)
+    if text.partition(":")[0] == git.blocked.partition(":")[0]:
+        return None
+    return RecordAppGit(app.metadata.namespace, app.metadata.name, git, replace(git, blocked=text))
+
+
+def _not_running(state: State, namespace: str, name: str, what: str) -> Iterator[Obstacle]:
+    record = state.workloads.get((namespace, name))
+    if record is None:
+        return
+    if not is_managed(record):
+        yield Obstacle(f"{what}: workload {name} is a user's own; delete it")
+        return
+    status = workload_status(state, record)
+    text = f"{what}: {status.message or status.phase}; see `cloudlessctl describe workload {name} -n {namespace}`"
+    if status.phase in (WorkloadPhase.PENDING, WorkloadPhase.DEGRADED, WorkloadPhase.STOPPED):
+        yield Obstacle(text, PATIENCE_MS if status.running else UNPLACED_MS)
+    elif name == NAME and not status.ready:
+        yield Obstacle(text, PATIENCE_MS)
+
+
+def _placed_build(state: State, app: App) -> WorkloadSpec:
+    """It is placed like the follower. An image runs only on the architecture that built it, so the app stays on its
+    present one."""
+    devices = [node.device for node in state.nodes.values() if node.device.has_feature(FEATURE)]
+    spec = workloads.build_spec(app, own_users=any(each.has_feature(USER_NAMESPACES_FEATURE) for each in devices))
+    follower = state.workloads.get((app.metadata.namespace, NAME))
+    placement = follower.spec.placement if follower else spec.placement
+    running = (state.replicas_of(app.metadata.namespace, m.name) for m in app.current.members if m.kind == "Workload")
+    nodes = sorted(each.node_id for replicas in running for each in replicas if each.node_id in state.nodes)
+    selector = {"arch": state.nodes[nodes[0]].device.arch} if nodes else {}
+    return replace(spec, placement=replace(placement, node_selector={**selector, **placement.node_selector}))
+
+
+def _put(name: str, namespace: str, spec: WorkloadSpec, revision: int) -> PutWorkload:
+    return PutWorkload(Metadata(name, namespace, labels={"app": NAME, **MANAGED}), spec, revision)

@@ -1,0 +1,53 @@
+"""The rights with which an app's commits are applied: those that its owner had at the start, and still has."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.core.state import State
+from cloudless.core.model import Role, RoleBinding
+from cloudless.core.secret import SecretRecord
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.model import App
+from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
+
+
+def secret_version(state: State, namespace: str, name: str) -> str:
+    """Changes with the values, also if the secret is deleted and created again. Empty if there is no such secret."""
+    record = state.table(SecretRecord).get((namespace, name))
+    return "" if record is None else f"{record.secret.created_at_ms}.{record.secret.version}"
+
+
+def owner_bindings(state: State, app: App) -> tuple[RoleBinding, ...]:
+    """Raises FailedPrecondition (NotFollowing) if the app must not be followed now."""
+    namespace, source, git = app.metadata.namespace, app.spec.git, app.git
+    if source is None or git is None:
+        raise _stopped(f"app {app.metadata.name} follows no repository", "see `cloudlessctl app follow --help`")
+    again = f"to continue with your own rights: cloudlessctl app follow {app.metadata.name} -n {namespace}"
+    limit = (RoleBinding(Role(git.role), namespace),) if git.role else ()
+    held = _held(state, git.owner, limit)
+    if held is None:
+        raise _stopped(f"{git.owner}, who set this up, was revoked", again)
+    bindings = rbac.limited(held, limit)
+    if not rbac.grants(bindings, Role.OPERATOR, namespace):
+        raise _stopped(f"{git.owner}, who set this up, is no longer an operator of namespace {namespace}", again)
+    # Variables can change anything in a Compose file, and every operator can write them.
+    if secret_version(state, namespace, source.env_secret) != git.env_version:
+        raise _stopped(f"secret {source.env_secret} has changed since {git.owner} set this up", again)
+    return bindings
+
+
+def _held(state: State, actor: str, limit: tuple[RoleBinding, ...]) -> tuple[RoleBinding, ...] | None:
+    kind, _, name = actor.partition("/")
+    if kind == "user":
+        user = state.users.get(name)
+        return None if user is None or user.revoked else user.bindings
+    if kind == "serviceaccount":
+        namespace, _, name = name.partition("/")
+        account = state.table(ServiceAccount).get((namespace, name))
+        role = account and ROLES.get(account.spec.role)
+        return (RoleBinding(role, namespace),) if role else None
+    return limit  # the roles of an external identity are known only at its login
+
+
+def _stopped(message: str, remedy: str) -> FailedPrecondition:
+    return FailedPrecondition(message, reason="NotFollowing", remedy=remedy)

@@ -1,0 +1,112 @@
+"""Stores how far an app has followed its repository. The texts of the events are replicated state."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.apps.core.history import TABLE, emit, find_app
+from cloudless.coordinator.apps.git.rights import secret_version
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
+from cloudless.coordinator.core.transition import Transition
+from cloudless.core.model import Severity
+from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
+from cloudless.errors import Conflict, FailedPrecondition
+from cloudless.resources.app.git import BUILDING, FAILED, FETCHING, WAITING, AppGitSource, AppGitState
+from cloudless.resources.app.model import App
+
+_EVENTS: Final = {
+    BUILDING: ("build_started", Severity.INFO),
+    FAILED: ("commit_failed", Severity.WARNING),
+    WAITING: ("commit_waiting", Severity.WARNING),
+}
+
+
+@quick_frozen
+class RequestAppSync(Command):
+    namespace: str = ""
+    name: str = ""
+    rebuild: bool = False
+    role: str = ""
+    approved: str = ""
+
+
+@quick_frozen
+class RecordAppGit(Command):
+    namespace: str = ""
+    name: str = ""
+    before: AppGitState = AppGitState()
+    after: AppGitState = AppGitState()
+
+
+def followed(app: App) -> tuple[AppGitSource, AppGitState]:
+    """Raises FailedPrecondition (NotFollowing)."""
+    if app.spec.git is None or app.git is None:
+        remedy = f"cloudlessctl app follow {app.metadata.name} URL"
+        raise FailedPrecondition(f"app {app.metadata.name} follows no repository", reason="NotFollowing", remedy=remedy)
+    return app.spec.git, app.git
+
+
+def source_put(t: Transition, before: AppGitSource | None, app: App, role: str) -> None:
+    """Part of PutApp. Whoever changes the source becomes its owner, so that nobody can borrow another's rights."""
+    source = app.spec.git
+    if source == before:
+        return
+    if source is None:
+        t.put(TABLE, replace(app, git=None))
+        emit(t, app, "unfollowed", "it no longer follows a repository")
+        return
+    earlier = app.git if app.git and before and before.url == source.url else AppGitState()
+    _request(t, app, AppGitState(host_key=earlier.host_key, images=earlier.images), role)
+
+
+def request_app_sync(t: Transition, command: RequestAppSync) -> ApplyResult:
+    app = find_app(t.state, command.namespace, command.name)
+    _, git = followed(app)
+    if command.approved:
+        if git.phase != WAITING or not git.commit.id.startswith(command.approved):
+            waits = f"commit {git.commit.id[:12]} is" if git.phase == WAITING else "no commit is"
+            raise FailedPrecondition(f"that commit is not waiting for approval; {waits}", reason="CommitNotWaiting")
+        emit(t, app, "commit_approved", f"commit {git.commit.id[:12]}")
+    git = replace(git, approved=git.commit.id if command.approved else "", images={} if command.rebuild else git.images)
+    _request(t, app, git, command.role)
+    return t.accepted("updated")
+
+
+def _request(t: Transition, app: App, git: AppGitState, role: str) -> None:
+    source, namespace = app.spec.git, app.metadata.namespace
+    assert source is not None
+    if role:
+        git = replace(git, owner=t.actor, role=role, env_version=secret_version(t.state, namespace, source.env_secret))
+        emit(t, app, "followed", f"it follows {source.url} with the rights of {t.actor}")
+    git = replace(git, epoch=t.index, phase=FETCHING, message="", fetch_error="", blocked="", changed_at_ms=t.now_ms)
+    t.put(TABLE, replace(app, git=git))
+
+
+def record_app_git(t: Transition, command: RecordAppGit) -> ApplyResult:
+    app, before, after = find_app(t.state, command.namespace, command.name), command.before, command.after
+    if app.git != before:
+        raise Conflict(f"app {command.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")
+    if after == before:
+        return t.accepted("unchanged", revision=app.revision)
+    if (after.commit.id, after.phase) != (before.commit.id, before.phase):
+        after = replace(after, changed_at_ms=t.now_ms)
+        if after.phase in _EVENTS:
+            change, severity = _EVENTS[after.phase]
+            emit(t, app, change, f"commit {after.commit.id[:12]}: {after.message}".rstrip(": "), severity)
+    trouble, earlier = after.blocked or after.fetch_error, before.blocked or before.fetch_error
+    if trouble and trouble != earlier:
+        emit(t, app, "following_stalled", trouble, Severity.WARNING)
+    elif earlier and not trouble:
+        emit(t, app, "following_resumed", "it follows its repository again")
+    t.put(TABLE, replace(app, git=after))
+    return t.accepted("updated")
+
+
+COMMANDS: Final = (
+    CommandType(RequestAppSync, request_app_sync, since=17),
+    CommandType(RecordAppGit, record_app_git, since=17),
+)

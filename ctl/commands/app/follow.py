@@ -1,0 +1,219 @@
+"""`app follow` and `app unfollow`."""
+
+from __future__ import annotations
+
+import secrets
+from contextlib import suppress
+from typing import Annotated, Any, Final
+
+import typer
+
+from cloudless.api.v1 import app_git_pb2, app_pb2, secret_pb2
+from cloudless.core.syntax.labels import GIT_OF
+from cloudless.core.translated.compose_names import digest
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import positive_duration_ms, read_input, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.app.revisions import Name
+from cloudless.ctl.commands.app.sync import Wait, settle
+from cloudless.ctl.resources.app.resource import STUB
+from cloudless.errors import NotFound
+from cloudless.git_follower.names import NAME
+from cloudless.resources.app import git
+
+_FILE_BYTES_MAX: Final = 256 * 2**10
+
+
+def _text(flag: str, metavar: str, help: str) -> Any:
+    return typer.Option(flag, metavar=metavar, help=help, show_default=False)
+
+
+@command("follow")
+def follow(
+    app: App,
+    *,
+    name: Name,
+    url: Annotated[str, typer.Argument(metavar="[URL]", help="https://HOST/PATH or git@HOST:PATH.")] = "",
+    branch: Annotated[str, _text("--branch", "NAME", "Default: the repository's default branch.")] = "",
+    tag: Annotated[str, _text("--tag", "NAME", "Follow this tag instead of a branch.")] = "",
+    path: Annotated[str, _text("--path", "DIR", "The project's directory in the repository.")] = "",
+    files: Annotated[
+        tuple[str, ...], typer.Option("-f", "--file", metavar="FILE", help="A file in that directory; repeatable.")
+    ] = (),
+    profiles: options.Profiles = (),
+    env_file: Annotated[str, options.path("--env-file", help="Local variables, to append to the project's .env.")] = "",
+    deploy_key: Annotated[str, options.path("--deploy-key", help="A private SSH key. Default: a new one.")] = "",
+    token_file: Annotated[str, options.path("--token-file", help="An access token for HTTPS; - is stdin.")] = "",
+    username: Annotated[str, _text("--username", "NAME", "The user of the token, if the server needs one.")] = "",
+    host_keys: Annotated[
+        tuple[str, ...], _text("--host-key", "SHA256:...", "The SSH server's fingerprint. Default: the first seen.")
+    ] = (),
+    interval: Annotated[str, _text("--interval", "DURATION", "The time between two polls. Default: 1m.")] = "",
+    webhook: Annotated[
+        bool | None, typer.Option("--webhook/--no-webhook", help="Accept a signed webhook, and print its new secret.")
+    ] = None,
+    builder_image: Annotated[str, _text("--builder-image", "IMAGE", "The image with buildah that runs `build:`.")] = "",
+    wait: Wait = True,
+    timeout: options.Timeout = "1h",
+    format: options.DataOutput = "table",
+) -> None:
+    """Deploy an app from a git repository, and again after each push.
+
+    A node polls the repository, builds the services that have `build:`, and applies each new commit with your rights.
+    A broken commit changes nothing, and one that would lose data waits for `app approve`.
+
+    Run it again to change some settings; the others stay. Credentials and variables are stored as secrets.
+
+    \b
+    cloudlessctl app follow shop https://git.example.org/team/shop.git --env-file shop.env
+    cloudlessctl app follow shop git@git.example.org:team/shop.git --branch stable --path deploy
+    cloudlessctl app follow shop --token-file new-token
+    """
+    timeout_ms, item = positive_duration_ms(timeout, "--timeout"), _stored(app, name)
+    request = _put_request(item)
+    source = request.spec.git
+    if not (url or source.url):
+        raise usage(f"app {name} follows no repository yet", "give the repository's URL")
+    address = git.parse_url(url or source.url)
+    if source.url and git.parse_url(source.url).origin != address.origin:  # a credential is for one server
+        source.credentials_secret, source.host_keys[:] = "", []
+    source.url, source.path = url or source.url, path or source.path
+    source.builder_image = builder_image or source.builder_image
+    source.branch, source.tag = (branch, tag) if branch or tag else (source.branch, source.tag)
+    for given, field in ((files, source.files), (profiles, source.profiles), (host_keys, source.host_keys)):
+        field[:] = given or list(field)
+    if interval:
+        source.interval_ms = positive_duration_ms(interval, "--interval")
+
+    written: dict[str, dict[str, bytes]] = {}
+    credentials, public_key = _credentials(address, deploy_key, token_file, username), ""
+    if address.scheme == "ssh" and not credentials and not source.credentials_secret:
+        credentials, public_key = _new_key()
+    if credentials:
+        source.credentials_secret = f"{name}-git-{digest(address.origin)}"
+        written[source.credentials_secret] = credentials
+    if env_file:
+        source.env_secret = f"{name}-git-env"
+        written[source.env_secret] = {git.ENV: _read(env_file)}
+    if webhook is not None:
+        source.webhook_secret = f"{name}-git-webhook" if webhook else ""
+        written |= {source.webhook_secret: {git.WEBHOOK: secrets.token_hex(24).encode()}} if webhook else {}
+
+    _write(app, item, request, written)
+    if source == item.spec.git:
+        sync = app_git_pb2.SyncAppRequest(namespace=app.namespace, name=name, take_over=True)
+        app.client.call("AppGit", "SyncApp", sync, write=True)
+    tell = app.print if format == "table" else app.note
+    tell(f"app/{name} follows {source.url}")
+    if webhook:
+        tell(f"webhook: https://COORDINATOR/git/{app.namespace}/{name}, on the port of the setting listen.http")
+        tell(f"its secret, which is not shown again: {written[source.webhook_secret][git.WEBHOOK].decode()}")
+    if public_key:
+        tell(f"add this deploy key to the repository, with read access; the app starts then:\n{public_key}")
+    elif source.credentials_secret and address.scheme == "http":
+        app.note("warning: with http://, the token is sent unencrypted")
+    settle(app, name, format, timeout_ms=timeout_ms if wait and not public_key else 0)
+
+
+@command("unfollow")
+def unfollow(app: App, *, name: Name) -> None:
+    """Stop following a repository. The app keeps running.
+
+    Deletes the secrets that `app follow` created for it.
+
+    \b
+    cloudlessctl app unfollow shop
+    """
+    item = STUB.get(app, app.namespace, name)
+    request = _put_request(item)
+    request.spec.ClearField("git")
+    _write(app, item, request, {})
+    app.print(f"app/{name} follows no repository")
+
+
+def _read(name: str) -> bytes:
+    if len(data := read_input(name, _FILE_BYTES_MAX + 1)) > _FILE_BYTES_MAX:
+        raise usage(f"{name} is larger than {_FILE_BYTES_MAX >> 10} KiB")
+    return data
+
+
+def _stored(app: App, name: str) -> Any:
+    try:
+        return STUB.get(app, app.namespace, name)
+    except NotFound:
+        return app_pb2.App(metadata={"namespace": app.namespace, "name": name})
+
+
+def _put_request(item: Any) -> Any:
+    return app_pb2.PutAppRequest(metadata=item.metadata, spec=item.spec)
+
+
+def _write(app: App, item: Any, request: Any, written: dict[str, dict[str, bytes]]) -> None:
+    """Writes the secrets and the app, and deletes the secrets that it no longer names."""
+    name = item.metadata.name
+    app.client.call("App", "PutApp", app_pb2.PutAppRequest(metadata=item.metadata, spec=request.spec, dry_run=True))
+    if foreign := [each for each in written if _is_own(app, name, each) is False]:
+        raise usage(f"secret {foreign[0]} exists, and `app follow` did not create it", "rename it, or the app")
+    for secret, data in written.items():
+        metadata = {"namespace": app.namespace, "name": secret, "labels": {GIT_OF: name}}
+        put = secret_pb2.PutSecretRequest(metadata=metadata, type="Opaque", data=data, audiences=[NAME])
+        app.client.call("Secret", "PutSecret", put, write=True)
+    app.client.call("App", "PutApp", request, write=True)
+    for secret in _secrets(item.spec.git) - _secrets(request.spec.git):
+        if _is_own(app, name, secret):
+            delete = secret_pb2.DeleteSecretRequest(namespace=app.namespace, name=secret)
+            app.client.call("Secret", "DeleteSecret", delete, write=True)
+
+
+def _secrets(source: Any) -> set[str]:
+    return {source.credentials_secret, source.env_secret, source.webhook_secret} - {""}
+
+
+def _is_own(app: App, name: str, secret: str) -> bool | None:
+    """None if it does not exist."""
+    with suppress(NotFound):
+        found = app.client.call(
+            "Secret", "GetSecret", secret_pb2.GetSecretRequest(namespace=app.namespace, name=secret)
+        )
+        return bool(found.secret.metadata.labels.get(GIT_OF) == name)
+    return None
+
+
+def _credentials(address: git.Address, deploy_key: str, token_file: str, username: str) -> dict[str, bytes]:
+    if (deploy_key and address.scheme != "ssh") or (token_file and not address.scheme.startswith("http")):
+        raise usage("--deploy-key is for an SSH URL, and --token-file for an HTTP URL", "use the other URL or flag")
+    if username and not token_file:
+        raise usage("--username needs --token-file")
+    if deploy_key:
+        return {git.SSH_KEY: _checked_key(_read(deploy_key))}
+    if not token_file:
+        return {}
+    if not (token := _read(token_file).strip()):
+        raise usage("the token is empty")
+    return {git.TOKEN: token} | ({git.USERNAME: username.encode()} if username else {})
+
+
+def _checked_key(data: bytes) -> bytes:
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives import serialization
+
+    for load in (serialization.load_ssh_private_key, serialization.load_pem_private_key):
+        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+            return _serialized(load(data, None))
+    raise usage("--deploy-key is not a private key without a passphrase", "leave it out, to get a new key")
+
+
+def _new_key() -> tuple[dict[str, bytes], str]:
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+    key = Ed25519PrivateKey.generate()
+    public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
+    return {git.SSH_KEY: _serialized(key)}, public.decode()
+
+
+def _serialized(key: Any) -> bytes:
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    return bytes(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))

@@ -1,0 +1,26 @@
+"""The lines of `describe app` about its repository."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import block, pair
+from cloudless.resources.app.git import troubles
+
+
+def git_lines(item: Any, now_ms: int) -> Iterator[str]:
+    if not item.spec.HasField("git"):
+        return
+    source, git, metadata = item.spec.git, item.git, item.metadata
+    followed = f"tag {source.tag}" if source.tag else f"branch {source.branch}" if source.branch else ""
+    yield pair("Follows", ", ".join(filter(None, (source.url, followed, source.path, f"as {git.owner}"))))
+    if git.host_key:
+        yield pair("Host key", git.host_key)
+    commit = " ".join(filter(None, (git.commit.id[:12], git.commit.subject))) or "none yet"
+    yield pair("Commit", f"{commit}: {git.phase.lower()}, {age(git.changed_at_ms, now_ms)} ago")
+    found = list(troubles(git, f"{metadata.name} -n {metadata.namespace}"))
+    lines = [line for _, cause, step in found for line in (*cause.splitlines(), step)] or git.message.splitlines()
+    if lines:
+        yield from block("Git", lines)

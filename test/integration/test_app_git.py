@@ -1,0 +1,131 @@
+"""A push to a real git server is built and runs on a real fabric, and a broken commit changes nothing."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.dev.image import BUSYBOX
+from cloudless.errors import CloudlessError
+from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.images.buildah_image import build_buildah_image
+from cloudless.testing.network import git_servers
+
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("app-git"), pytest.mark.timeout(900)]
+
+SOAK = bool(os.environ.get("SOAK"))
+PREFIX = "10.178"
+BUILDER = "cloudless.local/buildah:test"
+SERVERS = {"ssh": git_servers.sshd} | (
+    {"git": git_servers.git_daemon, "http": git_servers.http_backend} if SOAK else {}
+)
+COMPOSE = """
+services:
+  web:
+    build: {context: web, args: {GREETING: "${GREETING}"}}
+    stop_grace_period: 1s
+"""
+# It fails if any mount of its container has a credential.
+DOCKERFILE = """
+FROM scratch
+COPY busybox /bin/busybox
+RUN ["/bin/busybox", "--install", "-s", "/bin"]
+ARG GREETING
+COPY page /page
+RUN ! grep serviceaccount /proc/1/mountinfo && grep -q /work /proc/1/mountinfo && echo "$GREETING $(cat /page)" >/built
+RUN chown 999:999 /built && chmod 600 /built
+USER 999
+CMD ["sleep", "1d"]
+"""
+
+
+@pytest.fixture(scope="module")
+def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
+    require_containerd()
+    directory, settings = tmp_path_factory.mktemp("git"), {"network-services": "10.193.178.0/24"}
+    builder = build_buildah_image(directory / "buildah.tar", BUILDER)
+    agents = [AgentPlan(f"n{index}", index) for index in ((1, 2) if SOAK else (1,))]
+    with running_fabric(
+        directory, tag="clgit", agents=agents, subnet_prefix=PREFIX, coordinator_settings=settings, isolated=SOAK,
+        in_process_ctl=True,
+    ) as local:  # fmt: skip
+        local.ctl("image", "import", str(builder))
+        yield local
+
+
+@pytest.mark.parametrize("protocol", SERVERS)
+def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
+    fabric: LocalFabric, tmp_path: Path, protocol: str
+) -> None:
+    name, repository = f"shop-{protocol}", git_servers.Repository(tmp_path)
+    git_servers.ssh_key(tmp_path / "host")
+    git_servers.ssh_key(tmp_path / "deploy")
+    (tmp_path / "token").write_text(git_servers.TOKEN + "\n")
+    (tmp_path / "env").write_text("GREETING=hello\n")
+    credentials = {"ssh": [f"--deploy-key={tmp_path}/deploy"], "http": [f"--token-file={tmp_path}/token"], "git": []}
+
+    def app() -> Any:
+        return fabric.get("apps")[0]["status"]
+
+    def until(what: str, condition: Any) -> None:
+        fabric.wait_for(condition, what=what, timeout_s=200, retry=(CloudlessError,))
+
+    def settled(subject: str, files: Any) -> Any:
+        commit = repository.push(subject, files)
+
+        def ended() -> bool:
+            git = app()["git"]
+            assert not git.get("blocked"), git
+            return git["commit"].get("id") == commit and git["phase"] not in ("Fetching", "Building")
+
+        until(f"the outcome of {subject}", ended)
+        return app()["git"]
+
+    def replicas() -> list[str]:
+        return [each for each in fabric.ctl("get", "replicas", "-o", "name").stdout.split() if f"/{name}-web-" in each]
+
+    def serves(text: str) -> None:
+        until(
+            text,
+            lambda: len(replicas()) == 1 and fabric.ctl("exec", f"{name}-web", "--", "cat", "/built").stdout == text,
+        )
+
+    files = {"web/Dockerfile": DOCKERFILE, "web/busybox": BUSYBOX.read_bytes(), "web/page": "one"}
+    with SERVERS[protocol](repository, f"{PREFIX}.1.1") as url:  # the node's address on its bridge
+        flags = ["--interval=1s", f"--env-file={tmp_path}/env", f"--builder-image={BUILDER}", *credentials[protocol]]
+        fabric.ctl("app", "follow", name, url, "--no-wait", *flags)
+        git = settled("Serve a page", {"compose.yaml": COMPOSE, **files})
+        assert git["phase"] == "Applied", git["message"]
+        serves("hello one\n")
+        assert "Serve a page" in fabric.ctl("app", "history", name).stdout
+        assert (
+            f"built.cloudless.invalid/default/{name}@sha256:"
+            in fabric.ctl("describe", "workload", f"{name}-web").stdout
+        )
+        running, revisions = replicas(), app()["history"]
+
+        git = settled("Break the file", {"compose.yaml": COMPOSE + "    ports: [eighty]\n"})
+        assert (git["phase"], "compose.yaml:6" in git["message"]) == ("Failed", True), git
+        assert "CommitFailed" in fabric.ctl("get", "problems").stdout
+        assert "app.commit_failed" in fabric.ctl("get", "events").stdout
+
+        broken = DOCKERFILE.replace("ARG GREETING", "RUN echo no such $((6 * 7)); false")
+        git = settled("Break the build", {"compose.yaml": COMPOSE, "web/Dockerfile": broken})
+        assert (git["phase"], "no such 42" in git["message"]) == ("Failed", True), git
+        assert "no such 42" in fabric.ctl("logs", f"cloudless-build-{name}", "-c", "build").stdout
+        assert "cannot be entered" in fabric.ctl("exec", "cloudless-git", "--", "true", check=False).stderr
+        assert (replicas(), app()["history"]) == (running, revisions)
+
+        if SOAK:
+            assert settled("Mend the build", {"web/Dockerfile": DOCKERFILE})["phase"] == "Applied"
+            assert replicas() == running  # the image of these sources is still there
+            assert settled("Change the page", {"web/page": "two"})["phase"] == "Applied"
+            serves("hello two\n")
+            assert "CommitFailed" not in fabric.ctl("get", "problems").stdout
+    fabric.ctl("app", "delete", name)
+    until("the follower to go", lambda: "cloudless-" not in fabric.ctl("get", "workloads").stdout)

@@ -1,0 +1,357 @@
+"""Apps that follow a repository, against a coordinator in this process and git's own servers. The node runs nothing:
+the tests poll in place of the follower, with the token of its replica."""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import ssl
+from collections.abc import AsyncIterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cloudless.api.v1 import app_follower_pb2 as pb
+from cloudless.api.v1 import app_git_pb2, app_git_pb2_grpc, app_pb2, app_pb2_grpc, auth_pb2, auth_pb2_grpc
+from cloudless.coordinator.access.core.policy.admission import admitted
+from cloudless.coordinator.apps.git import controller, plan, workloads
+from cloudless.coordinator.core.commands import PutWorkload, ReportNode
+from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.core.model import DeviceInfo, Feature, NodeState, Role, RuntimeInfo
+from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_spec
+from cloudless.core.secret import SecretRecord
+from cloudless.core.spec import Metadata, ResourceAmounts
+from cloudless.errors import CloudlessError
+from cloudless.git_follower import deploy, follower, names
+from cloudless.git_follower.api import Api
+from cloudless.resources.app.model import App
+from cloudless.testing.addresses import free_port
+from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.ctl import in_thread
+from cloudless.testing.network import git_servers
+
+WEB = "services:\n  web: {image: 'web:1'}\n"
+DB = "services:\n  db: {image: 'db:1', volumes: ['data:/data']}\nvolumes: {data: {}}\n"
+
+
+class Fabric:
+    def __init__(self, c: Any, directory: Path, repository: git_servers.Repository, url: str) -> None:
+        self.c, self.directory, self.repository, self.url, self.push = c, directory, repository, url, repository.push
+        self.node: Any = None
+        self.poller: follower.Poller | None = None
+
+    @property
+    def app(self) -> Any:
+        return self.c.state.table(App)["default", "shop"]
+
+    def images(self) -> dict[str, str]:
+        records = (each for each in self.c.state.workloads.values() if not each.deleting and not plan.is_managed(each))
+        return {each.metadata.name: each.spec.containers[0].image for each in records}
+
+    async def ctl(self, *arguments: str, code: int = 0) -> str:
+        done = await in_thread(self.c.admin_context, *arguments)
+        assert done.code == code, done
+        return done.out + done.err
+
+    async def add_node(self) -> None:
+        self.node = await self.c.node("n1")
+        device = DeviceInfo(
+            arch="amd64",
+            capacity=ResourceAmounts(cpu_millis=500, memory_bytes=2**30),
+            runtimes=(RuntimeInfo("containerd", available=True),),
+            features=tuple(Feature(name, True) for name in ("seccomp", "containerd.volumes", names.FEATURE)),
+            spec_schema=SCHEMA,
+        )
+        await self.c.store.propose(ReportNode("n1", NodeState.READY, device=device), actor="test")
+
+    async def follow(self, *flags: str, url: str = "") -> str:
+        return await self.ctl("app", "follow", "shop", url or self.url, "--no-wait", *flags)
+
+    async def work(self, workload: str = names.NAME) -> list[Any]:
+        if self.node is None:
+            await self.add_node()
+
+        def placed() -> Any:
+            return next((each for each in self.c.state.replicas_of("default", workload) if each.node_id), None)
+
+        request = auth_pb2.IssueReplicaTokenRequest(replica_id=(await eventually(placed, what="a replica")).id)
+        async with self.c.channel(self.node) as channel:
+            token = (await auth_pb2_grpc.ReplicaTokenServiceStub(channel).IssueReplicaToken(request)).bearer_token
+        (self.directory / "replica-token").write_text(token)
+        return list((await asyncio.to_thread(Api().call, "WaitForGitWork", pb.WaitForGitWorkRequest())).work)
+
+    async def poll(self) -> Any:
+        """Returns the app's git state."""
+        (work,) = await self.work()
+        deploying = partial(deploy.deploy, Api(), directory=self.directory / "commit")
+        self.poller = self.poller or follower.Poller(Api(), work, deploying)
+        await asyncio.to_thread(self.poller.poll, work)
+        return self.app.git
+
+    async def deploy(self, text: str, **files: Any) -> Any:
+        self.push("A change", {"compose.yaml": text, **files})
+        return await self.poll()
+
+
+@pytest.fixture
+async def fabric(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Fabric]:
+    monkeypatch.setattr(controller, "PERIOD_S", 0.02)
+    repository = git_servers.Repository(tmp_path / "repository")
+    settings = {"listen__http": "127.0.0.1:0", "session__heartbeat_interval_ms": 600_000}
+    async with running_coordinator(tmp_path, **settings) as c:
+        (tmp_path / "ca").write_bytes(c.admin.bundle_pem)
+        variables = {"API": c.api_address, "TRUST_DOMAIN": c.trust_domain}
+        for name, value in (variables | {"TOKEN_FILE": tmp_path / "replica-token", "CA_FILE": tmp_path / "ca"}).items():
+            monkeypatch.setenv(f"CLOUDLESS_{name}", str(value))
+        with git_servers.git_daemon(repository) as url:
+            yield Fabric(c, tmp_path, repository, url)
+
+
+async def test_each_commit_is_applied_once_and_idle_polls_write_nothing(
+    fabric: Fabric, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await fabric.follow()
+    assert "has no default branch" in (await fabric.poll()).fetch_error
+    commit = fabric.push("Add the web service", {"compose.yaml": WEB})
+    assert (await fabric.poll()).phase == "Applied"
+    revision = fabric.app.current
+    assert (revision.commit.id, revision.commit.subject, revision.actor) == (
+        commit,
+        "Add the web service",
+        "user/admin",
+    )
+    assert (await fabric.deploy(WEB, README="docs")).message == "it changes nothing since revision 1"
+    await fabric.deploy(WEB.replace("web: {image: 'web:1'}", "site: {image: 'web:2'}"))
+    assert fabric.images() == {"shop-site": "web:2"}
+
+    await fabric.ctl("app", "rollback", "shop", "--no-wait")
+    before, reads = fabric.app, Api.call
+    calls: list[str] = []
+    monkeypatch.setattr(Api, "call", lambda api, method, request: calls.append(method) or reads(api, method, request))
+    for _ in range(3):
+        await fabric.poll()
+    assert (fabric.app, fabric.images()) == (before, {"shop-web": "web:1"})
+    assert set(calls) == {"WaitForGitWork"}  # which is neither written nor audited
+    await fabric.ctl("compose", "-p", "shop", "down")
+    await fabric.poll()
+    assert not fabric.images()
+    await fabric.ctl("app", "sync", "shop", "--no-wait")
+    await fabric.poll()
+    assert fabric.images() == {"shop-site": "web:2"}
+
+
+async def test_a_broken_commit_changes_nothing_and_is_reported_once(fabric: Fabric) -> None:
+    await fabric.follow()
+    await fabric.deploy(WEB)
+    token = fabric.directory / "replica-token"
+    outside = "outside the repository"
+    broken = [
+        ("services: [", {}, "compose.yaml:"),
+        ("services: {}", {}, "service"),
+        (WEB + "  root: {image: 'x:1', privileged: true}", {}, "privileged"),
+        (WEB + f"  x: {{image: 'x:1', env_file: {token}}}", {}, outside),
+        (WEB + "  x: {image: 'x:1', env_file: link}", {"link": token}, outside),
+        (WEB + "  x: {image: 'x:1', volumes: ['./up/replica-token:/t:ro']}", {"up": token.parent}, outside),
+        (WEB + "  x: {image: 'x:1', volumes: ['../../..:/t:ro']}", {}, outside),
+        (WEB + "  x: {image: 'x:1', secrets: [s]}\nsecrets: {s: {file: link}}", {}, outside),
+        (WEB + "include: [../../../replica-token]", {}, outside),
+        (WEB + "  x: {build: up}", {}, "the repository has no up"),
+        (WEB + "  x: {image: '${CLOUDLESS_TOKEN_FILE:?}'}", {}, "needs a value"),
+        (token, {}, outside),
+    ]
+    for text, files, cause in broken:
+        git = await fabric.deploy(text, **files)
+        assert (git.phase, cause in git.message) == ("Failed", True), (text, git.message)
+        assert (fabric.images(), fabric.app.current.number) == ({"shop-web": "web:1"}, 1)
+    before = fabric.app
+    await fabric.poll()
+    assert fabric.app == before
+    for command in (("get", "problems"), ("get", "apps"), ("describe", "app", "shop"), ("get", "events")):
+        assert outside in await fabric.ctl(*command)
+    assert (await fabric.deploy(WEB.replace("web:1", "web:2"))).phase == "Applied"
+    assert "CommitFailed" not in await fabric.ctl("get", "problems")
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        (WEB, "volume/shop-data leaves the source"),
+        (DB.replace("data:", "other:"), "/data of workload/shop-db would have volume/shop-other instead"),
+    ],
+)
+async def test_a_commit_that_loses_data_waits_for_approval(fabric: Fabric, text: str, cause: str) -> None:
+    await fabric.follow()
+    await fabric.deploy(DB.replace("  db:", "  store:"))
+    assert (await fabric.deploy(DB)).phase == "Applied"  # a renamed service keeps its named volume
+    first = await fabric.deploy(text)
+    assert (first.phase, cause in first.message, fabric.app.current.number) == ("Waiting", True, 2), first
+    second = await fabric.deploy(text + "# again\n")
+    assert "not waiting" in await fabric.ctl("app", "approve", "shop", first.commit.id, code=1)
+    assert f"app approve shop -n default {second.commit.id[:12]}" in await fabric.ctl("get", "problems", "-o", "json")
+    await fabric.ctl("app", "approve", "shop", second.commit.id[:7], "--no-wait")
+    assert ((await fabric.poll()).phase, fabric.app.current.number) == ("Applied", 3)
+    assert "shop-data" in await fabric.ctl("get", "volumes")
+
+
+async def test_commits_have_the_present_rights_of_whoever_set_the_source(fabric: Fabric) -> None:
+    (fabric.directory / "env").write_text("TAG=1")
+    await fabric.follow("--env-file", str(fabric.directory / "env"))
+    await fabric.deploy("services: {web: {image: 'web:${TAG}', env_file: .env}}", **{".env": "TAG=0"})
+    assert fabric.images() == {"shop-web": "web:1"}
+    assert (fabric.app.git.owner, fabric.app.git.role) == ("user/admin", "admin")
+
+    (fabric.directory / "env").write_text("TAG=2")
+    await fabric.ctl("delete", "secret", "shop-git-env")
+    await fabric.ctl("secret", "create", "generic", "shop-git-env", f"--from-file=.env={fabric.directory}/env")
+    await eventually(lambda: "has changed since user/admin" in fabric.app.git.blocked, what="the app to stop")
+    assert not await fabric.work()
+
+    async with fabric.c.channel(await fabric.c.user("bob", (Role.OPERATOR, "default"))) as channel:
+        apps = app_pb2_grpc.AppServiceStub(channel)
+        await app_git_pb2_grpc.AppGitServiceStub(channel).SyncApp(app_git_pb2.SyncAppRequest(name="shop"))
+        assert fabric.app.git.owner == "user/admin"
+        stored = (await apps.GetApp(app_pb2.GetAppRequest(name="shop"))).app
+        stored.spec.git.branch = "main"
+        await apps.PutApp(app_pb2.PutAppRequest(metadata=stored.metadata, spec=stored.spec))
+    assert (await fabric.poll()).role == "operator"
+    assert (fabric.images(), fabric.app.current.actor) == ({"shop-web": "web:2"}, "user/bob")
+
+    await fabric.ctl("user", "revoke", "bob")
+    await eventually(lambda: "user/bob, who set this up, was revoked" in fabric.app.git.blocked, what="the app to stop")
+    assert not await fabric.work()
+    with pytest.raises(CloudlessError):
+        await asyncio.to_thread(Api().call, "GetGitSecrets", pb.GetGitSecretsRequest(app="shop"))
+    await fabric.ctl("app", "follow", "shop", "--no-wait")
+    assert ((await fabric.poll()).phase, fabric.app.git.owner) == ("Applied", "user/admin")
+
+
+async def test_a_workload_that_resembles_the_follower_gets_no_work(fabric: Fabric) -> None:
+    await fabric.follow()
+    assert not validate_spec(workloads.FOLLOWER)
+    other = replace(workloads.FOLLOWER, containers=(replace(workloads.FOLLOWER.containers[0], args=("other",)),))
+    put = PutWorkload(Metadata("copy", "default"), other)
+    await fabric.c.store.propose(admitted(fabric.c.state, put, "test", str, fabric.c.store.now_ms), actor="test")
+    assert await fabric.work()
+    assert not await fabric.work("copy")
+
+
+async def test_a_server_that_is_away_is_retried_and_reported_once(fabric: Fabric) -> None:
+    port = free_port()
+    with git_servers.git_daemon(fabric.repository, port=port) as url:
+        await fabric.follow(url=url)
+        await fabric.deploy(WEB)
+    assert [bool((await fabric.poll()).fetch_error) for _ in range(5)] == [False, False, True, True, True]
+    assert "RepositoryUnreachable" in await fabric.ctl("get", "problems")
+    with git_servers.git_daemon(fabric.repository, port=port):
+        assert not (await fabric.deploy(WEB.replace("web:1", "web:2"))).fetch_error
+    assert (await fabric.ctl("get", "events")).count("app.following_stalled") == 1
+
+
+async def test_a_token_a_tag_and_manifests_in_a_directory(fabric: Fabric) -> None:
+    manifest = "{apiVersion: cloudless.dev/v1, kind: Workload, metadata: {name: web}, spec: {containers: [%s]}}"
+    tagged = fabric.push("Release", {"deploy/web.yaml": manifest % "{name: main, image: 'web:1'}"})
+    fabric.repository.git("tag", "-a", "v1", "-m", "Release")
+    fabric.repository.git("push", str(fabric.repository.bare), "v1")
+    fabric.push("Later", {"deploy/web.yaml": manifest % "{name: main, image: 'web:2'}"})
+    (fabric.directory / "token").write_text(git_servers.TOKEN + "\n")
+    with git_servers.http_backend(fabric.repository) as url:
+        await fabric.follow("--tag=v1", "--path=deploy", url=url)
+        assert "it needs a token" in (await fabric.poll()).fetch_error
+        await fabric.follow(f"--token-file={fabric.directory}/token", url=url)
+        assert ((await fabric.poll()).commit.id, fabric.images()) == (tagged, {"web": "web:1"})
+    await fabric.follow()  # another server must not get the token
+    assert not any("-git-" in name for _, name in fabric.c.state.table(SecretRecord))
+
+
+async def test_ssh_has_a_new_deploy_key_and_pins_the_host_key(fabric: Fabric) -> None:
+    home, port = fabric.repository.directory, free_port()
+    first = git_servers.ssh_key(home / "host")
+    fabric.push("First", {"compose.yaml": WEB})
+    with git_servers.sshd(fabric.repository, port=port) as url:
+        public_key = (await fabric.follow(url=url)).splitlines()[-1]
+        assert "refused the deploy key" in (await fabric.poll()).fetch_error
+        (home / "deploy.pub").write_text(public_key)
+        assert ((await fabric.poll()).phase, fabric.app.git.host_key) == ("Applied", first)
+    second = git_servers.ssh_key(home / "host", "ecdsa")
+    git_servers.ssh_key(home / "deploy", "rsa")
+    with git_servers.sshd(fabric.repository, port=port):
+        await fabric.follow(f"--deploy-key={home}/deploy", url=url)
+        assert f"host key is {second}, not {first}" in (await fabric.poll()).fetch_error
+        await fabric.follow(f"--host-key={second}", url=url)
+        assert (await fabric.poll()).phase == "Applied"
+    await fabric.ctl("app", "delete", "shop")
+    assert not fabric.c.state.table(SecretRecord)
+
+
+async def test_the_webhook_exists_on_request_and_needs_its_signature(fabric: Fabric) -> None:
+    body = b'{"ref": "refs/heads/main"}'
+    anonymous = ssl.create_default_context(cadata=fabric.c.admin.bundle_pem.decode())
+    anonymous.check_hostname = False
+
+    async def call(headers: dict[str, str], data: bytes = body) -> int:
+        async with (
+            fabric.c.http(tls=anonymous) as http,
+            http.post("/git/default/shop", data=data, headers=headers) as reply,
+        ):
+            return int(reply.status)
+
+    await fabric.follow()
+    assert await call({"X-Hub-Signature-256": "sha256=" + hmac.digest(b"", body, "sha256").hex()}) == 401
+    secret = (await fabric.follow("--webhook")).split()[-1]
+    signature = hmac.digest(secret.encode(), body, "sha256").hex()
+    for wrong in ({}, {"X-Gitlab-Token": "ü"}, {"X-Gitea-Signature": secret}, {"X-Gitlab-Token": signature}):
+        assert await call(wrong) == 401
+    assert await call({"X-Gitea-Signature": signature}, body + b" ") == 401
+    assert await call({"X-Gitlab-Token": secret}, bytes(61 * 1024)) in (400, 413, 429)
+    assert not fabric.app.git.notified_at_ms
+    assert await call({"X-Hub-Signature-256": f"sha256={signature}"}) == 204
+    notified = fabric.app
+    assert (await fabric.work())[0].state.notified_at_ms == notified.git.notified_at_ms > 0
+    assert [await call({"X-Gitea-Signature": signature}), await call({"X-Gitlab-Token": secret})] == [204, 204]
+    assert fabric.app == notified or fabric.app.git.notified_at_ms >= notified.git.notified_at_ms + 10_000
+    await fabric.follow("--no-webhook")
+    assert await call({"X-Gitlab-Token": secret}) == 401
+
+
+async def test_follow_reports_that_no_node_can_run_the_follower(
+    fabric: Fabric, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(plan, "UNPLACED_MS", 0)
+    assert "the follower does not run" in await fabric.ctl("app", "follow", "shop", fabric.url, code=1)
+    await fabric.ctl("app", "unfollow", "shop")
+    await eventually(lambda: not fabric.c.state.workloads, what="the follower to go")
+
+
+async def test_a_build_job_is_for_one_commit(fabric: Fabric) -> None:
+    await fabric.follow()
+    job = ("default", names.build_name("shop"))
+    git = await fabric.deploy("services: {web: {build: .}}", Dockerfile="FROM scratch")
+    assert (git.phase, fabric.images()) == ("Building", {})
+    await eventually(lambda: job in fabric.c.state.workloads, what="the job")
+    assert not validate_spec(fabric.c.state.workloads[job].spec)
+    await fabric.deploy(WEB)
+    await eventually(
+        lambda: job not in fabric.c.state.workloads or fabric.c.state.workloads[job].deleting, what="its end"
+    )
+    assert fabric.images() == {"shop-web": "web:1"}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "cause"),
+    [
+        (["https://me:hunter2@example.org/a.git"], "or it has a password"),
+        (["https://hunter2@example.org/a.git"], "only an SSH URL can have a user"),
+        (["file:///etc"], "not the URL of a repository"),
+        (["https://example.org/a.git", "--path=a/../.."], "not a path in the repository"),
+        (["https://example.org/a.git", "--branch=a", "--tag=b"], "a branch or a tag"),
+        (["git@example.org:a.git", "--token-file=x"], "--token-file for an HTTP URL"),
+        ([], "follows no repository yet"),
+    ],
+)
+async def test_a_bad_source_is_refused(fabric: Fabric, arguments: list[str], cause: str) -> None:
+    said = await fabric.ctl("app", "follow", "shop", *arguments, code=2)
+    assert (cause in said, "hunter2" in said) == (True, False), said
+    assert not fabric.c.state.table(App)
