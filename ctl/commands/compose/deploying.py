@@ -69,7 +69,7 @@ def prepare(app: App, read: Parsed, options: Options) -> Parsed:
 
 def upload(app: App, read: Parsed, options: Options) -> None:
     if (read.uploads or options.offers_import or options.import_data) and not options.dry_run:
-        from cloudless.ctl.commands.cp import volume_uploads
+        from cloudless.ctl.commands.compose import volume_uploads
 
         choice = volume_uploads.Choice(options.offers_import, options.import_data, options.read_with)
         volume_uploads.upload_all(app, read, timeout_ms=options.timeout_ms, choice=choice)

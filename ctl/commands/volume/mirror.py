@@ -105,7 +105,7 @@ def mirror(target: Target, listing: Listing, *, deletes: bool) -> tuple[list[str
     call = transfer.CopyCall(target.app, target.start(mirror={}))
     copied = json.loads(target.repeated(lambda: b"".join(call.received())))
     changes = listing.changes(copied, deletes=deletes)
-    changed, kept, done = [], {}, 0
+    changed, kept, done = list[str](), dict[str, bool](), 0
     with Progress(target.app) as line:
         for batch in batches(changes):
             line.show(f"volume/{target.name}: {done:,} of {len(changes):,} changes sent")

@@ -74,8 +74,9 @@ def _sign(project: Project, entries: list[tuple[Path, os.stat_result]]) -> str:
 
 def is_foreign(project: Project, status: os.stat_result) -> bool:
     """Whether it belongs to another user than the project's directory does."""
+    assert project.workstation is not None
     try:
-        home = project.workstation and project.workstation.status(project.directory)
+        home = project.workstation.status(project.directory)
     except OSError:
         return False
     return home is not None and status.st_uid != home.st_uid
