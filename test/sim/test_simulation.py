@@ -55,7 +55,9 @@ def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_co
 
 
 def test_dependents_wait_and_finished_workloads_stay_finished():
-    assert dict(run_seed(6, volumes=True).counts)["dependents released"] > 0
+    counts = dict(run_seed(6, volumes=True).counts)
+    assert counts["dependents released"] > 0
+    assert counts["workloads stopped"] > 0
 
 
 def test_replicas_end_on_the_digest_of_their_generation_although_tags_move():
