@@ -15,6 +15,7 @@ SOAK_RAFT_SEEDS ?= 20000
 SOAK_TABLE_SEEDS ?= 5000
 SOAK_SEEDS ?= 5200
 SOAK_VOLUME_SEEDS ?= 1000
+SOAK_APP_SEEDS ?= 500
 SOAK_STORAGE_SEEDS ?= 2000
 SOAK_WORKFLOW_SEEDS ?= 2000
 SOAK_ROUNDS ?= 5
@@ -58,6 +59,7 @@ sim: setup-dev ## Deterministic simulation: the replicated log, the fabric and t
 	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(TABLE_SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim --apps --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_workflow --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 
@@ -74,6 +76,7 @@ soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests
 	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(SOAK_TABLE_SEEDS)
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SOAK_SEEDS) --keep-going
 	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SOAK_VOLUME_SEEDS) --keep-going
+	@$(PY) -m cloudless.testing.sim --apps --jobs 2 --seeds $(SOAK_APP_SEEDS) --keep-going
 	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SOAK_STORAGE_SEEDS)
 	@$(PY) -m cloudless.testing.sim_workflow --jobs 2 --seeds $(SOAK_WORKFLOW_SEEDS)
 	@CHAOS_ROUNDS=$(SOAK_ROUNDS) $(PY) -m pytest -q test/chaos --ignore test/chaos/test_store_kill.py --timeout 1200

@@ -44,6 +44,7 @@ nav:
           - Deploy Kubernetes manifests: kubernetes.md
           - Apps, revisions and Helm charts: apps.md
           - Apps from git: app-git.md
+          - Updating apps: app-updates.md
           - Pull and import images: images.md
           - Configure an application: configuration.md
           - Use secrets: secrets.md

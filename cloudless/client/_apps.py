@@ -45,7 +45,11 @@ def app_request(
             resources.add(**{kind.singular: put_call(document).request})
         elif kind.name == "App" and document.key == (namespace, name):
             convert.fill(document.metadata, request.metadata)
-            request.spec.CopyFrom(put_call(document).request.spec)
+            spec = put_call(document).request.spec
+            if spec.HasField("updates"):
+                request.content.updates.CopyFrom(spec.updates)
+            if source.type != "compose":  # a Compose file has no other settings, so they stay
+                request.spec.CopyFrom(spec)
         elif kind is not NAMESPACE:
             raise InvalidArgument(
                 f"{document.file}:{document.line}: {kind.singular}/{document.metadata.name} cannot be part of an app",

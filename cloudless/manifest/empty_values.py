@@ -97,6 +97,10 @@ REPLACED: Final[Mapping[str, str]] = {
     "AppGitSource.interval": "the interval is 1m",
     "AppGitSource.hostKeys": "the first key that the server presents is pinned",
     "AppGitSource.builderImage": "the default image applies",
+    "AppUpdatePolicy.timeZone": "the time zone is UTC",
+    "AppUpdatePolicy.timeout": "the timeout is 15m",
+    "AppUpdatePolicy.settle": "the new images must run for 1m",
+    "AppUpdatePolicy.keep": "3 snapshots are kept",
     # Autoscalers
     "AutoscalerSpec.minReplicas": "at least 1 replica runs: without one there is no use to scale up on",
     "AutoscalerSpec.metrics": "the target is 80 percent of the CPU request",

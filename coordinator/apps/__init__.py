@@ -2,6 +2,7 @@
 
 definitions  the App kind, and the RPCs that apply, roll back and delete an app in one log entry
 git          apps that follow a repository: their follower, their builds and their webhook
+updates      new images for an app's tags, with snapshots and a rollback
 core         pure: which resources an app owns, what a change removes, the history and the status
 
 Clients render an app's source into native resources. The coordinator reads no source, and calls no address.
@@ -9,6 +10,7 @@ Clients render an app's source into native resources. The coordinator reads no s
 
 from __future__ import annotations
 
+import random
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem
@@ -19,13 +21,16 @@ if TYPE_CHECKING:
 
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.git.controller import GitController
+    from cloudless.coordinator.apps.updates.controller import UpdateLoop
+    from cloudless.coordinator.apps.updates.images import NodeImages
 
-    return [GitController(backend.store)]
+    updates = UpdateLoop(backend.store, NodeImages(backend), rng=random.Random())  # noqa: S311
+    return [GitController(backend.store), updates]
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("definitions", "git"),
-    api=("definitions", "git"),
+    state=("definitions", "git", "updates"),
+    api=("definitions", "git", "updates"),
     routes=("git",),
     loops=_loops,
 )

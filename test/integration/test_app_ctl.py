@@ -160,3 +160,23 @@ async def test_a_chart_keeps_its_generated_values(fabric, chart):
 
     (chart / "templates/all.yaml").write_text('{{ fail "no licence" }}')
     assert "no licence" in await fabric.ctl(*apply, code=2)
+
+
+async def test_update_settings_change_one_at_a_time_and_an_unchecked_image_is_not_up_to_date(fabric):
+    await fabric.ctl("app", "apply", "shop", "-f", "-", stdin=MANIFESTS.format(name="web", version=1, password="x"))
+    policy = ("app", "update-policy", "shop")
+    assert "updates on request" in await fabric.ctl(*policy)
+    await fabric.ctl(*policy, "--schedule", "0 4 * * *", "--report-only", "--exclude-volume", "data")
+    said = await fabric.ctl(*policy, "--restore-data", "--settle", "5m")
+    assert all(
+        each in said for each in ("reports new images at '0 4 * * *' UTC", "for 5m", "and the data", "excludes data")
+    )
+    assert "spec.updates.schedule" in await fabric.ctl(*policy, "--schedule", "nightly", code=2)
+    left = await fabric.ctl(*policy, "--schedule", "off", "--include-volume", "data", "-o", "json")
+    assert sorted(key for key, value in json.loads(left).items() if value not in ("", "0", 0, [])) == [
+        "restoreData",
+        "settleMs",
+    ]
+    assert "cannot check web:1" in await fabric.ctl("app", "update", "shop", code=1)
+    assert "no update in progress" in await fabric.ctl("app", "update", "shop", "--cancel", code=1)
+    assert "web:1: no ready node" in await fabric.ctl("describe", "app", "shop")

@@ -10,10 +10,19 @@ import grpc
 import pytest
 
 from cloudless.api.v1 import app_pb2 as pb
-from cloudless.api.v1 import app_pb2_grpc, configmap_pb2_grpc, control_pb2, control_pb2_grpc, secret_pb2_grpc
+from cloudless.api.v1 import (
+    app_pb2_grpc,
+    app_update_pb2,
+    app_update_pb2_grpc,
+    configmap_pb2_grpc,
+    control_pb2,
+    control_pb2_grpc,
+    secret_pb2_grpc,
+)
 from cloudless.api.v1.secret_pb2 import CreateSecretRequest, DeleteSecretRequest
 from cloudless.client._apps import app_request
 from cloudless.client._manifests import workload_batches
+from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.apps.core.members import resources_in
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_UPLOAD
 from cloudless.manifest import Source, parse
@@ -252,3 +261,26 @@ async def test_only_an_apply_that_names_a_stopped_workload_starts_it(apps):
     assert [apps.state.workloads["default", name].stopped_by for name in ("web", "db")] == [(), ("user",)]
     assert len((await apps.get()).history) == 1
     assert "is no workload of the app" in await refusal(apps.apply(SHOP, start=["other"]))
+
+
+async def test_update_settings_follow_the_source_and_others_stay(apps):
+    updates = document("App", "shop", "spec: {updates: {schedule: '@daily'}}")
+    assert (await apps.apply(SHOP + updates, type="compose")).app.spec.updates.schedule == "@daily"
+    assert not (await apps.apply(SHOP, type="compose")).app.spec.HasField("updates")
+    await apps.stub.PutApp(pb.PutAppRequest(metadata={"name": "shop"}, spec={"updates": {"keep": 5}}))
+    assert (await apps.apply(SHOP + workload("more"), type="compose")).app.spec.updates.keep == 5
+
+
+async def test_an_update_asks_the_policies_first_and_reports_what_it_cannot_check(apps):
+    stub, request = app_update_pb2_grpc.AppUpdateServiceStub(apps.channel), app_update_pb2.UpdateAppRequest(name="shop")
+    assert "AppNotFound" in await refusal(stub.UpdateApp(request))
+    await apps.apply(SHOP)
+    answer = await stub.UpdateApp(request)
+    assert (answer.number, sorted(answer.state.unchecked)) == (0, ["db:1", "web:1"])
+    assert "NoUpdate" in await refusal(stub.CancelAppUpdate(app_update_pb2.CancelAppUpdateRequest(name="shop")))
+    assert "has had no update" in await refusal(stub.UndoAppUpdate(app_update_pb2.UndoAppUpdateRequest(name="shop")))
+    (policy,) = documents(
+        document("Policy", "no-db", "spec: {rules: [{name: db, effect: deny, images: {repositories: ['*db']}}]}")
+    )
+    await apps.coordinator.store.propose(PutPolicy(policy.metadata, policy.spec), actor="user/admin")
+    assert "PolicyDenied" in await refusal(stub.UpdateApp(request))

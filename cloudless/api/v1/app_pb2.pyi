@@ -176,12 +176,14 @@ class AppResource(_message.Message):
     def __init__(self, workload: _Optional[_Union[_control_pb2.WorkloadManifest, _Mapping]] = ..., service: _Optional[_Union[_discovery_pb2.PutServiceRequest, _Mapping]] = ..., configmap: _Optional[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]] = ..., secret: _Optional[_Union[_secret_pb2.PutSecretRequest, _Mapping]] = ..., volume: _Optional[_Union[_volume_pb2.PutVolumeRequest, _Mapping]] = ..., networkpolicy: _Optional[_Union[_networkpolicy_pb2.PutNetworkPolicyRequest, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_pb2.PutIngressRequest, _Mapping]] = ..., disruptionbudget: _Optional[_Union[_disruptionbudget_pb2.PutDisruptionBudgetRequest, _Mapping]] = ..., autoscaler: _Optional[_Union[_autoscaler_pb2.PutAutoscalerRequest, _Mapping]] = ..., serviceaccount: _Optional[_Union[_serviceaccount_pb2.PutServiceAccountRequest, _Mapping]] = ..., bucket: _Optional[_Union[_bucket_pb2.PutBucketRequest, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.PutWorkflowRequest, _Mapping]] = ..., stored: _Optional[_Union[AppMember, _Mapping]] = ...) -> None: ...
 
 class AppContent(_message.Message):
-    __slots__ = ("source", "resources")
+    __slots__ = ("source", "resources", "updates")
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
+    UPDATES_FIELD_NUMBER: _ClassVar[int]
     source: AppSource
     resources: _containers.RepeatedCompositeFieldContainer[AppResource]
-    def __init__(self, source: _Optional[_Union[AppSource, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[AppResource, _Mapping]]] = ...) -> None: ...
+    updates: _app_update_pb2.AppUpdatePolicy
+    def __init__(self, source: _Optional[_Union[AppSource, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[AppResource, _Mapping]]] = ..., updates: _Optional[_Union[_app_update_pb2.AppUpdatePolicy, _Mapping]] = ...) -> None: ...
 
 class ApplyAppRequest(_message.Message):
     __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "start")

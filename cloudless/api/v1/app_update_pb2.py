@@ -22,17 +22,56 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/app_update.proto\x12\x10\x63loudless.api.v1\"\x11\n\x0f\x41ppUpdatePolicy\"\x10\n\x0e\x41ppUpdateStateb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/app_update.proto\x12\x10\x63loudless.api.v1\x1a\x1c\x63loudless/api/v1/types.proto\"\xaf\x01\n\x0f\x41ppUpdatePolicy\x12\x10\n\x08schedule\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\x13\n\x0breport_only\x18\x03 \x01(\x08\x12\x14\n\x0crestore_data\x18\x04 \x01(\x08\x12\x17\n\x0f\x65xclude_volumes\x18\x05 \x03(\t\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x11\n\tsettle_ms\x18\x07 \x01(\x03\x12\x0c\n\x04keep\x18\x08 \x01(\x05\"B\n\x0e\x41ppImageChange\x12\x11\n\treference\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x02 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\"\xa4\x01\n\x11\x41ppUpdateWorkload\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tcondition\x18\x02 \x01(\t\x12?\n\x06images\x18\x03 \x03(\x0b\x32/.cloudless.api.v1.AppUpdateWorkload.ImagesEntry\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"|\n\x0f\x41ppUpdateVolume\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06shared\x18\x02 \x01(\x08\x12\x0c\n\x04\x63opy\x18\x03 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x04 \x01(\t\x12\x0c\n\x04kept\x18\x05 \x01(\t\x12\r\n\x05\x65poch\x18\x06 \x01(\x03\x12\x10\n\x08restored\x18\x07 \x01(\x08\"\xd9\x03\n\tAppUpdate\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\n\n\x02id\x18\x02 \x01(\x03\x12/\n\x05phase\x18\x03 \x01(\x0e\x32 .cloudless.api.v1.AppUpdatePhase\x12\r\n\x05\x61\x63tor\x18\x04 \x01(\t\x12\x14\n\x0crestore_data\x18\x05 \x01(\x08\x12\x0e\n\x06undoes\x18\x06 \x01(\x03\x12\x10\n\x08revision\x18\x07 \x01(\x03\x12\x30\n\x06images\x18\x08 \x03(\x0b\x32 .cloudless.api.v1.AppImageChange\x12\x36\n\tworkloads\x18\t \x03(\x0b\x32#.cloudless.api.v1.AppUpdateWorkload\x12\x32\n\x07volumes\x18\n \x03(\x0b\x32!.cloudless.api.v1.AppUpdateVolume\x12\r\n\x05\x63\x61use\x18\x0b \x01(\t\x12\x0f\n\x07message\x18\x0c \x01(\t\x12\x15\n\rstarted_at_ms\x18\r \x01(\x03\x12\x16\n\x0ephase_since_ms\x18\x0e \x01(\x03\x12\x10\n\x08restarts\x18\x0f \x01(\x03\x12\x17\n\x0frestarted_at_ms\x18\x10 \x01(\x03\x12\x0f\n\x07retries\x18\x11 \x01(\x05\x12\x0f\n\x07replica\x18\x12 \x01(\t\"\xd8\x02\n\x0e\x41ppUpdateState\x12,\n\x07updates\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.AppUpdate\x12\x15\n\rchecked_at_ms\x18\x02 \x01(\x03\x12\x33\n\tavailable\x18\x03 \x03(\x0b\x32 .cloudless.api.v1.AppImageChange\x12\x42\n\tunchecked\x18\x04 \x03(\x0b\x32/.cloudless.api.v1.AppUpdateState.UncheckedEntry\x12\x10\n\x08obstacle\x18\x05 \x01(\t\x12\x16\n\x0e\x66\x61iled_digests\x18\x06 \x03(\t\x12\x1a\n\x12scheduled_until_ms\x18\x07 \x01(\x03\x12\x10\n\x08schedule\x18\x08 \x01(\t\x1a\x30\n\x0eUncheckedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x82\x01\n\x10UpdateAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05\x63heck\x18\x03 \x01(\x08\x12\x19\n\x0crestore_data\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x12\n\nerase_data\x18\x05 \x01(\x08\x42\x0f\n\r_restore_data\"T\n\x11UpdateAppResponse\x12/\n\x05state\x18\x01 \x01(\x0b\x32 .cloudless.api.v1.AppUpdateState\x12\x0e\n\x06number\x18\x02 \x01(\x03\"\\\n\x14UndoAppUpdateRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\x12\x12\n\nerase_data\x18\x04 \x01(\x08\"D\n\x15UndoAppUpdateResponse\x12+\n\x06update\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.AppUpdate\"9\n\x16\x43\x61ncelAppUpdateRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"F\n\x17\x43\x61ncelAppUpdateResponse\x12+\n\x06update\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.AppUpdate\"\xdd\x02\n\x10\x41\x64vanceAppUpdate\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x18\n\x10planned_at_index\x18\x03 \x01(\x03\x12/\n\x05state\x18\x04 \x01(\x0b\x32 .cloudless.api.v1.AppUpdateState\x12\x36\n\tworkloads\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.AppUpdateWorkload\x12>\n\x06images\x18\x06 \x03(\x0b\x32..cloudless.api.v1.AdvanceAppUpdate.ImagesEntry\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\x12\'\n\x06\x65vents\x18\x08 \x03(\x0b\x32\x17.cloudless.api.v1.Event\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01*\xae\x03\n\x0e\x41ppUpdatePhase\x12 \n\x1c\x41PP_UPDATE_PHASE_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x41PP_UPDATE_PHASE_PULLING\x10\x01\x12\x1c\n\x18\x41PP_UPDATE_PHASE_COPYING\x10\x02\x12\x1d\n\x19\x41PP_UPDATE_PHASE_STOPPING\x10\x03\x12!\n\x1d\x41PP_UPDATE_PHASE_SNAPSHOTTING\x10\x04\x12\x1e\n\x1a\x41PP_UPDATE_PHASE_VERIFYING\x10\x05\x12\x1e\n\x1a\x41PP_UPDATE_PHASE_REVERTING\x10\x06\x12\x1e\n\x1a\x41PP_UPDATE_PHASE_RESTORING\x10\x07\x12\x1f\n\x1b\x41PP_UPDATE_PHASE_RECOVERING\x10\x08\x12\x1e\n\x1a\x41PP_UPDATE_PHASE_SUCCEEDED\x10\t\x12\x1c\n\x18\x41PP_UPDATE_PHASE_ABORTED\x10\n\x12 \n\x1c\x41PP_UPDATE_PHASE_ROLLED_BACK\x10\x0b\x12\x1b\n\x17\x41PP_UPDATE_PHASE_FAILED\x10\x0c\x32\xb2\x02\n\x10\x41ppUpdateService\x12T\n\tUpdateApp\x12\".cloudless.api.v1.UpdateAppRequest\x1a#.cloudless.api.v1.UpdateAppResponse\x12`\n\rUndoAppUpdate\x12&.cloudless.api.v1.UndoAppUpdateRequest\x1a\'.cloudless.api.v1.UndoAppUpdateResponse\x12\x66\n\x0f\x43\x61ncelAppUpdate\x12(.cloudless.api.v1.CancelAppUpdateRequest\x1a).cloudless.api.v1.CancelAppUpdateResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.app_update_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_APPUPDATEPOLICY']._serialized_start=55
-  _globals['_APPUPDATEPOLICY']._serialized_end=72
-  _globals['_APPUPDATESTATE']._serialized_start=74
-  _globals['_APPUPDATESTATE']._serialized_end=90
+  _globals['_APPUPDATEWORKLOAD_IMAGESENTRY']._loaded_options = None
+  _globals['_APPUPDATEWORKLOAD_IMAGESENTRY']._serialized_options = b'8\001'
+  _globals['_APPUPDATESTATE_UNCHECKEDENTRY']._loaded_options = None
+  _globals['_APPUPDATESTATE_UNCHECKEDENTRY']._serialized_options = b'8\001'
+  _globals['_ADVANCEAPPUPDATE_IMAGESENTRY']._loaded_options = None
+  _globals['_ADVANCEAPPUPDATE_IMAGESENTRY']._serialized_options = b'8\001'
+  _globals['_APPUPDATEPHASE']._serialized_start=2314
+  _globals['_APPUPDATEPHASE']._serialized_end=2744
+  _globals['_APPUPDATEPOLICY']._serialized_start=86
+  _globals['_APPUPDATEPOLICY']._serialized_end=261
+  _globals['_APPIMAGECHANGE']._serialized_start=263
+  _globals['_APPIMAGECHANGE']._serialized_end=329
+  _globals['_APPUPDATEWORKLOAD']._serialized_start=332
+  _globals['_APPUPDATEWORKLOAD']._serialized_end=496
+  _globals['_APPUPDATEWORKLOAD_IMAGESENTRY']._serialized_start=451
+  _globals['_APPUPDATEWORKLOAD_IMAGESENTRY']._serialized_end=496
+  _globals['_APPUPDATEVOLUME']._serialized_start=498
+  _globals['_APPUPDATEVOLUME']._serialized_end=622
+  _globals['_APPUPDATE']._serialized_start=625
+  _globals['_APPUPDATE']._serialized_end=1098
+  _globals['_APPUPDATESTATE']._serialized_start=1101
+  _globals['_APPUPDATESTATE']._serialized_end=1445
+  _globals['_APPUPDATESTATE_UNCHECKEDENTRY']._serialized_start=1397
+  _globals['_APPUPDATESTATE_UNCHECKEDENTRY']._serialized_end=1445
+  _globals['_UPDATEAPPREQUEST']._serialized_start=1448
+  _globals['_UPDATEAPPREQUEST']._serialized_end=1578
+  _globals['_UPDATEAPPRESPONSE']._serialized_start=1580
+  _globals['_UPDATEAPPRESPONSE']._serialized_end=1664
+  _globals['_UNDOAPPUPDATEREQUEST']._serialized_start=1666
+  _globals['_UNDOAPPUPDATEREQUEST']._serialized_end=1758
+  _globals['_UNDOAPPUPDATERESPONSE']._serialized_start=1760
+  _globals['_UNDOAPPUPDATERESPONSE']._serialized_end=1828
+  _globals['_CANCELAPPUPDATEREQUEST']._serialized_start=1830
+  _globals['_CANCELAPPUPDATEREQUEST']._serialized_end=1887
+  _globals['_CANCELAPPUPDATERESPONSE']._serialized_start=1889
+  _globals['_CANCELAPPUPDATERESPONSE']._serialized_end=1959
+  _globals['_ADVANCEAPPUPDATE']._serialized_start=1962
+  _globals['_ADVANCEAPPUPDATE']._serialized_end=2311
+  _globals['_ADVANCEAPPUPDATE_IMAGESENTRY']._serialized_start=451
+  _globals['_ADVANCEAPPUPDATE_IMAGESENTRY']._serialized_end=496
+  _globals['_APPUPDATESERVICE']._serialized_start=2747
+  _globals['_APPUPDATESERVICE']._serialized_end=3053
 # @@protoc_insertion_point(module_scope)

@@ -275,14 +275,16 @@ class CancelVolumeTransferResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class PutVolumeSnapshot(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision")
+    __slots__ = ("metadata", "spec", "expected_revision", "stopped")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: VolumeSnapshotSpec
     expected_revision: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    stopped: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., stopped: bool = ...) -> None: ...
 
 class DeleteVolumeSnapshot(_message.Message):
     __slots__ = ("namespace", "name", "expected_revision")

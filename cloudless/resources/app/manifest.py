@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from cloudless.resources import registered
 from cloudless.resources.app import git
 from cloudless.resources.app.model import AppSpec, validate_app
+from cloudless.resources.app.updates import POLICY_DOCS, AppUpdatePolicy
 from cloudless.resources.document import Document
 
 
@@ -23,6 +24,7 @@ class AppManifest(Document):
             "git": "The repository that the app follows.",
         },
         git.AppGitSource: git.SPEC_DOCS,
+        AppUpdatePolicy: POLICY_DOCS,
     }
 
     def schema(self) -> int:

@@ -11,7 +11,7 @@ from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.resources.app.git import AppCommit, AppGitSource, AppGitState, git_violations
-from cloudless.resources.app.updates import AppUpdatePolicy, AppUpdateState
+from cloudless.resources.app.updates import AppUpdatePolicy, AppUpdateState, update_violations
 
 REVISIONS_MAX: Final = 10
 MEMBERS_MAX: Final = 1000  # one log entry writes them all
@@ -87,3 +87,5 @@ def validate_app(metadata: Metadata, spec: AppSpec) -> Iterator[Violation]:
     yield from validate_metadata(metadata)
     if spec.git is not None:
         yield from git_violations(spec.git)
+    if spec.updates is not None:
+        yield from update_violations(spec.updates)

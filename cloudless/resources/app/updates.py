@@ -1,15 +1,178 @@
-"""The updates of an app. Each class has the fields of its message in app_update.proto."""
+"""The updates of an app, and their validation. Each class has the fields of its message in app_update.proto."""
 
 from __future__ import annotations
 
+import dataclasses
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+from typing import Any, Final
+
+from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.syntax.labels import is_dns_name
+from cloudless.core.violations import Violation
+
+TIMEOUT_MS: Final = 900_000  # the defaults
+SETTLE_MS: Final = 60_000
+KEEP: Final = 3
+_KEEP_MAX: Final = 50
+_DURATION_MS_MAX: Final = 86_400_000
+_EXCLUDED_MAX: Final = 100
 
 
 @quick_frozen
 class AppUpdatePolicy:
-    pass
+    schedule: str = ""
+    time_zone: str = ""
+    report_only: bool = False
+    restore_data: bool = False
+    exclude_volumes: tuple[str, ...] = ()
+    timeout_ms: int = quantity("duration", key="timeout")
+    settle_ms: int = quantity("duration", key="settle")
+    keep: int = 0
+
+
+POLICY_DOCS: Final = {
+    "schedule": "Cron expression, such as '0 4 * * *'. When left out, the app is updated only on request.",
+    "time_zone": "Time zone of the schedule, such as Europe/Berlin; UTC when left out.",
+    "report_only": "The schedule only reports new images.",
+    "restore_data": "A failed update also returns the volumes to their snapshots. The failed state is kept.",
+    "exclude_volumes": "Volumes that updates neither snapshot nor restore, such as a media library.",
+    "timeout_ms": "Time in which the new images must be healthy; 15m when left out.",
+    "settle_ms": "Time for which they must then run without a crash; 1m when left out.",
+    "keep": "How many snapshots from before updates each volume keeps; 3 when left out.",
+}
+
+
+class AppUpdatePhase(StrEnum):
+    PULLING = "Pulling"
+    COPYING = "Copying"
+    STOPPING = "Stopping"
+    SNAPSHOTTING = "Snapshotting"
+    VERIFYING = "Verifying"
+    REVERTING = "Reverting"
+    RESTORING = "Restoring"
+    RECOVERING = "Recovering"
+    SUCCEEDED = "Succeeded"
+    ABORTED = "Aborted"
+    ROLLED_BACK = "RolledBack"
+    FAILED = "Failed"
+
+
+ENDED: Final = (AppUpdatePhase.SUCCEEDED, AppUpdatePhase.ABORTED, AppUpdatePhase.ROLLED_BACK, AppUpdatePhase.FAILED)
+_ACTIVITIES: Final[Mapping[AppUpdatePhase | None, str]] = {
+    AppUpdatePhase.PULLING: "pulls the new images",
+    AppUpdatePhase.COPYING: "copies the data ahead",
+    AppUpdatePhase.STOPPING: "stops the app",
+    AppUpdatePhase.SNAPSHOTTING: "saves the last changes",
+    AppUpdatePhase.VERIFYING: "runs the new images",
+    AppUpdatePhase.REVERTING: "stops the app for its rollback",
+    AppUpdatePhase.RESTORING: "returns to the old data",
+    AppUpdatePhase.RECOVERING: "runs the old images",
+}
+
+
+@quick_frozen
+class AppImageChange:
+    reference: str = ""
+    before: str = ""
+    after: str = ""
+
+
+@quick_frozen
+class AppUpdateWorkload:
+    name: str = ""
+    condition: str = ""
+    images: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+
+@quick_frozen
+class AppUpdateVolume:
+    name: str = ""
+    shared: bool = False
+    copy: str = ""
+    before: str = ""
+    kept: str = ""
+    epoch: int = 0  # an attachment raises the volume's, so a snapshot is complete only while the two are equal
+    restored: bool = False
+
+
+@quick_frozen
+class AppUpdate:
+    number: int = 0
+    id: int = 0
+    phase: AppUpdatePhase | None = None
+    actor: str = ""
+    restore_data: bool = False
+    undoes: int = 0
+    revision: int = 0
+    images: tuple[AppImageChange, ...] = ()
+    workloads: tuple[AppUpdateWorkload, ...] = ()
+    volumes: tuple[AppUpdateVolume, ...] = ()
+    cause: str = ""
+    message: str = ""
+    started_at_ms: int = 0
+    phase_since_ms: int = 0
+    restarts: int = 0
+    restarted_at_ms: int = 0
+    retries: int = 0
+    replica: str = ""
 
 
 @quick_frozen
 class AppUpdateState:
-    pass
+    updates: tuple[AppUpdate, ...] = ()
+    checked_at_ms: int = 0
+    available: tuple[AppImageChange, ...] = ()
+    unchecked: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    obstacle: str = ""
+    failed_digests: tuple[str, ...] = ()
+    scheduled_until_ms: int = 0
+    schedule: str = ""
+
+    @property
+    def running(self) -> AppUpdate | None:
+        return self.updates[-1] if self.updates and self.updates[-1].phase not in ENDED else None
+
+
+def update_violations(policy: AppUpdatePolicy, path: str = "spec.updates") -> Iterator[Violation]:
+    from cloudless.core.syntax import cron  # slow to load
+
+    if not policy.schedule and (policy.time_zone or policy.report_only):
+        what = "timeZone and reportOnly apply only to a schedule"
+        yield Violation(f"{path}.schedule", what, "add a schedule, such as '@daily', or remove them")
+    if policy.schedule and (problem := cron.problem(policy.schedule)) is not None:
+        yield Violation(f"{path}.schedule", problem.message, problem.remedy)
+    if policy.time_zone and policy.time_zone not in cron.zone_names():
+        what = f"{policy.time_zone[:80]!r} is not a time zone"
+        yield Violation(f"{path}.timeZone", what, "use a name such as Europe/Berlin")
+    for key, duration_ms in (("timeout", policy.timeout_ms), ("settle", policy.settle_ms)):
+        if duration_ms and not 1_000 <= duration_ms <= _DURATION_MS_MAX:
+            yield Violation(f"{path}.{key}", "the duration is out of range", "use 1s to 24h")
+    if not 0 <= policy.keep <= _KEEP_MAX:
+        yield Violation(f"{path}.keep", f"{policy.keep} is out of range", f"use 1 to {_KEEP_MAX}")
+    if len(policy.exclude_volumes) > _EXCLUDED_MAX:
+        yield Violation(f"{path}.excludeVolumes", "there are too many", f"name at most {_EXCLUDED_MAX}")
+    for name in policy.exclude_volumes[:_EXCLUDED_MAX]:
+        if not is_dns_name(name):
+            what = f"{name[:80]!r} is not a valid name"
+            yield Violation(f"{path}.excludeVolumes", what, "name a volume; see `cloudlessctl get volumes`")
+
+
+def is_running(update: Any) -> bool:
+    """`update` is a message of the API."""
+    return _phase_of(update) not in ENDED
+
+
+def activity(update: Any) -> str:
+    """What an update of the API is doing; empty if it has ended."""
+    return describe_step(update.number, _phase_of(update), update.message) if is_running(update) else ""
+
+
+def describe_step(number: int, phase: AppUpdatePhase | None, message: str) -> str:
+    return f"update {number} {_ACTIVITIES.get(phase, 'is in progress')}" + (f": {message}" if message else "")
+
+
+def _phase_of(update: Any) -> AppUpdatePhase | None:
+    value = update.DESCRIPTOR.fields_by_name["phase"].enum_type.values_by_number.get(update.phase)
+    return AppUpdatePhase.__members__.get(value.name.removeprefix("APP_UPDATE_PHASE_")) if value else None

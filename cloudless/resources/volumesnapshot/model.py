@@ -47,7 +47,7 @@ class VolumeSnapshotStatus:
     history: str = ""  # as in VolumeStatus
     volume_created_at_ms: int = 0  # distinguishes its volume from a later one of the same name
     volume_size_bytes: int = 0
-    stopped: bool = False  # taken while no replica ran, as the last step of a move
+    stopped: bool = False  # taken while no replica ran, for a move or the update of an app
     started_at_ms: int = 0  # it holds everything that was synced before this
     finished_at_ms: int = 0
     size_bytes: int = 0  # of its files

@@ -12,6 +12,7 @@ from cloudless.core.model import WorkloadPhase, WorkloadRecord, WorkloadStatus
 from cloudless.core.spec import WorkloadType
 from cloudless.resources.app.git import AppGitState, troubles
 from cloudless.resources.app.model import App, AppMember, AppStatus
+from cloudless.resources.app.updates import describe_step
 
 
 def app_status(state: State, app: App, resources: Members) -> AppStatus:
@@ -27,6 +28,8 @@ def app_status(state: State, app: App, resources: Members) -> AppStatus:
         phase, message = "Empty", ""
     elif wanted and not records:
         phase, message = "Down", ""
+    elif app.update is not None and (update := app.update.running) is not None:
+        phase, message = "Updating", describe_step(update.number, update.phase, update.message)
     elif missing:
         phase, message = "Degraded", f"workload {missing[0]} was deleted"
     else:

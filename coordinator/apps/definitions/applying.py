@@ -11,7 +11,7 @@ from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
-from cloudless.coordinator.apps.core.history import find_app
+from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import contents, resources
@@ -35,6 +35,7 @@ from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, FailedPrecondition
 from cloudless.resources.app.git import AppCommit
 from cloudless.resources.app.model import SOURCE_TYPES, App, AppMember, AppRevision, AppSpec, validate_app
+from cloudless.resources.app.updates import AppUpdatePolicy
 
 _TEXT_MAX: Final = 300  # of each text that a revision keeps
 _NAMED_MAX: Final = 5
@@ -65,6 +66,7 @@ class Applying:
 
     async def run(self) -> Outcome:
         request, outcome = self._request, self._outcome
+        require_no_update(self._before or App())
         await self._put_app()
         self._check_owners()
         own = members.without_one_offs(members.owned(self._existing, self._metadata))
@@ -102,6 +104,10 @@ class Applying:
     async def _put_app(self) -> None:
         request, before = self._request, self._before or App()
         spec = from_proto(request.spec, AppSpec) if request.HasField("spec") else before.spec
+        if request.content.HasField("updates"):
+            spec = replace(spec, updates=from_proto(request.content.updates, AppUpdatePolicy))
+        elif before.history and not request.HasField("spec") and self._current_content().HasField("updates"):
+            spec = replace(spec, updates=None)  # they have left the source
         violations = list(validate_app(self._metadata, spec))
         if request.content.source.type not in SOURCE_TYPES:
             violations.append(Violation("content.source.type", "unknown type", f"use {', '.join(SOURCE_TYPES)}"))
@@ -221,6 +227,8 @@ class Applying:
             name: known.get(name, each) if each.HasField("stored") else each for name, each in self._wanted.items()
         }
         content = pb.AppContent(source=request.content.source, resources=whole.values())
+        if request.content.HasField("updates"):
+            content.updates.CopyFrom(request.content.updates)
         deployed = members.workloads_of(self._stage.state, self._metadata)
         revision = replace(
             current,

@@ -62,8 +62,15 @@ def put_app(t: Transition, command: PutApp) -> ApplyResult:
     return result
 
 
+def delete_app(t: Transition, command: DeleteApp) -> ApplyResult:
+    history.require_no_update(t.state.table(App).get((command.namespace, command.name), App()))
+    return _KIND.delete(t, command)
+
+
 def add_app_revision(t: Transition, command: AddAppRevision) -> ApplyResult:
-    history.add_revision(t, history.find_app(t.state, command.namespace, command.name), command.revision)
+    app = history.find_app(t.state, command.namespace, command.name)
+    history.require_no_update(app)
+    history.add_revision(t, app, command.revision)
     return t.accepted("updated")
 
 
@@ -82,5 +89,5 @@ COMMANDS: Final = (
     CommandType(PutApp, put_app, since=17),
     CommandType(AddAppRevision, add_app_revision, since=17),
     CommandType(RecordPulledImages, record_pulled_images, since=17),
-    CommandType(DeleteApp, _KIND.delete, since=17),
+    CommandType(DeleteApp, delete_app, since=17),
 )

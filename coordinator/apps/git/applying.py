@@ -27,6 +27,7 @@ from cloudless.resources.configmap.model import ConfigMap
 
 MESSAGE_MAX: Final = 2000
 _IMAGES_MAX: Final = 100
+_RETRIED: Final = ("GitWorkOutdated", "DecidedBefore", "RevisionMismatch", "UpdateInProgress")  # reasons
 _TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
 _ALONE: Final = (PutBucket, PutWorkflow)
 
@@ -69,7 +70,7 @@ class CommitApplying:
         try:
             outcome = await self._planned_and_applied()
         except CloudlessError as error:
-            if error.code in _TRANSIENT or error.reason in ("GitWorkOutdated", "DecidedBefore", "RevisionMismatch"):
+            if error.code in _TRANSIENT or error.reason in _RETRIED:
                 raise
             outcome = WAITING if error.reason == "DataAtStake" else FAILED, str(error)
         if outcome is not None:

@@ -62,7 +62,7 @@ def put_snapshot(t: Transition, command: c.PutVolumeSnapshot) -> ApplyResult:
         if why := _quota_used_up(t.state, metadata.namespace, spec.volume):
             remedy = "delete older snapshots, or ask an administrator to raise the quota"
             raise FailedPrecondition(f"{resource} cannot be taken: {why}", reason=REASON, remedy=remedy)
-        t.put(SNAPSHOTS, pending(t, metadata, spec.volume, SnapshotTrigger.MANUAL))
+        t.put(SNAPSHOTS, pending(t, metadata, spec.volume, SnapshotTrigger.MANUAL, stopped=command.stopped))
         return t.accepted("created")
     if before.spec != spec or before.deleting:
         raise FailedPrecondition(
@@ -128,13 +128,15 @@ def fail_snapshot(t: Transition, command: c.FailVolumeSnapshot) -> ApplyResult:
     return t.accepted("updated")
 
 
-def pending(t: Transition, metadata: Metadata, volume: str, trigger: SnapshotTrigger) -> VolumeSnapshot:
-    status = VolumeSnapshotStatus(SnapshotPhase.PENDING, trigger)
+def pending(
+    t: Transition, metadata: Metadata, volume: str, trigger: SnapshotTrigger, *, stopped: bool = False
+) -> VolumeSnapshot:
+    status = VolumeSnapshotStatus(SnapshotPhase.PENDING, trigger, stopped=stopped)
     updated_at_ms = 0 if trigger is SnapshotTrigger.MOVE else t.now_ms  # 0: no quota counts it
     return VolumeSnapshot(metadata, VolumeSnapshotSpec(volume), 0, t.now_ms, updated_at_ms, status)
 
 
-def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume, *, stopped: bool = False) -> None:
+def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume) -> None:
     """Stores the snapshot as being captured by the volume's node."""
     repository = _repository(t, volume)
     t.put(REPOSITORIES, replace(repository, writer=volume.status.node_id))
@@ -150,7 +152,6 @@ def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume, *, 
         history=history_of(volume),
         volume_created_at_ms=volume.created_at_ms,
         volume_size_bytes=volume.status.size_bytes,
-        stopped=stopped,
         started_at_ms=t.now_ms,
     )
     t.put(SNAPSHOTS, replace(snapshot, status=status))

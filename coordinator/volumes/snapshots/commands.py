@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Annotated
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.storage.volume_tasks import VolumeTaskStatus
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
@@ -17,6 +19,7 @@ class PutVolumeSnapshot(Command):
     metadata: Metadata = Metadata()
     spec: VolumeSnapshotSpec = VolumeSnapshotSpec()
     expected_revision: int | None = None
+    stopped: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen

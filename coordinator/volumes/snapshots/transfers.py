@@ -198,7 +198,7 @@ def _capture(t: Transition, volume: PersistentVolume, *, stopped: bool) -> None:
     """Begins a snapshot, and fills the new copy from it once it is ready."""
     metadata = captures.free_name(t.state.table(VolumeSnapshot), TABLE.key(volume), f"move-{t.index}")
     captures.begin(
-        t, captures.pending(t, metadata, volume.metadata.name, SnapshotTrigger.MOVE), volume, stopped=stopped
+        t, captures.pending(t, metadata, volume.metadata.name, SnapshotTrigger.MOVE, stopped=stopped), volume
     )
     copy = _copy_record(t, volume)
     t.put(TABLE, replace(copy, status=replace(copy.status, fill=VolumeFill(metadata.name, t.index, t.now_ms))))

@@ -10,9 +10,10 @@ import typer
 
 from cloudless.api.v1 import app_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms
+from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.app.update import undo
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources.app import changes, contents
 from cloudless.ctl.resources.app.resource import HISTORY_HEADINGS, STUB, current, history_rows
@@ -91,6 +92,10 @@ def rollback(
     *,
     name: Name,
     revision: Annotated[int, typer.Argument(metavar="[REVISION]", min=0, help="Default: the previous one.")] = 0,
+    restore_data: Annotated[
+        bool, typer.Option("--restore-data", help="Undo the latest update: return to its old images and data.")
+    ] = False,
+    yes: Annotated[bool, typer.Option("-y", "--yes", help="Confirm --restore-data.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only report what would change.")] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the workloads are available.")] = True,
     timeout: options.Timeout = "5m",
@@ -99,14 +104,22 @@ def rollback(
 ) -> None:
     """Return to the resources and images of an earlier revision.
 
-    The rollback is a new revision. Volumes keep their present data, which an older version may not be able to read;
-    `cloudlessctl volume restore` takes data back.
+    The rollback is a new revision. Volumes keep their present data, which an older version may not be able to read.
+    With --restore-data they return to their snapshots from before the latest `app update`, and their present data is
+    kept as snapshots.
 
     \b
     cloudlessctl app rollback shop
     cloudlessctl app rollback shop 3 --dry-run
+    cloudlessctl app rollback shop --restore-data --yes
     """
     timeout_ms = duration_ms(timeout, "--timeout")
+    if restore_data and revision:
+        raise usage("--restore-data undoes the latest update, and takes no revision")
+    if restore_data:
+        waits_ms = timeout_ms if wait else 0
+        undo(app, name, confirmed=yes and not dry_run, erase_data=erase_data, timeout_ms=waits_ms, format=format)
+        return
     request = app_pb2.RollbackAppRequest(
         namespace=app.namespace, name=name, number=revision, dry_run=dry_run, erase_data=erase_data
     )

@@ -9,6 +9,7 @@ from cloudless.api.v1 import app_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.app import updates
 from cloudless.ctl.resources.app.git import git_lines
 from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
 from cloudless.ctl.resources.resource import Column
@@ -52,6 +53,7 @@ def _describe(app: App, item: Any) -> Iterator[str]:
         yield pair("Orphans", ", ".join(f"{each.kind.lower()}/{each.name}" for each in status.orphans))
     yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])
     yield from block("Images", rows(("IMAGE", "DIGEST"), sorted(revision.images.items())))
+    yield from updates.update_lines(item, app.clock.now_ms())
     yield from block("Revisions", rows(HISTORY_HEADINGS, history_rows(item, app.clock.now_ms())))
 
 
@@ -61,6 +63,7 @@ _COLUMNS: Final = (
     Column("READY", lambda item, _: f"{item.status.ready_workloads}/{item.status.workloads}"),
     Column("REVISION", lambda item, _: str(current(item).number or "-")),
     Column("SOURCE", lambda item, _: current(item).source_type or "-"),
+    Column("UPDATE", lambda item, _: updates.column(item.update)),
     AGE_COLUMN,
     Column("MESSAGE", lambda item, _: item.status.message or "-"),
     Column("ORIGIN", lambda item, _: current(item).origin or "-", wide=True),

@@ -74,6 +74,7 @@ from cloudless.testing.fakes.fabric_model import service
 from cloudless.testing.fakes.job_fabric import job
 from cloudless.testing.golden import app_git as golden_app_git
 from cloudless.testing.golden import app_networks as golden_app_networks
+from cloudless.testing.golden import app_updates as golden_app_updates
 from cloudless.testing.golden import audit as golden_audit
 from cloudless.testing.golden import authority as golden_authority
 from cloudless.testing.golden import certificates as golden_certificates
@@ -194,6 +195,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "certificates": lambda: _encoded(golden_certificates.commands()),
     "image_digests": lambda: _encoded(golden_image_digests.commands()),
     "app-git": lambda: _encoded(golden_app_git.commands(_START_MS)),
+    "app_updates": lambda: _encoded(golden_app_updates.commands()),
     "stops": lambda: _encoded(golden_stops.commands()),
     "app_networks": lambda: _encoded(golden_app_networks.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),

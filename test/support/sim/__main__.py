@@ -29,18 +29,25 @@ def main() -> int:
     parser.add_argument("--seed", type=int, help="this one seed, twice: both histories must be equal")
     parser.add_argument("--coordinators", type=int, default=0, help="so many, whatever the seeds say")
     parser.add_argument("--volumes", action="store_true", help="with volumes, ordinals, snapshots and moves")
+    parser.add_argument("--apps", action="store_true", help="with apps and their updates")
     parser.add_argument("--jobs", type=int, default=1, help="processes that share the seeds")
     parser.add_argument("--keep-going", action="store_true", help="do not end at the first seed that fails")
     parser.add_argument("-v", "--verbose", action="store_true", help="with --seed: print what happens")
     options = parser.parse_args()
     if options.seed is not None:
-        return _one(options.seed, coordinators=options.coordinators, volumes=options.volumes, verbose=options.verbose)
+        return _one(
+            options.seed,
+            coordinators=options.coordinators,
+            volumes=options.volumes,
+            apps=options.apps,
+            verbose=options.verbose,
+        )
     began = time.monotonic()
     counts: Counter[str] = Counter()
     failed: list[int] = []
     virtual_s, done = 0.0, 0
     work = [(seed, options.coordinators) for seed in range(options.first, options.first + options.seeds)]
-    with _results(work, options.jobs, volumes=options.volumes) as results:
+    with _results(work, options.jobs, volumes=options.volumes, apps=options.apps) as results:
         for seed, outcome, error in results:
             done += 1
             if outcome is None:
@@ -62,10 +69,12 @@ def main() -> int:
     return 1 if failed else 0
 
 
-def _one(seed: int, *, coordinators: int, volumes: bool, verbose: bool) -> int:
+def _one(seed: int, *, coordinators: int, volumes: bool, apps: bool, verbose: bool) -> int:
     try:
-        outcome = run_seed(seed, coordinators=coordinators, volumes=volumes, trace=print if verbose else None)
-        again = run_seed(seed, coordinators=coordinators, volumes=volumes)
+        outcome = run_seed(
+            seed, coordinators=coordinators, volumes=volumes, apps=apps, trace=print if verbose else None
+        )
+        again = run_seed(seed, coordinators=coordinators, volumes=volumes, apps=apps)
     except SimulationFailed as error:
         print(f"FAILED {error}", file=sys.stderr)
         return 1
@@ -81,10 +90,10 @@ def _one(seed: int, *, coordinators: int, volumes: bool, verbose: bool) -> int:
 
 
 @contextmanager
-def _results(work: list[tuple[int, int]], jobs: int, *, volumes: bool) -> Iterator[Iterator[Result]]:
+def _results(work: list[tuple[int, int]], jobs: int, *, volumes: bool, apps: bool) -> Iterator[Iterator[Result]]:
     """In the order of the seeds."""
     jobs = min(jobs, os.cpu_count() or 1)
-    run = partial(result_of, volumes=volumes)
+    run = partial(result_of, volumes=volumes, apps=apps)
     gc.freeze()  # the program itself is not looked through after each seed
     if jobs <= 1:
         yield map(run, work)

@@ -27,6 +27,7 @@ from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import NetworkRuntime, NodeNetwork
+from cloudless.testing.sim.persistent import updates
 from cloudless.testing.sim.persistent.transfers import TransferChecks
 from cloudless.testing.sim.persistent.volume_tasks import SimTasks
 from cloudless.testing.sim.persistent.volumes import Disk
@@ -72,7 +73,9 @@ class _Device(FakeDevice):
         return running == [workloads.SIDECAR] and "main" in held
 
 
-def _behave(_: Sandbox, container: Container, attempt: int) -> Behaviour:
+def _behave(sandbox: Sandbox, container: Container, attempt: int) -> Behaviour:
+    if container.image in (updates.DB, updates.SERVER):
+        return updates.behaviour_of(sandbox.image_digests[container.image], one_shot="migrate" in container.args)
     return workloads.behaviour_of(container.args, attempt)
 
 

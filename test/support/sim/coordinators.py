@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import member_pb2
 from cloudless.config import SchedulerConfig
+from cloudless.coordinator.apps.updates.controller import UpdateLoop
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.coordinator.controllers.runner import ReconcileLoop
@@ -38,6 +39,7 @@ from cloudless.testing.sim import authority
 from cloudless.testing.sim.authority import TRUST_DOMAIN
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import VIRTUAL_IPS
+from cloudless.testing.sim.persistent.updates import UpdateChecks
 from cloudless.testing.sim_raft import backups
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
 
@@ -126,6 +128,8 @@ class SimCoordinator(Host):
         self._reconciler = reconciler
         if world.profile.transfers:
             volume_loop(store, rng=rng).start()
+        if isinstance(world.volumes, UpdateChecks):
+            UpdateLoop(store, world.volumes.registry, rng=rng).start()
 
         async def ready(is_ready: bool) -> None:
             world.note(f"{process} is {'ready' if is_ready else 'not ready'}")

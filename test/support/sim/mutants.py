@@ -56,6 +56,7 @@ _VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_
 _VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("vanish", 1.0),), pause_s=3.0, safety_s=14.0, node_lease_ms=4_000)
 MOVES: Final = replace(_VOLUMES, transfers=True, faults=(("drain_holder", 1.0),), safety_s=12.0)
 FAILOVERS: Final = replace(MOVES, faults=(("lose_holder", 1.0),), pause_s=12.0, safety_s=40.0, think_s=3.0)
+UPDATES: Final = replace(MOVES, apps=True, faults=(("crash", 1.0),), pause_s=15.0, safety_s=30.0, think_s=1.5)
 RESTORES: Final = replace(MOVES, restores=True)
 
 
@@ -334,6 +335,27 @@ MUTANTS: Final = (
         "coordinator.workloads.core.reconcile.stopped:_has_running_dependent",
         (("return any(", "return False and any("),),
         profile=replace(_CHAIN, stops=True, think_s=1.0, safety_s=25.0),
+    ),
+    Mutant(
+        "a rollback restores a volume without keeping its data",
+        "that no snapshot has",
+        "coordinator.apps.updates.reverting:_keep",
+        (("    draft.take_snapshot(held, volumes.KEPT)\n    return waiting", '    return ""'),),
+        profile=UPDATES,
+        first=2,
+    ),
+    Mutant(
+        "the old images start when the first volume is restored",
+        "data that is not the old",
+        "coordinator.apps.updates.reverting:_restore_volumes",
+        (
+            (
+                "    left = []\n",
+                '    left = []\n    if any(v.restored for v in draft.update.volumes):\n        return ""\n',
+            ),
+        ),
+        profile=UPDATES,
+        first=2,
     ),
 )
 

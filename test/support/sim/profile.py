@@ -93,6 +93,7 @@ class Profile:
     volumes: bool = False  # devices lend disk space, and `volume_users` are at work
     transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
     restores: bool = False  # with `transfers`: snapshots are external, and at the end an older backup is restored
+    apps: bool = False  # with `transfers`: `app_users` act instead of `transfer_users`
     start_order: bool = False  # the users of `start_order` are at work
     stops: bool = False  # they also stop and start their workloads
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
@@ -192,4 +193,25 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     faults = (*profile.faults, ("drain_holder", 5.0), ("lose_holder", 2.0))
     return replace(
         profile, transfers=True, faults=faults, safety_s=max(profile.safety_s, 45.0), pause_s=3.0, think_s=1.2
+    )
+
+
+def with_apps(seed: int, *, coordinators: int = 0) -> Profile:
+    """A seed's profile for the runs with apps and their updates. No disk or node is lost for good."""
+    drawn = draw(random.Random(seed), coordinators=coordinators)
+    return replace(
+        drawn,
+        volumes=True,
+        transfers=True,
+        apps=True,
+        agents=3,
+        safety_s=80.0,
+        faults=(*drawn.faults, ("vanish", 2.0), ("drain_holder", 1.0), ("crash_leader", 5.0)),
+        pause_s=(3.0, 8.0)[seed % 2],
+        think_s=2.0,
+        heartbeat_ms=500,
+        election_ms=2_000,
+        node_lease_ms=4_000 if seed % 3 else 300_000,
+        services=1,
+        twins=False,
     )

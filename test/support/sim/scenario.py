@@ -23,9 +23,10 @@ from cloudless.testing.sim import checks
 from cloudless.testing.sim.clients import EventReader, Work
 from cloudless.testing.sim.faults import Nemesis
 from cloudless.testing.sim.operators import People
+from cloudless.testing.sim.persistent.app_users import AppUsers
 from cloudless.testing.sim.persistent.transfer_users import TransferUsers
 from cloudless.testing.sim.persistent.volume_users import VolumeUsers
-from cloudless.testing.sim.profile import Profile, draw, widened, with_volumes
+from cloudless.testing.sim.profile import Profile, draw, widened, with_apps, with_volumes
 from cloudless.testing.sim.restores import restore_older_backup
 from cloudless.testing.sim.start_order import ChainUsers
 from cloudless.testing.sim.world import World
@@ -51,13 +52,13 @@ class SimulationFailed(AssertionError):
     """A check did not hold; the message names the seed that shows it again."""
 
 
-def result_of(work: tuple[int, int], *, volumes: bool = False) -> tuple[int, Outcome | None, str]:
+def result_of(work: tuple[int, int], *, volumes: bool = False, apps: bool = False) -> tuple[int, Outcome | None, str]:
     """For workers of a pool: seed and number of coordinators in; the seed, its outcome, and what failed out. Garbage is
     collected in between, never within."""
     gc.disable()  # for good: switched on at its end, it would first look through all that the run still holds
     seed, coordinators = work
     try:
-        return seed, run_seed(seed, coordinators=coordinators, volumes=volumes), ""
+        return seed, run_seed(seed, coordinators=coordinators, volumes=volumes, apps=apps), ""
     except SimulationFailed as error:
         return seed, None, str(error)
     finally:
@@ -70,12 +71,13 @@ def run_seed(
     profile: Profile | None = None,
     coordinators: int = 0,
     volumes: bool = False,
+    apps: bool = False,
     trace: Callable[[str], None] | None = None,
 ) -> Outcome:
     """Runs one seed; `coordinators` other than 0 says how many there are, whatever the seed says. With `volumes` it
-    has persistent volumes and ordinals. Raises SimulationFailed."""
-    if volumes:
-        profile = with_volumes(seed, coordinators=coordinators)
+    has persistent volumes and ordinals, and with `apps` it has updates. Raises SimulationFailed."""
+    if volumes or apps:
+        profile = (with_apps if apps else with_volumes)(seed, coordinators=coordinators)
     rng = random.Random(seed)
     drawn = draw(rng, coordinators=coordinators)
     shared = Path("/dev/shm")  # noqa: S108 - journals sync often; nothing secret is in them
@@ -100,7 +102,8 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     writing: asyncio.Future[Any] = loop.create_task(work.run(profile.safety_s))
     breaking = loop.create_task(nemesis.run(profile.safety_s))
     tasks = [reading, writing, breaking]
-    users = (TransferUsers if profile.transfers else VolumeUsers)(world, random.Random(f"volumes-{seed}"))
+    kind = AppUsers if profile.apps else TransferUsers if profile.transfers else VolumeUsers
+    users = kind(world, random.Random(f"volumes-{seed}"))
     if profile.volumes:
         writing = asyncio.gather(writing, users.run(profile.safety_s))
         tasks.append(writing)

@@ -27,6 +27,7 @@ from cloudless.testing.sim.departures import Farewells
 from cloudless.testing.sim.leases import Tenures
 from cloudless.testing.sim.ledger import Ledger
 from cloudless.testing.sim.persistent.transfers import TransferChecks
+from cloudless.testing.sim.persistent.updates import UpdateChecks
 from cloudless.testing.sim.persistent.volumes import VolumeChecks
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop, outside
@@ -76,7 +77,7 @@ class World:
         self.ledger = Ledger(self)
         self.tenures = Tenures(self)
         self.farewells = Farewells(self)
-        self.volumes = TransferChecks(self) if profile.transfers else VolumeChecks(self)
+        self.volumes = (UpdateChecks if profile.apps else TransferChecks if profile.transfers else VolumeChecks)(self)
         self._scratch = scratch
         names = [f"c{i + 1}" for i in range(profile.coordinators)]
         self.coordinators = {name: SimCoordinator(self, name) for name in names}

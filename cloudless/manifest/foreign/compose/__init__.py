@@ -34,6 +34,7 @@ from cloudless.manifest.foreign.compose.project import Project, dns_label, label
 from cloudless.manifest.foreign.compose.routes import routed
 from cloudless.manifest.foreign.compose.security import privileges
 from cloudless.manifest.foreign.compose.traefik_routers import Labelled
+from cloudless.manifest.foreign.compose.updates import declare_updates
 from cloudless.manifest.foreign.compose.values import (
     annotate,
     append,
@@ -99,6 +100,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     enabled = dict(_enabled(defined, project))
     used = {"default", *(name for each in enabled.values() for name in _networks(each))}
     networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, of_app=bool(project.app))
+    declare_updates(project, root.inner("x-cloudless"))
     root.close()
     services: dict[str, _Service] = {}
     short = short_names(list(enabled))

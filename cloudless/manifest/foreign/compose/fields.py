@@ -34,6 +34,7 @@ OWN_SERVICE: Final = Table(
     },
 )
 OWN_VOLUME: Final = Table("volume x-cloudless", {"size": honoured("a fixed size, such as 10Gi"), "node": honoured()})
+OWN_PROJECT: Final = Table("x-cloudless", {"updates": honoured("the app's update settings, as in an App manifest")})
 OWN_NETWORK: Final = Table(
     "network x-cloudless", {"namespaces": honoured("other namespaces whose apps may join, if they list this one")}
 )
@@ -309,6 +310,7 @@ PROJECT: Final = _table(
         "secrets": honoured(of=SECRET),
         "configs": honoured(of=CONFIG),
         "models": _NO_MODELS,
+        "x-cloudless": honoured(of=OWN_PROJECT),
     },
 )
 

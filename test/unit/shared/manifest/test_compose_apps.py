@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from cloudless.compose_settings import ComposeSettings
 from cloudless.manifest import Source, parse
 from cloudless.manifest.workstation import Workstation
+from cloudless.resources.app.updates import AppUpdatePolicy
 
 SHOP = """
 services:
@@ -74,3 +77,30 @@ def test_a_new_service_avoids_the_name_of_an_adopted_one(tmp_path):
 def test_long_names_stay_distinct_and_leave_room_for_anonymous_volumes(tmp_path):
     text = "services: {one: {image: a, volumes: [/data]}, two: {image: a, volumes: [/data]}}"
     assert len(by_name(read(tmp_path, text, "p" * 70, app=True).manifests)) == 2
+
+
+UPDATES = """
+services: {web: {image: nginx, volumes: ["media:/a", "films:/b"]}}
+volumes: {media: {}, films: {name: all_films}}
+x-cloudless:
+  updates: {schedule: "${WHEN:-@daily}", restoreData: true, settle: 5m, excludeVolumes: [media, films, other]}
+"""
+
+
+def test_update_settings_become_those_of_the_app_with_the_names_of_its_volumes(tmp_path):
+    (app,) = (each for each in read(tmp_path, UPDATES, app=True).documents if each.kind.name == "App")
+    excluded = ("shop-media", "all-films", "other")
+    assert app.key[1] == "shop"
+    assert app.spec.updates == AppUpdatePolicy("@daily", restore_data=True, exclude_volumes=excluded, settle_ms=300_000)
+    assert ["only an app has updates" in each.message for each in read(tmp_path, UPDATES).warnings] == [True]
+
+
+@pytest.mark.parametrize(
+    "settings", ["{schedule: nightly}", "{restoreDta: true}", "{reportOnly: true}", "{keep: 99}", "[]"]
+)
+def test_bad_update_settings_are_refused_at_their_line(tmp_path, settings):
+    text = f"services: {{web: {{image: nginx}}}}\nx-cloudless: {{updates: {settings}}}"
+    workstation = Workstation(tmp_path, {}, ComposeSettings(project_name="shop", app=True))
+    assert [each.line for each in parse([Source("compose.yaml", text.encode())], workstation=workstation).problems] == [
+        2
+    ]

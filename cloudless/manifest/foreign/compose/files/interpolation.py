@@ -26,8 +26,8 @@ class Interpolation:
         self._unset: set[str] = set()
 
     def document(self, root: Mapping, scope: Scope) -> Mapping:
-        """The copy has no top-level extensions: they only hold anchors."""
-        items = {key: node for key, node in root.items.items() if not key.startswith("x-")}
+        """The copy has no top-level extensions of others: they only hold anchors."""
+        items = {key: node for key, node in root.items.items() if key == "x-cloudless" or not key.startswith("x-")}
         copy = self._copy(Mapping(root.line, root.column, items, root.keys), Line(root.line, scope))
         assert isinstance(copy, Mapping)
         return copy

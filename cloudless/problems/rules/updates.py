@@ -1,0 +1,53 @@
+"""Problems with the updates of apps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import app_update_pb2 as pb
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.resources.app.updates import TIMEOUT_MS, activity, is_running
+
+_GOING_BACK: Final = (pb.APP_UPDATE_PHASE_REVERTING, pb.APP_UPDATE_PHASE_RESTORING)  # the app is stopped
+_STOPPED_MS: Final = 300_000
+_SLOW_MS: Final = 3_600_000  # beyond the timeout
+_FAILURE_SHOWN_MS: Final = 7 * 86_400_000
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    for app in facts.apps:
+        namespace, name = app.metadata.namespace, app.metadata.name
+        for severity, reason, cause, step in _of_app(app, facts.now_ms):
+            step = step.format(f"{name} -n {namespace}")
+            yield Problem(severity, "app", name, reason, " ".join(cause.split()), step, namespace)
+
+
+def _of_app(app: Any, now_ms: int) -> Iterator[tuple[Severity, str, str, str]]:
+    state, describe = app.update, "see `cloudlessctl describe app {}`"
+    last = state.updates[-1] if state.updates else pb.AppUpdate(phase=pb.APP_UPDATE_PHASE_SUCCEEDED)
+    age_ms = now_ms - last.phase_since_ms
+    if is_running(last):
+        is_down = last.phase in _GOING_BACK
+        if age_ms > (_STOPPED_MS if is_down else (app.spec.updates.timeout_ms or TIMEOUT_MS) + _SLOW_MS):
+            step = "it continues when it can; to end it: `cloudlessctl app update {} --cancel`"
+            yield Severity.ERROR if is_down else Severity.WARNING, "UpdateWaiting", activity(last), step
+        return
+    # A later revision is the user's answer to a failure.
+    is_recent = age_ms < _FAILURE_SHOWN_MS and all(each.created_at_ms <= last.phase_since_ms for each in app.history)
+    if last.phase == pb.APP_UPDATE_PHASE_FAILED and is_recent and app.status.phase != "Running":
+        yield Severity.ERROR, "UpdateFailed", last.message, describe
+    elif last.phase != pb.APP_UPDATE_PHASE_SUCCEEDED and not last.undoes and is_recent:
+        yield Severity.WARNING, "UpdateFailed", last.message, describe
+    elif state.obstacle:
+        yield Severity.WARNING, "UpdateSkipped", f"the scheduled update was skipped: {state.obstacle}", describe
+    elif state.available and app.spec.updates.report_only:
+        cause = f"has new images: {', '.join(each.reference for each in state.available)}"
+        yield Severity.WARNING, "UpdateAvailable", cause, "`cloudlessctl app update {}`"
+    elif state.unchecked and app.spec.updates.schedule:
+        yield (
+            Severity.WARNING,
+            "UpdateCheckFailed",
+            "cannot check {}: {}".format(*min(state.unchecked.items())),
+            describe,
+        )

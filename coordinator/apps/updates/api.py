@@ -1,0 +1,105 @@
+"""AppUpdateService."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from cloudless.api.v1 import app_update_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.apps.core.history import find_app, require_no_update
+from cloudless.coordinator.apps.updates import advancing, starting
+from cloudless.coordinator.apps.updates.draft import Draft
+from cloudless.coordinator.apps.updates.images import NodeImages
+from cloudless.coordinator.core.commands import Command, NoOp
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
+from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.core.rules.validation import validate_metadata
+from cloudless.core.spec import Metadata
+from cloudless.errors import Conflict, FailedPrecondition
+
+
+class Updates(BaseHandlers):
+    async def UpdateApp(self, request: pb.UpdateAppRequest, context: Any) -> pb.UpdateAppResponse:
+        before, caller, images = await self._read(request), current().caller, NodeImages(self._backend)
+        if self._backend.remembers():
+            latest = before.stored.updates[-1:]
+            began = (each.number for each in latest if each.started_at_ms == before.stored.checked_at_ms)
+            return pb.UpdateAppResponse(state=to_proto(before.stored, pb.AppUpdateState), number=next(began, 0))
+        require_no_update(before.app)
+        if not (records := starting.members(before)):
+            what = f"app {before.name} has no workloads"
+            raise FailedPrecondition(what, reason="UpdateImpossible", remedy="start it from its source first")
+        found = await images.resolve(
+            before.namespace, records, actor=caller.actor, role=role_in(caller, before.namespace)
+        )
+        if not (request.check or request.erase_data):
+            await images.refuse_erasure(starting.interrupted(before, found))
+        restore_data = request.restore_data if request.HasField("restore_data") else before.policy.restore_data
+
+        def decide(draft: Draft) -> None:
+            if draft.app.current.number != before.app.current.number:
+                raise Conflict(f"app {draft.name} has changed meanwhile", reason="RevisionMismatch", remedy="try again")
+            starting.record_check(draft, found)
+            if draft.stored.available and not request.check:
+                starting.begin(draft, actor=caller.actor, restore_data=restore_data)
+
+        stored = (await self._write(request, decide)).stored
+        number = stored.updates[-1].number if stored.available and stored.updates and not request.check else 0
+        return pb.UpdateAppResponse(state=to_proto(stored, pb.AppUpdateState), number=number)
+
+    async def UndoAppUpdate(self, request: pb.UndoAppUpdateRequest, context: Any) -> pb.UndoAppUpdateResponse:
+        draft, actor = await self._read(request), current().caller.actor
+        if not self._backend.remembers():
+            starting.begin_undo(draft, actor=actor)
+            if not request.erase_data:
+                await NodeImages(self._backend).refuse_erasure(list(draft.records.values()))
+            if not request.dry_run:
+                draft = await self._write(request, lambda draft: starting.begin_undo(draft, actor=actor))
+        return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate))
+
+    async def CancelAppUpdate(self, request: pb.CancelAppUpdateRequest, context: Any) -> pb.CancelAppUpdateResponse:
+        await self._read(request)
+        draft = await self._write(request, lambda draft: advancing.cancel(draft, actor=current().caller.actor))
+        return pb.CancelAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate))
+
+    def _draft(self, request: Any) -> Draft:
+        store = self._backend.store
+        app = find_app(store.snapshot.state, namespace_or_default(request.namespace), request.name)
+        deadlines = Deadlines(store.now_ms(), store.clock_stability)
+        return Draft(store.snapshot.state, app, index=store.snapshot.index, deadlines=deadlines)
+
+    async def _read(self, request: Any) -> Draft:
+        refuse_violations(validate_metadata(Metadata(request.name, namespace_or_default(request.namespace))))
+        await self._backend.store.read_barrier()
+        return self._draft(request)
+
+    async def _write(self, request: Any, decide: Callable[[Draft], None]) -> Draft:
+        """Returns the draft that was committed; for a retry, one of the present state."""
+        drafts = [self._draft(request)]
+
+        def prepare(_: State) -> Command:
+            drafts.append(self._draft(request))
+            decide(drafts[-1])
+            return drafts[-1].entry() or NoOp()
+
+        await self._backend.write_prepared(prepare)
+        return drafts[-1]
+
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["AppUpdateService"],
+        Updates,
+        (
+            Method("UpdateApp", operate(in_namespace), WRITE, "POST /v1/apps/{name}:update"),
+            Method("UndoAppUpdate", operate(in_namespace), WRITE, "POST /v1/apps/{name}:undoUpdate"),
+            Method("CancelAppUpdate", operate(in_namespace), WRITE, "POST /v1/apps/{name}:cancelUpdate"),
+        ),
+    ),
+)

@@ -1,0 +1,183 @@
+"""Collects the commands of one step of an update, which are applied together or not at all."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from cloudless.coordinator.access.core.quotas.writes import check_quotas
+from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.apps.updates import health, volumes
+from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
+from cloudless.coordinator.core.commands import Command, DeleteWorkload, StartWorkloads, StopWorkloads
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.fsm.registry import COMMANDS, Batch
+from cloudless.coordinator.volumes.snapshots.captures import free_name
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
+from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.workloads.core.records.rollouts import images_differ
+from cloudless.coordinator.workloads.core.records.runs import is_unfinished
+from cloudless.core.model import Event, Severity
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import COMPOSE_ONE_OFF
+from cloudless.errors import CloudlessError
+from cloudless.resources.app.model import App
+from cloudless.resources.app.updates import (
+    TIMEOUT_MS,
+    AppUpdate,
+    AppUpdatePhase,
+    AppUpdateState,
+    AppUpdateVolume,
+    AppUpdateWorkload,
+)
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnapshotSpec
+
+STOP_REASON: Final = "update"
+TEXT_MAX: Final = 700  # of a cause; part of it comes from a node
+_UPDATES_KEPT: Final = 5
+_FAILED_KEPT: Final = 50
+_SEVERITIES: Final = {AppUpdatePhase.SUCCEEDED: Severity.INFO, AppUpdatePhase.FAILED: Severity.ERROR}
+
+
+class Draft:
+    """`index` is the log index of `state`. `stored` and `update` are the app's next values."""
+
+    def __init__(self, state: State, app: App, *, index: int, deadlines: Deadlines) -> None:
+        self.state, self.app, self.index, self.deadlines = state, app, index, deadlines
+        self.namespace, self.name = app.metadata.namespace, app.metadata.name
+        self.policy = volumes.policy_of(app)
+        self.records = {each.metadata.name: each for each in workloads_of(state, app.metadata)}
+        self.reset()
+
+    def reset(self) -> None:
+        self.stored = self.app.update or AppUpdateState()
+        self.commands: list[Command] = []
+        self._advance = AdvanceAppUpdate(self.namespace, self.name, self.index)
+
+    def entry(self) -> Batch | None:
+        """None if the step changes nothing."""
+        if self.stored == (self.app.update or AppUpdateState()) and not self.commands:
+            return None
+        return Batch.of((replace(self._advance, state=self.stored), *self.commands))
+
+    def refusal(self) -> str:
+        """Why the log would refuse the entry, as for a quota; empty if it would not."""
+        if (entry := self.entry()) is not None:
+            t = Transition(self.state, index=self.index + 1, now_ms=self.deadlines.now_ms, actor="", request_id="")
+            try:
+                COMMANDS[Batch].apply(t, entry)
+                check_quotas(self.state, t, entry)
+            except CloudlessError as error:
+                return error.message
+        return ""
+
+    # The update
+
+    @property
+    def update(self) -> AppUpdate:
+        return self.stored.updates[-1]
+
+    def add(self, update: AppUpdate) -> None:
+        number, now_ms = self.update.number + 1 if self.stored.updates else 1, self.deadlines.now_ms
+        update = replace(update, number=number, id=self.index, started_at_ms=now_ms, phase_since_ms=now_ms)
+        # Aborted updates go first, so that they do not displace the one that an undo needs.
+        earlier = [each for each in self.stored.updates if each.revision or each.undoes]
+        self.stored = replace(self.stored, updates=(*earlier, update)[-_UPDATES_KEPT:], obstacle="")
+
+    def change(self, **fields: Any) -> None:
+        self.stored = replace(self.stored, updates=(*self.stored.updates[:-1], replace(self.update, **fields)))
+
+    def change_volume(self, name: str, **fields: Any) -> None:
+        self.change(volumes=tuple(replace(v, **fields) if v.name == name else v for v in self.update.volumes))
+
+    def wait(self, message: str) -> None:
+        self.change(message=message[:TEXT_MAX])
+
+    def enter(self, phase: AppUpdatePhase, **fields: Any) -> None:
+        self.change(**{"phase": phase, "phase_since_ms": self.deadlines.now_ms, "message": "", **fields})
+
+    def end(self, phase: AppUpdatePhase, result: str) -> None:
+        self.enter(phase, message=result)
+        word = "rolled_back" if phase is AppUpdatePhase.ROLLED_BACK else str(phase).lower()
+        self.emit(f"update_{word}", result, _SEVERITIES.get(phase, Severity.WARNING))
+
+    def emit(self, word: str, text: str, severity: Severity = Severity.INFO) -> None:
+        event = Event(type=word, severity=severity, description=text)
+        self._advance = replace(self._advance, events=(*self._advance.events, event))
+
+    def blame(self, digests: Iterable[str]) -> None:
+        failed = tuple(dict.fromkeys((*self.stored.failed_digests, *digests)))
+        self.stored = replace(self.stored, failed_digests=failed[-_FAILED_KEPT:])
+
+    def phase_began_ms(self) -> int:
+        """Corrects a time from a wrong clock in the stored update too, or its deadlines would never pass."""
+        self.change(phase_since_ms=self.deadlines.restamped(self.update.phase_since_ms))
+        return self.deadlines.since(self.update.phase_since_ms)
+
+    def is_overdue(self, *, more_ms: int = 0) -> bool:
+        return self.deadlines.passed(self.phase_began_ms() + (self.policy.timeout_ms or TIMEOUT_MS) + more_ms)
+
+    # Workloads
+
+    def stop(self, reason: str = STOP_REASON) -> None:
+        if names := tuple(name for name, each in self.records.items() if reason not in each.stopped_by):
+            self.commands.append(StopWorkloads(self.namespace, names, reason))
+
+    def start(self) -> None:
+        """Services that have exited meanwhile run again. One-shots do only if their image changes."""
+        services = (each.name for each in self.update.workloads if each.condition == health.RUNNING)
+        if exited := tuple(name for name in services if name in self.records and self._has_exited(name)):
+            self.commands.append(StartWorkloads(self.namespace, exited, "exited", rerun=True))
+        held = {name: each for name, each in self.records.items() if STOP_REASON in each.stopped_by}
+        if held:
+            self.commands.append(StartWorkloads(self.namespace, tuple(held), STOP_REASON))
+        for name, each in held.items():  # an interrupted `compose run` must not run a second time
+            if each.metadata.labels.get(COMPOSE_ONE_OFF) == "True" and (not each.runs or is_unfinished(each.runs[-1])):
+                self.commands.append(DeleteWorkload(self.namespace, name))
+
+    def _has_exited(self, workload: str) -> bool:
+        return any(each.finished and not each.stopping for each in self.state.replicas_of(self.namespace, workload))
+
+    def switch(self, *, new: bool, cause: str) -> None:
+        """Gives the workloads the update's new or old digests, as a revision."""
+        images = {each.reference: each.after if new else each.before for each in self.update.images}
+        wanted: Mapping[str, Mapping[str, str]] = {
+            each.name: {tag: images[tag] for tag in each.images} if new else each.images
+            for each in self.update.workloads
+            if each.name in self.records
+        }
+        workloads = tuple(
+            AppUpdateWorkload(name, images=digests)
+            for name, digests in wanted.items()
+            if images_differ(digests_of(self.records[name]), digests)
+        )
+        if workloads or images_differ(self.app.current.images, images):
+            images = {**self.app.current.images, **images}
+            self._advance = replace(self._advance, workloads=workloads, images=images, cause=cause)
+
+    # Volumes
+
+    def volume(self, name: str) -> PersistentVolume | None:
+        found = self.state.table(PersistentVolume).get((self.namespace, name))
+        return None if found is None or found.deleting else found
+
+    def snapshot(self, name: str) -> VolumeSnapshot | None:
+        found = self.state.table(VolumeSnapshot).get((self.namespace, name))
+        return None if found is None or found.deleting else found
+
+    def take_snapshot(self, of: AppUpdateVolume, purpose: str) -> None:
+        """`purpose` is also the field of `of` that gets the snapshot's name."""
+        key, table = (self.namespace, of.name), self.state.table(VolumeSnapshot)
+        metadata = free_name(table, key, f"update-{self.update.number}-{purpose}")
+        metadata = replace(metadata, labels={volumes.OF_APP: self.name, volumes.PURPOSE: purpose})
+        stopped = purpose == volumes.KEPT or (purpose == volumes.BEFORE and not of.shared)
+        self.commands.append(PutVolumeSnapshot(metadata, VolumeSnapshotSpec(of.name), 0, stopped))
+        epoch = self.state.table(PersistentVolume)[key].status.epoch
+        self.change_volume(of.name, epoch=epoch, **{purpose: metadata.name})
+
+    def delete_snapshot(self, name: str) -> None:
+        if self.snapshot(name) is not None:
+            self.commands.append(DeleteVolumeSnapshot(self.namespace, name))

@@ -1,0 +1,167 @@
+"""Plans the way back from an update: to the old images, and to the old data if that was asked for.
+
+The app stays stopped until every volume is restored. No volume is restored until the present data of all is in
+snapshots. A step that fails is retried: the old images must not start on a mixture of old and new data.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.aio.backoff import exponential_delay
+from cloudless.coordinator.apps.updates import health, volumes
+from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
+from cloudless.coordinator.apps.updates.verdict import judge
+from cloudless.coordinator.volumes.core.inventory import holders
+from cloudless.coordinator.volumes.core.snapshots import capture_obstacle, history_of
+from cloudless.coordinator.volumes.core.transfers import undecided
+from cloudless.coordinator.volumes.snapshots import starts
+from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, TransferStep
+from cloudless.coordinator.workloads.core.stops import USER
+from cloudless.core.model import Severity
+from cloudless.resources.app.updates import AppUpdatePhase as Phase
+from cloudless.resources.app.updates import AppUpdateVolume
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import TransferPhase
+from cloudless.resources.volumesnapshot.model import SnapshotPhase
+
+_RETRY_MS: Final = 2_000
+_RETRY_MS_MAX: Final = 600_000
+
+
+def revert(draft: Draft, cause: str) -> None:
+    update = draft.update
+    draft.switch(new=False, cause=f"rollback of update {update.undoes or update.number}")
+    if update.volumes:
+        draft.stop()
+    else:
+        draft.start()
+    draft.enter(Phase.REVERTING if update.volumes else Phase.RECOVERING, cause=cause[:TEXT_MAX])
+    draft.emit("update_reverting", f"returns to the old images: {draft.update.cause}", Severity.WARNING)
+
+
+def restore(draft: Draft) -> None:
+    """A step of the phases Reverting and Restoring."""
+    draft.stop()  # also a workload that was added or started meanwhile
+    if draft.commands:
+        return
+    if running := health.still_running(draft.state, draft.records.values()):
+        draft.wait(running)
+    elif draft.update.restore_data and draft.update.phase is Phase.REVERTING:
+        draft.enter(Phase.RESTORING)
+    elif draft.update.restore_data and (waiting := _restore_volumes(draft)):
+        if why := draft.refusal():
+            draft.reset()
+        draft.wait(why or waiting)
+    else:
+        draft.start()
+        draft.enter(Phase.RECOVERING)
+
+
+def _note_restored(draft: Draft) -> None:
+    for each in draft.update.volumes:
+        fill = volume.status.fill if (volume := draft.volume(each.name)) else None
+        if fill is not None and fill.snapshot == each.before and fill.id > draft.update.id and fill.snapshot_id:
+            draft.change_volume(each.name, restored=True)
+
+
+def _restore_volumes(draft: Draft) -> str:
+    """Returns what it waits for; empty when all volumes have their old data."""
+    _note_restored(draft)
+    left = []
+    for each in (each for each in draft.update.volumes if not each.restored):
+        volume = draft.volume(each.name)
+        if volume is None or draft.snapshot(each.before) is None:
+            return f"volume {each.name} or its snapshot {each.before} was deleted"
+        if undecided(volume) is not None:
+            return f"restores volume {each.name}"
+        if why := volumes.sharing(draft.state, draft.app, each.name):
+            return why
+        if users := holders(draft.state, volume):
+            return f"{users[0].id} still uses volume {each.name}"
+        left.append((each, volume))
+    for _, volume in left:
+        last = volume.status.transfer
+        failed = last is not None and last.id > draft.update.id and last.phase is TransferPhase.FAILED
+        if last is not None and failed and not _may_retry(draft, last.phase_since_ms):
+            return f"the restore of volume {volume.metadata.name} failed, and is retried: {last.message}"
+    if waiting := [why for each, volume in left if (why := _keep(draft, each, volume))]:
+        return waiting[0]
+    for each, volume in left[:1]:  # one at a time, because each needs its size a second time
+        command = starts.restore(draft.state, volume, each.before)
+        if command.obstacle:
+            return f"volume {each.name} cannot be restored yet: {command.obstacle}"
+        draft.commands.append(command)
+        return f"restores volume {each.name}"
+    return ""
+
+
+def _may_retry(draft: Draft, failed_at_ms: int) -> bool:
+    delay_ms = exponential_delay(min(draft.update.retries, 20), first=_RETRY_MS, limit=_RETRY_MS_MAX)
+    return draft.deadlines.passed(draft.deadlines.since(failed_at_ms) + delay_ms)
+
+
+def _keep(draft: Draft, held: AppUpdateVolume, volume: PersistentVolume) -> str:
+    """Returns what it waits for; empty if a snapshot has all that the volume has."""
+    snapshot, waiting = draft.snapshot(held.kept), f"keeps the present data of volume {held.name} as a snapshot"
+    if volume.status.phase is VolumePhase.LOST:
+        if snapshot is not None and snapshot.status.phase is not SnapshotPhase.READY:
+            draft.delete_snapshot(held.kept)
+            draft.change_volume(held.name, kept="")
+        return ""
+    if snapshot is not None:
+        status = snapshot.status
+        if status.phase is SnapshotPhase.PENDING:
+            return capture_obstacle(draft.state, draft.namespace, held.name) or waiting
+        if status.phase is SnapshotPhase.CAPTURING:
+            return waiting
+        if status.phase is SnapshotPhase.READY and volume.status.epoch == held.epoch:
+            return ""
+        if status.phase is SnapshotPhase.FAILED and not _may_retry(draft, status.finished_at_ms):
+            return f"the snapshot of the present data of volume {held.name} failed, and is retried: {status.message}"
+        if status.phase is SnapshotPhase.FAILED or status.history == history_of(volume):
+            draft.delete_snapshot(held.kept)  # the volume has all of it
+        draft.change(retries=draft.update.retries + 1)
+    draft.take_snapshot(held, volumes.KEPT)
+    return waiting
+
+
+def recover(draft: Draft, leading_since_ms: int) -> None:
+    active = {name for name, each in draft.records.items() if not each.stopped_by}
+    healthy_before = (health.RUNNING, health.COMPLETED)
+    watched = [each for each in draft.update.workloads if each.condition in healthy_before and each.name in active]
+    healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
+    if failure is not None:
+        why = f"workload {failure.workload}: {failure.message}"[:TEXT_MAX]
+        draft.end(Phase.FAILED, f"{_summary(draft)}, but is not healthy: {why}")
+    elif healthy:
+        draft.end(Phase.ROLLED_BACK, _summary(draft))
+
+
+def abandon(draft: Draft, why: str) -> None:
+    """Ends an update that has changed images. If its data may be a mixture, the app stays stopped for a user."""
+    _note_restored(draft)
+    update = draft.update
+    if update.phase is Phase.VERIFYING:
+        draft.end(Phase.FAILED, f"update {update.number} was not verified, and the app keeps its new images: {why}")
+        return
+    is_unfinished = update.restore_data and not all(each.restored for each in update.volumes)
+    if is_unfinished:
+        draft.stop(USER)
+        for each in update.volumes:
+            if (volume := draft.volume(each.name)) and (it := undecided(volume)) and it.snapshot == each.before:
+                step = AdvanceVolumeTransfer(draft.namespace, each.name, it.id, it.phase, TransferStep.FAIL, "", why)
+                draft.commands.append(step)
+    draft.start()
+    rest = "it stays stopped" if is_unfinished else "its health was not checked"
+    draft.end(Phase.FAILED, f"{_summary(draft)}; {rest}, because {why}")
+
+
+def _summary(draft: Draft) -> str:
+    update = draft.update
+    restored = [each.name for each in update.volumes if each.restored]
+    data = " on the data that the new ones left" if update.volumes else ""
+    if restored:
+        data = " and the old data" + ("" if len(restored) == len(update.volumes) else f" of only {', '.join(restored)}")
+    lead = update.cause if update.undoes else f"update {update.number} failed ({update.cause})"
+    return f"{lead}; the app has the old images{data}"

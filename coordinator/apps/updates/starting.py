@@ -1,0 +1,167 @@
+"""Decides which images are new, and whether an update or an undo may begin."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from cloudless.coordinator.apps.core.history import require_no_update
+from cloudless.coordinator.apps.updates import health, reverting, volumes
+from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
+from cloudless.coordinator.volumes.core.snapshots import is_usable
+from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.records.rollouts import images_differ
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.rules.image import pinnable_tags
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.updates import (
+    AppImageChange,
+    AppUpdate,
+    AppUpdatePhase,
+    AppUpdateVolume,
+    AppUpdateWorkload,
+)
+
+
+class Found(NamedTuple):
+    """The registries' digests, and why the others are unknown; by reference."""
+
+    digests: Mapping[str, str]
+    problems: Mapping[str, str]
+
+
+def members(draft: Draft) -> list[WorkloadRecord]:
+    """The workloads whose images an update changes. Orphans keep theirs."""
+    names = (each.name for each in draft.app.current.members if each.kind == "Workload")
+    return [draft.records[name] for name in names if name in draft.records]
+
+
+def record_check(draft: Draft, found: Found) -> None:
+    available, unchecked = dict[str, AppImageChange](), dict(found.problems)
+    for record in members(draft):
+        for tag in (tag for tag in pinnable_tags(record.spec) if tag in found.digests):
+            if not (known := digests_of(record).get(tag)):
+                unchecked[tag] = "no node has reported the digest that it runs, so an update could not be undone"
+            elif known != found.digests[tag]:
+                available[tag] = AppImageChange(tag, known, found.digests[tag])
+    changes = tuple(each for tag, each in sorted(available.items()) if tag not in unchecked)
+    if news := [each for each in changes if each not in draft.stored.available]:
+        draft.emit("update_available", f"new images: {_named(news)}")
+    unchecked = {tag: why[:TEXT_MAX] for tag, why in sorted(unchecked.items())}
+    draft.stored = replace(
+        draft.stored, checked_at_ms=draft.deadlines.now_ms, available=changes, unchecked=unchecked, obstacle=""
+    )
+
+
+def forget_outdated(draft: Draft) -> None:
+    """An image is no longer available once an apply has changed the one that it would replace."""
+    used = {pair for record in members(draft) for pair in digests_of(record).items()}
+    available = tuple(each for each in draft.stored.available if (each.reference, each.before) in used)
+    if available != draft.stored.available:
+        draft.stored = replace(draft.stored, available=available, obstacle="")
+
+
+def interrupted(draft: Draft, found: Found) -> list[WorkloadRecord]:
+    """The workloads whose replicas an update to these digests would end."""
+    changing = [each for each in members(draft) if images_differ(digests_of(each), found.digests)]
+    return list(draft.records.values()) if changing and volumes.protected_volumes(draft.state, draft.app) else changing
+
+
+def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
+    """Begins an update to the available images. Raises FailedPrecondition (UpdateInProgress, UpdateImpossible)."""
+    require_no_update(draft.app)
+    changing = members(draft)
+    # Nothing would show whether the new image of a stopped workload works.
+    in_use = {tag for each in changing if not each.stopped_by for tag in digests_of(each)}
+    images = tuple(each for each in draft.stored.available if each.reference in in_use)
+    if not images:
+        what = f"the workloads that use {_named(draft.stored.available)} are stopped"
+        raise _impossible(draft, what, "start them first")
+    if paused := [each.metadata.name for each in changing if each.rollout and each.rollout.paused]:
+        what = f"the rollout of workload {paused[0]} is paused"
+        raise _impossible(draft, what, f"cloudlessctl rollout resume workload/{paused[0]}")
+    new = {each.reference: each.after for each in images}
+    workloads = tuple(
+        AppUpdateWorkload(
+            each.metadata.name,
+            health.condition_of(draft.state, each, changing),
+            {tag: digest for tag, digest in digests_of(each).items() if new.get(tag, digest) != digest},
+        )
+        for each in changing
+    )
+    update = AppUpdate(phase=AppUpdatePhase.PULLING, actor=actor, restore_data=restore_data, images=images)
+    protected = volumes_to_protect(draft, restore_data=restore_data)
+    draft.add(replace(update, workloads=workloads, volumes=protected))
+    draft.emit("update_started", f"update {draft.update.number}: new images for {_named(images)}")
+
+
+def volumes_to_protect(draft: Draft, *, restore_data: bool) -> tuple[AppUpdateVolume, ...]:
+    """Raises FailedPrecondition (UpdateImpossible) unless each can get a snapshot and, if asked, be restored."""
+    state, app = draft.state, draft.app
+    written = [each.metadata.name for each in volumes.written_volumes(state, app)]
+    if unknown := [name for name in draft.policy.exclude_volumes if draft.volume(name) is None]:
+        what = f"its settings exclude volume {unknown[0]}, which does not exist"
+        raise _impossible(draft, what, f"correct excludeVolumes; the app writes {', '.join(written[:20]) or 'none'}")
+    found = []
+    for volume in volumes.protected_volumes(state, app):
+        name = volume.metadata.name
+        exclude = f"update without it: cloudlessctl app update-policy {draft.name} --exclude-volume {name}"
+        if why := volumes.snapshot_obstacle(state, volume):
+            raise _impossible(draft, why, f"see `cloudlessctl describe volume {name}`")
+        if restore_data and (why := volumes.restore_obstacle(state, app, volume)):
+            raise _impossible(draft, why, f"add --no-restore-data, or {exclude}")
+        found.append(AppUpdateVolume(name, shared=bool(volumes.outside_users(state, app, name))))
+    return tuple(found)
+
+
+def begin_undo(draft: Draft, *, actor: str) -> None:
+    """Begins the return to the images and data from before the latest update that ran. Raises FailedPrecondition."""
+    require_no_update(draft.app)
+    last = next((each for each in reversed(draft.stored.updates) if each.revision), None)
+    if last is None:
+        raise _no_undo("it has had no update", "`cloudlessctl app rollback` returns to an earlier revision", draft)
+    if not _has_same_tags(draft, last):
+        remedy = f"first return to revision {last.revision} with `cloudlessctl app rollback`"
+        raise _no_undo(f"it has other images than update {last.number} left", remedy, draft)
+    for each in last.volumes:
+        volume, snapshot = draft.volume(each.name), draft.snapshot(each.before)
+        by_hand = "restore single volumes with `cloudlessctl volume restore`"
+        if volume is None or snapshot is None or not is_usable(snapshot):
+            raise _no_undo(f"volume {each.name} or its snapshot {each.before} was deleted", by_hand, draft)
+        why = f"volume {each.name} was shared during the update" if each.shared else ""
+        if why := volumes.restore_obstacle(draft.state, draft.app, volume) or why:
+            raise _no_undo(why, by_hand, draft)
+    held = tuple(AppUpdateVolume(each.name, before=each.before) for each in last.volumes)
+    draft.add(AppUpdate(actor=actor, restore_data=True, undoes=last.number, images=last.images))
+    draft.change(workloads=last.workloads, volumes=held)
+    draft.blame(each.after for each in last.images)
+    reverting.revert(draft, f"{actor} undid update {last.number}")
+
+
+def _has_same_tags(draft: Draft, update: AppUpdate) -> bool:
+    """Whether the old data would meet only images that it has met before."""
+    earlier = next((each for each in draft.app.history if each.number == update.revision), None)
+    changed = {each.reference for each in update.images}
+
+    def others(images: Mapping[str, str]) -> dict[str, str]:
+        return {tag: "" if tag in changed else digest for tag, digest in images.items()}
+
+    return earlier is not None and others(earlier.images) == others(draft.app.current.images)
+
+
+def cause_of(refusal: FailedPrecondition) -> str:
+    return refusal.message.partition(": ")[2]
+
+
+def _named(changes: Iterable[AppImageChange]) -> str:
+    return ", ".join(each.reference for each in changes)[:TEXT_MAX]
+
+
+def _impossible(draft: Draft, why: str, remedy: str) -> FailedPrecondition:
+    return FailedPrecondition(f"app {draft.name} cannot be updated: {why}", reason="UpdateImpossible", remedy=remedy)
+
+
+def _no_undo(why: str, remedy: str, draft: Draft) -> FailedPrecondition:
+    what = f"app {draft.name} cannot return to the state before its update: {why}"
+    return FailedPrecondition(what, reason="UndoImpossible", remedy=remedy)

@@ -1,0 +1,59 @@
+"""Decides when the images that an update has started, new or old, count as healthy or as failed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from cloudless.coordinator.apps.updates import health
+from cloudless.coordinator.apps.updates.draft import Draft
+from cloudless.coordinator.apps.updates.health import Finding
+from cloudless.core.model import NodeState
+from cloudless.core.syntax.quantity import format_duration
+from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdateWorkload
+
+_REPORTS_MS: Final = 10_000  # after an election, until the nodes' reports have arrived
+
+
+class Verdict(NamedTuple):
+    """Neither field is set while it is open."""
+
+    healthy: bool = False
+    failure: Finding | None = None
+
+
+def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_ms: int) -> Verdict:
+    """Only time in which a leader and the nodes could see a crash counts as healthy."""
+    state, deadlines = draft.state, draft.deadlines
+    settle_ms, timeout_ms = draft.policy.settle_ms or SETTLE_MS, draft.policy.timeout_ms or TIMEOUT_MS
+    records = [draft.records[each.name] for each in watched if each.name in draft.records]
+    replicas = [each for each in health.replicas_of(state, records) if not each.stopping]
+    began_ms, found = draft.phase_began_ms(), health.findings(state, draft.records, watched)
+    if found and found[0].final:
+        return Verdict(failure=found[0])
+    if (crashing := health.crash_loop(replicas, since_ms=began_ms, settle_ms=settle_ms)) is not None:
+        return Verdict(failure=crashing)
+    # A short crash may leave no other trace in a replica's status.
+    if (restarts := sum(each.status.restart_count for each in replicas)) != draft.update.restarts:
+        draft.change(restarts=restarts, restarted_at_ms=deadlines.now_ms)
+    held = (draft.volume(each.name) for each in draft.update.volumes)
+    homes = [state.nodes[each.status.node_id] for each in held if each and each.status.node_id in state.nodes]
+    if found and (away := [each for each in homes if each.state is not NodeState.READY]):
+        draft.wait(f"node {away[0].id} is {away[0].state}")  # that says nothing about the images
+        return Verdict()
+    deadline_ms = max((began_ms, *(deadlines.since(each.state_since_ms) for each in homes))) + timeout_ms
+    changes = [draft.update.restarted_at_ms, *(each.phase_since_ms for each in replicas)]
+    steady_ms = max((began_ms, *map(deadlines.since, changes)))
+    if not found and steady_ms <= deadline_ms:
+        hosts = (state.nodes[each.node_id].state_since_ms for each in replicas if each.node_id and not each.finished)
+        draft.wait(f"healthy; it must not crash for {format_duration(settle_ms)}")
+        since_ms = max((steady_ms, *map(deadlines.since, hosts)))
+        informed_ms = leading_since_ms + max(settle_ms, _REPORTS_MS)
+        return Verdict(healthy=deadlines.passed(max(since_ms + settle_ms, informed_ms)))
+    unsteady = max(replicas, key=lambda each: (each.status.restart_count, each.phase_since_ms), default=None)
+    finding = found[0] if found else Finding(unsteady.workload if unsteady else "", "keeps restarting")
+    if deadlines.passed(max(deadline_ms, leading_since_ms + _REPORTS_MS)):
+        late = f"not healthy after {format_duration(timeout_ms)}: {finding.message}"
+        return Verdict(failure=finding._replace(message=late))
+    draft.wait(f"workload {finding.workload} is not healthy yet")
+    return Verdict()

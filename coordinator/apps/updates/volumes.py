@@ -1,0 +1,96 @@
+"""The volumes that an update protects, and the retention of its snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.inventory import has_volumes, may_mount, takes_snapshots
+from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots, snapshots_of
+from cloudless.coordinator.volumes.snapshots import mounts, rules, starts
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.spec import WorkloadSpec, all_containers
+from cloudless.resources.app.model import App
+from cloudless.resources.app.updates import KEEP, AppUpdatePolicy
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot
+
+# The labels of a snapshot: its app, and its purpose. Without them it is never pruned.
+OF_APP: Final = "cloudless.dev/update-of"
+PURPOSE: Final = "cloudless.dev/update-snapshot"
+COPY, BEFORE, KEPT = "copy", "before", "kept"
+
+
+def policy_of(app: App) -> AppUpdatePolicy:
+    return app.spec.updates or AppUpdatePolicy()
+
+
+def written_volumes(state: State, app: App) -> list[PersistentVolume]:
+    """The volumes with data that the app's workloads can write, whoever owns them; by name."""
+    writers = [
+        (each.metadata.name, _writable(each.spec))
+        for each in workloads_of(state, app.metadata)
+        if has_volumes(each.spec)
+    ]
+    volumes = state.table(PersistentVolume)
+    return [
+        volumes[key]
+        for key in sorted(key for key in volumes if key[0] == app.metadata.namespace)
+        if volumes[key].status.node_id and any(may_mount(*each, key[1]) for each in writers)
+    ]
+
+
+def _writable(spec: WorkloadSpec) -> WorkloadSpec:
+    names = {mount.name for each in all_containers(spec) for mount in each.volume_mounts if not mount.read_only}
+    return replace(spec, volumes=tuple(each for each in spec.volumes if each.name in names))
+
+
+def protected_volumes(state: State, app: App) -> list[PersistentVolume]:
+    return [each for each in written_volumes(state, app) if each.metadata.name not in policy_of(app).exclude_volumes]
+
+
+def outside_users(state: State, app: App, volume: str) -> list[WorkloadRecord]:
+    own = {each.metadata.name for each in workloads_of(state, app.metadata)}
+    return [each for each in mounts.users(state, app.metadata.namespace, volume) if each.metadata.name not in own]
+
+
+def sharing(state: State, app: App, volume: str) -> str:
+    """Why the app must not restore the volume; empty if it may."""
+    others = outside_users(state, app, volume)
+    return f"volume {volume} is also used by {mounts.title(others[0])}, so it is never restored" if others else ""
+
+
+def snapshot_obstacle(state: State, volume: PersistentVolume) -> str:
+    name, status = volume.metadata.name, volume.status
+    if status.phase is not VolumePhase.READY or volume.deleting:
+        return f"volume {name} is {'being deleted' if volume.deleting else status.phase}"
+    node = state.nodes[status.node_id]
+    if not rules.is_available(state, volume):
+        return f"volume {name} is on node {node.id}, which is {node.state}"
+    return "" if takes_snapshots(node) else f"volume {name} is on node {node.id}, whose agent cannot take snapshots"
+
+
+def restore_obstacle(state: State, app: App, volume: PersistentVolume) -> str:
+    name = volume.metadata.name
+    why = starts.restore(state, volume, "").obstacle
+    return sharing(state, app, name) or (why and f"volume {name} could not be restored: {why}")
+
+
+def expired_snapshots(state: State, app: App) -> Iterator[VolumeSnapshot]:
+    """While no update runs. A snapshot of data that a restore replaced is the only copy of that, and never expires.
+    Neither does a snapshot of a volume that is deleted, lost or unreachable."""
+    for volume in written_volumes(state, app):
+        if not rules.is_available(state, volume):
+            continue
+        named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
+        yield from (each for each in named if _has_purpose(each, app, COPY) and not each.deleting)
+        usable = [each for each in own_snapshots(state, volume) if _has_purpose(each, app, BEFORE) and is_usable(each)]
+        yield from usable[: -(policy_of(app).keep or KEEP)]
+
+
+def _has_purpose(snapshot: VolumeSnapshot, app: App, purpose: str) -> bool:
+    labels = snapshot.metadata.labels
+    return (labels.get(OF_APP), labels.get(PURPOSE)) == (app.metadata.name, purpose)

@@ -1,0 +1,70 @@
+"""Describes the updates of an app and their settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from cloudless.api.v1 import app_update_pb2 as pb
+from cloudless.core.syntax.quantity import format_duration
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import block, pair
+from cloudless.resources.app.updates import KEEP, SETTLE_MS, TIMEOUT_MS, activity, is_running
+
+
+def change(image: Any) -> str:
+    return f"{image.reference}: {image.before[7:19]} -> {image.after[7:19]}"
+
+
+def column(state: Any) -> str:
+    if not state.available:
+        return "none" if state.checked_at_ms and not state.unchecked else "-"
+    return "failed" if any(each.after in state.failed_digests for each in state.available) else "available"
+
+
+def policy_text(policy: Any) -> str:
+    verb = "reports new images" if policy.report_only else "updates"
+    parts = [
+        f"{verb} at '{policy.schedule}' {policy.time_zone or 'UTC'}" if policy.schedule else "updates on request",
+        f"healthy within {format_duration(policy.timeout_ms or TIMEOUT_MS)}"
+        f" and for {format_duration(policy.settle_ms or SETTLE_MS)}",
+        f"a failure restores the images{' and the data' if policy.restore_data else ' only'}",
+        f"keeps {policy.keep or KEEP} snapshots",
+    ]
+    return "; ".join(parts + ([f"excludes {', '.join(policy.exclude_volumes)}"] if policy.exclude_volumes else []))
+
+
+def next_steps(update: Any, name: str, namespace: str) -> Iterator[str]:
+    """The commands that lead from an ended update to the states that it has left."""
+    scope = "" if namespace == "default" else f" -n {namespace}"
+    if update.phase == pb.APP_UPDATE_PHASE_ABORTED and "snapshot" in update.cause:
+        yield f"to leave out a volume: cloudlessctl app update-policy {name} --exclude-volume VOLUME{scope}"
+    if is_running(update) or update.phase == pb.APP_UPDATE_PHASE_ABORTED:
+        return
+    if update.replica:
+        yield f"to see why it failed: cloudlessctl logs {update.replica}{scope}"
+    if not all(each.restored for each in update.volumes):
+        yield f"to return to the old images and data: cloudlessctl app rollback {name} --restore-data{scope}"
+    if update.phase == pb.APP_UPDATE_PHASE_SUCCEEDED:
+        return
+    for each in update.volumes:
+        if each.restored and each.kept:
+            yield f"to read the replaced data: cloudlessctl volume clone {each.kept} {each.name}-kept{scope}"
+            yield f"to return to it: cloudlessctl volume restore {each.name} {each.kept}{scope}"
+    if update.revision:
+        yield f"to run the new images anyway: cloudlessctl app rollback {name} {update.revision}{scope}"
+    if update.phase == pb.APP_UPDATE_PHASE_FAILED:
+        yield f"to see its workloads: cloudlessctl describe app {name}{scope}"
+
+
+def update_lines(item: Any, now_ms: int) -> Iterator[str]:
+    state = item.update
+    yield pair("Updates", policy_text(item.spec.updates))
+    if state.checked_at_ms:
+        yield pair("Checked", f"{age(state.checked_at_ms, now_ms)} ago" + (state.obstacle and f"; {state.obstacle}"))
+    if found := [*map(change, state.available), *(f"{tag}: {why}" for tag, why in sorted(state.unchecked.items()))]:
+        yield from block("New images", found)
+    if state.updates:
+        lines = [f"{age(each.started_at_ms, now_ms)} ago: {activity(each) or each.message}" for each in state.updates]
+        steps = next_steps(state.updates[-1], item.metadata.name, item.metadata.namespace)
+        yield from block("Latest updates", [*lines, *steps])

@@ -1,0 +1,440 @@
+"""Updates of apps on a model of the fabric: each way in which one can end, and what it leaves of the data."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from cloudless.api.v1 import app_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.access.quotas.state import PutQuota
+from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
+from cloudless.coordinator.apps.updates import advancing, starting
+from cloudless.coordinator.apps.updates.draft import Draft
+from cloudless.coordinator.apps.updates.plan import Answer, plan, question_of
+from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
+from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.core import spec as s
+from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus
+from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import APP
+from cloudless.ctl.resources.app.updates import next_steps
+from cloudless.errors import FailedPrecondition
+from cloudless.problems.model import Facts
+from cloudless.problems.rules.updates import problems
+from cloudless.resources.app.model import App, AppMember, AppRevision, AppSpec
+from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdatePolicy
+from cloudless.resources.app.updates import AppUpdatePhase as Phase
+from cloudless.resources.quota.model import QuotaSpec
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.testing.fakes.fabric_model import NAMESPACE, refusal
+from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric
+from cloudless.testing.fakes.volume_fabric import GIB, using
+
+OLD, NEW, NEWER = ("sha256:" + digit * 64 for digit in "123")
+KEY = (NAMESPACE, "shop")
+HOUR_MS = 3_600_000
+
+
+def mounting(*volumes, image="db:1", read_only=False):
+    spec = using(*volumes, image=image)
+    mounts = tuple(s.VolumeMount(name, f"/{name}", read_only) for name in volumes)
+    return replace(spec, containers=(replace(spec.containers[0], volume_mounts=mounts),))
+
+
+class Shop(SnapshotFabric):
+    """`db` writes `rows` on n1, and `web` writes `files` on n2. The registry has a new image for `web`."""
+
+    def __init__(self, *, volumes=True, **policy):
+        self.registry, self.problems, self.leading_since_ms, self._update_due_ms = {"web:1": NEW}, {}, 0, None
+        super().__init__("n1", "n2")
+        self.configure(**policy)
+        for name, volume, node in (("db", "rows", "n1"), ("web", "files", "n2")):
+            self.declare(volume, VolumeSpec(GIB, node))
+            self.write(volume, "old")
+            self.add(name, mounting(*[volume] * volumes, image=f"{name}:1"))
+        members = (AppMember("Workload", "db"), AppMember("Workload", "web"))
+        self.do(AddAppRevision(*KEY, AppRevision(1, members=members, images={"db:1": OLD, "web:1": OLD})))
+
+    def configure(self, **policy):
+        self.do(PutApp(s.Metadata("shop", NAMESPACE), AppSpec(AppUpdatePolicy(**policy))))
+
+    def add(self, name, spec):
+        self.do(c.PutWorkload(s.Metadata(name, NAMESPACE, {APP: "shop"}), spec, image_digests={f"{name}:1": OLD}))
+
+    @property
+    def app(self):
+        return self.state.table(App)[KEY]
+
+    @property
+    def last(self):
+        return self.app.update.updates[-1]
+
+    def draft(self):
+        return Draft(self.state, self.app, index=self.index, deadlines=Deadlines(self.now_ms, self.clock_stability))
+
+    def decide(self, function):
+        draft = self.draft()
+        function(draft, actor="user/test")
+        self.do(draft.entry())
+
+    def update(self):
+        def begin(draft, actor):
+            starting.record_check(draft, starting.Found(self.registry, {}))
+            starting.begin(draft, actor=actor, restore_data=draft.policy.restore_data)
+
+        self.decide(begin)
+
+    def migrate(self):
+        """Begins an update whose new images change both volumes."""
+        self.update()
+        assert self.last.phase is Phase.VERIFYING
+        for volume in ("rows", "files"):
+            self.write(volume, "migrated")
+
+    def crash(self, restarts, *, looping=False):
+        (replica,) = self.replicas("web")
+        reason, phase = ("CrashLoopBackOff", ReplicaPhase.STARTING) if looping else ("", ReplicaPhase.READY)
+        container = ContainerStatus("main", reason=reason, restart_count=restarts, finished_at_ms=self.now_ms)
+        status = ReplicaStatus(phase, reason, containers=(container,), restart_count=restarts)
+        self.fails = lambda each: False
+        self.silent = replica.id if looping else ""
+        self.do(c.ReportReplicas(replica.node_id, (c.ReportedReplica(replica.id, status),)))
+
+    silent = ""
+
+    def _report(self, replica):
+        return None if replica.id == self.silent and not replica.stopping else super()._report(replica)
+
+    def fail(self):
+        self.advance(SETTLE_MS - 1)
+        self.crash(1)
+        self.advance(1)
+        self.crash(3, looping=True)
+
+    def running(self):
+        return [digest for each in self.ready("web") for digest in digests_of_replica(self.state, each).values()]
+
+    def data(self):
+        return [self.read("rows"), self.read("files")]
+
+    def saved(self):
+        ready = {name: each.status for name, each in self.snapshots().items() if each.status.root}
+        return {name: self.stored[each.repository, each.id] for name, each in ready.items()}
+
+    def reasons(self):
+        return [each.reason for each in problems(Facts(self.now_ms, apps=[to_proto(self.app, app_pb2.App)]))]
+
+    def reconcile_dirty(self):
+        if KEY not in self.state.table(App):
+            return super().reconcile_dirty()
+        draft = self.draft()
+        answer = question_of(draft) and Answer(self.registry, self.problems)
+        plan(draft, answer, leading_since_ms=self.leading_since_ms)
+        self._update_due_ms = draft.deadlines.earliest_ms
+        if (entry := draft.entry()) is not None:
+            result = self.apply(entry).result
+            assert result.accepted, result.message
+        return super().reconcile_dirty() + (entry is not None)
+
+    def advance(self, ms):
+        until_ms = self.now_ms + ms
+        while self._update_due_ms is not None and self._update_due_ms <= until_ms:
+            super().advance(self._update_due_ms - self.now_ms)
+        super().advance(until_ms - self.now_ms)
+
+
+def test_an_update_succeeds_once_it_has_settled_and_keeps_the_old_data():
+    shop = Shop()
+    shop.migrate()
+    shop.advance(SETTLE_MS - 1)
+    assert shop.last.phase is Phase.VERIFYING
+    shop.advance(1)
+    assert (shop.last.phase, shop.running(), shop.data()) == (Phase.SUCCEEDED, [NEW], ["migrated"] * 2)
+    assert shop.app.current.images == {"db:1": OLD, "web:1": NEW}
+    assert shop.saved() == {"files.update-1-before": "old", "rows.update-1-before": "old"}
+    assert (shop.app.update.available, shop.reasons()) == ((), [])
+
+
+def test_the_snapshots_wait_for_the_last_writer():
+    shop = Shop()
+    shop.lingers = lambda replica: replica.workload == "db"
+    shop.update()
+    assert shop.last.phase is Phase.STOPPING
+    shop.write("rows", "written while stopping")
+    shop.lingers = lambda replica: False
+    shop.settle()
+    assert shop.saved()["rows.update-1-before"] == "written while stopping"
+
+
+@pytest.mark.parametrize("restore_data", [False, True])
+def test_a_failed_update_returns_to_the_old_images_and_on_request_to_the_old_data(restore_data):
+    shop = Shop(restore_data=restore_data)
+    shop.migrate()
+    shop.fail()
+    shop.advance(SETTLE_MS)
+    assert (shop.last.phase, shop.running()) == (Phase.ROLLED_BACK, [OLD])
+    assert shop.data() == ["old" if restore_data else "migrated"] * 2
+    assert list(shop.saved().values()).count("migrated") == 2 * restore_data
+    assert (shop.app.update.failed_digests, shop.reasons()) == ((NEW,), ["UpdateFailed"])
+    steps = "\n".join(next_steps(to_proto(shop.app, app_pb2.App).update.updates[-1], "shop", "default"))
+    assert ("volume restore rows rows.update-1-kept" if restore_data else "rollback shop --restore-data") in steps
+
+
+def test_a_crash_or_an_election_starts_the_settling_time_again():
+    shop = Shop()
+    shop.migrate()
+    shop.advance(SETTLE_MS - 1)
+    shop.crash(1)
+    shop.advance(SETTLE_MS - 1)
+    shop.leading_since_ms = shop.now_ms
+    shop.advance(SETTLE_MS - 1)
+    assert shop.last.phase is Phase.VERIFYING
+    shop.advance(1)
+    assert shop.last.phase is Phase.SUCCEEDED
+
+
+def test_early_crashes_are_forgiven_and_endless_ones_are_not():
+    shop = Shop()
+    shop.migrate()
+    shop.crash(4, looping=True)
+    for restarts in range(5, 5 + TIMEOUT_MS // 50_000):
+        assert shop.last.phase is Phase.VERIFYING
+        shop.crash(restarts)
+        shop.advance(50_000)
+    shop.advance(1)
+    shop.crash(100)
+    assert "not healthy after 15m: keeps restarting" in shop.last.cause
+
+
+def test_an_app_without_volumes_is_never_stopped():
+    shop = Shop(volumes=False, restore_data=True)
+    shop.fails = lambda replica: NEW in digests_of_replica(shop.state, replica).values()
+    shop.update()
+    shop.advance(TIMEOUT_MS + SETTLE_MS)
+    assert (shop.last.phase, shop.running(), shop.told("workload.stopped")) == (Phase.ROLLED_BACK, [OLD], [])
+
+
+def test_the_old_images_may_fail_too():
+    shop = Shop(timeout_ms=120_000)
+    shop.fails = lambda replica: replica.workload == "web" and replica.generation > 1
+    shop.update()
+    shop.advance(240_000)
+    assert shop.last.phase is Phase.FAILED
+    assert "the app has the old images on the data that the new ones left, but is not healthy" in shop.last.message
+
+
+def full_quota(shop):
+    shop.do(PutQuota(s.Metadata("few", NAMESPACE), QuotaSpec({"volumesnapshots": "3"})))
+
+
+OBSTACLES = {
+    "cannot pull web:1: no space": lambda shop: shop.problems.update({"web:1": "no space"}),
+    "failed: Broken": lambda shop: setattr(shop, "breaks", lambda task: task.capture and task.capture.stopped),
+    "volumesnapshots": full_quota,
+}
+
+
+@pytest.mark.parametrize("cause", OBSTACLES)
+def test_an_update_that_cannot_be_prepared_changes_nothing(cause):
+    shop = Shop()
+    OBSTACLES[cause](shop)
+    shop.update()
+    assert (shop.last.phase, shop.running(), shop.app.current.number) == (Phase.ABORTED, [OLD], 1)
+    assert cause in shop.last.message
+    assert (shop.snapshots(), shop.app.update.failed_digests) == ({}, ())
+
+
+@pytest.mark.parametrize("cause", ["user/test cancelled it", "node n2, which is Unreachable", "restored from a backup"])
+def test_an_update_that_is_interrupted_before_its_rollout_starts_the_app_again(cause):
+    shop = Shop()
+    shop.holds = lambda task: task.capture and task.capture.stopped
+    shop.update()
+    assert (shop.last.phase, shop.ready("db")) == (Phase.SNAPSHOTTING, [])
+    if "cancelled" in cause:
+        shop.decide(advancing.cancel)
+    elif "backup" in cause:
+        shop.restore(shop.backup())
+    else:
+        shop.set_state("n2", NodeState.UNREACHABLE)
+    shop.settle()
+    assert (shop.last.phase, len(shop.ready("db"))) == (Phase.ABORTED, 1)
+    assert cause in shop.last.message
+
+
+def test_a_node_that_is_away_is_not_blamed_on_the_images():
+    shop = Shop(restore_data=True)
+    shop.migrate()
+    shop.set_state("n2", NodeState.UNREACHABLE)
+    shop.advance(2 * HOUR_MS)
+    assert (shop.last.phase, shop.reasons()) == (Phase.VERIFYING, ["UpdateWaiting"])
+    shop.set_state("n2", NodeState.READY)
+    shop.advance(2 * SETTLE_MS)
+    assert shop.last.phase is Phase.SUCCEEDED
+
+
+@pytest.mark.parametrize("step", ["capture", "restore"])
+def test_a_rollback_is_retried_while_the_app_stays_stopped(step):
+    shop = Shop(restore_data=True)
+    shop.migrate()
+    uid = shop.volume("rows").status.uid
+    repository = shop.snapshots()["rows.update-1-before"].status.repository
+    shop.breaks = lambda task: getattr(task, step) and task.repository == repository
+    shop.fail()
+    shop.advance(400_000)
+    assert (shop.last.phase, shop.ready("db"), shop.volume("rows").status.uid) == (Phase.RESTORING, [], uid)
+    assert shop.read("files") == ("migrated" if step == "capture" else "old")
+    assert ("is retried" in shop.last.message, shop.reasons()) == (True, ["UpdateWaiting"])
+    shop.breaks = lambda task: False
+    shop.advance(HOUR_MS)
+    assert (shop.last.phase, shop.data()) == (Phase.ROLLED_BACK, ["old"] * 2)
+    assert sorted(shop.saved().values()) == ["migrated", "migrated", "old", "old"]
+
+
+def test_a_cancelled_restore_leaves_the_app_stopped_and_says_which_data_is_old():
+    shop = Shop(restore_data=True)
+    shop.migrate()
+    shop.holds = lambda task: task.restore and shop.read("files") == "old"
+    shop.fail()
+    shop.decide(advancing.cancel)
+    shop.holds = lambda task: False
+    shop.settle()
+    assert (shop.last.phase, shop.data()) == (Phase.FAILED, ["migrated", "old"])
+    assert "the old data of only files; it stays stopped" in shop.last.message
+    assert shop.state.workloads[NAMESPACE, "db"].stopped_by == ("user",)
+
+
+def test_a_restore_is_not_committed_after_something_has_used_the_volume():
+    shop = Shop(restore_data=True)
+    shop.migrate()
+    shop.holds = lambda task: task.capture
+    shop.fail()
+    draft = shop.draft()
+    draft.wait("planned before the attachment")
+    shop.put("reader", mounting("rows"))
+    shop.reconcile_one((NAMESPACE, "reader"))
+    assert refusal(shop.apply(draft.entry()))[1] == "DecidedBefore"
+    shop.holds = lambda task: False
+    shop.write("rows", "written by another")
+    shop.settle()
+    assert "also used by workload reader, so it is never restored" in shop.last.message
+    shop.do(c.DeleteWorkload(NAMESPACE, "reader"))
+    assert (shop.data(), shop.saved()[shop.last.volumes[1].kept]) == (["old"] * 2, "written by another")
+
+
+def test_a_volume_whose_node_is_removed_is_restored_on_another():
+    shop = Shop(restore_data=True)
+    shop.migrate()
+    shop.set_state("n2", NodeState.LOST)
+    shop.do(c.RemoveNode("n2", abandon_volumes=True))
+    shop.advance(TIMEOUT_MS + SETTLE_MS)
+    assert (shop.last.phase, shop.data(), shop.app.update.failed_digests) == (Phase.ROLLED_BACK, ["old"] * 2, ())
+
+
+def test_a_shared_volume_is_restored_by_no_update():
+    shop = Shop(restore_data=True)
+    shop.put("other", mounting("files", read_only=True))
+    with pytest.raises(FailedPrecondition, match="volume files is also used by workload other"):
+        shop.update()
+    shop.configure(restore_data=True, exclude_volumes=("files",))
+    shop.migrate()
+    shop.fail()
+    assert shop.data() == ["old", "migrated"]
+
+
+@pytest.mark.parametrize(
+    ("prepare", "why"),
+    [
+        (lambda shop: shop.do(c.StopWorkloads(NAMESPACE, ("web",), "user")), "that use web:1 are stopped"),
+        (lambda shop: shop.set_state("n1", NodeState.UNREACHABLE), "node n1, which is Unreachable"),
+        (
+            lambda shop: (
+                shop.declare("large", VolumeSpec(9 * GIB, "n1")) or shop.declare("big", VolumeSpec(9 * GIB, "n2"))
+            ),
+            "could not be restored",
+        ),
+        (lambda shop: shop.configure(exclude_volumes=("fils",)), "exclude volume fils, which does not exist"),
+        (Shop.update, "update 1 runs the new images"),
+    ],
+)
+def test_an_update_is_refused_with_its_cause(prepare, why):
+    shop = Shop(restore_data=True)
+    prepare(shop)
+    with pytest.raises(FailedPrecondition, match=why):
+        shop.update()
+
+
+def test_an_app_is_neither_applied_nor_deleted_during_its_update():
+    shop = Shop()
+    shop.migrate()
+    for command in (AddAppRevision(*KEY, AppRevision(3)), DeleteApp(*KEY)):
+        applied = shop.apply(command)
+        assert (refusal(applied)[1], "--cancel" in applied.result.remedy) == ("UpdateInProgress", True)
+    shop.decide(advancing.cancel)
+    shop.advance(SETTLE_MS)
+    assert (shop.last.phase, shop.running(), shop.app.update.failed_digests) == (Phase.ROLLED_BACK, [OLD], ())
+    shop.do(DeleteApp(*KEY))
+
+
+def test_a_workload_that_a_user_has_stopped_stays_stopped():
+    shop = Shop()
+    shop.do(c.StopWorkloads(NAMESPACE, ("db",), "user"))
+    shop.migrate()
+    shop.advance(SETTLE_MS)
+    assert (shop.last.phase, shop.ready("db")) == (Phase.SUCCEEDED, [])
+
+
+def test_the_schedule_updates_and_does_not_try_a_failed_digest_again():
+    shop = Shop(schedule="0 * * * *")
+    shop.advance(HOUR_MS - shop.now_ms % HOUR_MS - 1)
+    assert not shop.app.update.updates
+    shop.advance(1)
+    shop.fail()
+    shop.advance(2 * HOUR_MS)
+    assert (shop.last.number, shop.running()) == (1, [OLD])
+    assert shop.told("app.update_skipped") == ["the scheduled update was skipped: the new web:1 has failed before"]
+    shop.registry["web:1"] = NEWER
+    shop.advance(HOUR_MS)
+    assert (shop.last.phase, shop.running(), shop.reasons()) == (Phase.SUCCEEDED, [NEWER], [])
+
+
+def test_a_schedule_that_only_reports_says_so_once_and_until_the_image_runs():
+    shop = Shop(schedule="@hourly", report_only=True)
+    shop.advance(3 * HOUR_MS)
+    assert (shop.told("app.update_available"), shop.reasons()) == (["new images: web:1"], ["UpdateAvailable"])
+    record = shop.state.workloads[NAMESPACE, "web"]
+    assert digests_of(record) == {"web:1": OLD}
+    shop.apply(c.PutWorkload(record.metadata, record.spec, image_digests={"web:1": NEW}))
+    shop.do(AddAppRevision(*KEY, replace(shop.app.current, number=2)))
+    assert shop.reasons() == []
+
+
+def test_old_snapshots_are_pruned_but_never_those_of_replaced_data():
+    shop = Shop(restore_data=True, keep=1)
+    shop.migrate()
+    shop.fail()
+    shop.advance(SETTLE_MS)
+    for digest in (NEW, NEWER):
+        shop.registry["web:1"] = digest
+        shop.update()
+        shop.advance(SETTLE_MS)
+    assert [name for name in shop.saved() if "rows" in name] == ["rows.update-1-kept", "rows.update-3-before"]
+
+
+def test_an_undo_returns_to_the_old_images_and_data_while_their_snapshots_exist():
+    shop = Shop()
+    undo = partial(shop.decide, starting.begin_undo)
+    with pytest.raises(FailedPrecondition, match="it has had no update"):
+        undo()
+    shop.migrate()
+    shop.advance(SETTLE_MS)
+    undo()
+    shop.advance(SETTLE_MS)
+    assert (shop.last.phase, shop.running(), shop.data()) == (Phase.ROLLED_BACK, [OLD], ["old"] * 2)
+    assert (shop.saved()["rows.update-2-kept"], shop.app.update.failed_digests) == ("migrated", (NEW,))
+    shop.do(DeleteVolumeSnapshot(NAMESPACE, "rows.update-1-before"))
+    with pytest.raises(FailedPrecondition, match="was deleted"):
+        undo()
