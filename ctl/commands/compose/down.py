@@ -53,6 +53,7 @@ def down(
     cloudlessctl compose down
     cloudlessctl compose down -v --remove-orphans
     """
+    app.flush_lines()
     project, deployed = Project.of(app), DeployedResources(app)
     namespace, name = project.key
     record = compose_apps.find_app(deployed, namespace, project.name)

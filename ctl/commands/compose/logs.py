@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import queue
+import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -11,6 +12,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli.tree import command
@@ -59,6 +61,7 @@ def logs(
     reader.since_ms, reader.index = _ago_ms(since, app.clock.now_ms()), index
     if not reader.services:
         app.note(f"note: no such service of the project {project.name!r} is deployed in namespace {app.namespace}")
+    follow = follow and not all(each.workload.stopped_by for each in reader.services)
     return reader.follow(tail=lambda _: lines) if follow else reader.show(tail=lines)
 
 
@@ -88,11 +91,29 @@ class ServiceLogs:
 
     def show(self, *, tail: int) -> int:
         found = list(self._containers(self._project.all_replicas()))
+        removed = list(self._removed([each for each in self.services if all(each != one for one, _, _ in found)]))
+        found += removed
         if len(found) > plain.REPLICAS_MAX:
             raise usage(f"{len(found)} logs exceed the limit of {plain.REPLICAS_MAX}", "name fewer services")
         readers = [self._reader(*each, follow=False, tail=tail) for each in found]
         merge.together(readers, self._write, follow=False, timestamps=self._timestamps)
-        return plain.failures(self._app, readers, single=False)
+        existing = len(readers) - len(removed)
+        for reader in (each for each in readers[existing:] if each.error is not None):
+            self._app.note(f"warning: the log of the stopped replica {reader.replica.id} is not available")
+        return plain.failures(self._app, readers[:existing], single=False)
+
+    def _removed(self, services: Sequence[Service]) -> Iterator[tuple[Service, int, Any]]:
+        """The last replicas of stopped services. Only events name them, and their nodes keep their logs for a while."""
+        stopped = [each for each in services if each.workload.stopped_by]
+        request = control_pb2.ListEventsRequest(namespace=self._app.namespace, type_prefix="replica.stopped")
+        events = self._app.client.call("Event", "ListEvents", request).events if stopped else []
+        ids = [each.resource.removeprefix("replica/") for each in sorted(events, key=lambda each: each.index)]
+        for service in stopped:
+            ordinal = r"-\d+" if service.workload.spec.HasField("ordinals") else ""
+            own = [each for each in ids if re.fullmatch(rf"{service.key[1]}{ordinal}-\w+", each)]
+            for number, id in enumerate(own[-max(1, service.workload.spec.replicas) :], start=1):
+                if self.index in (0, number):
+                    yield service, number, types_pb2.Replica(id=id, namespace=service.key[0])
 
     def follow(
         self, *, tail: Callable[[Any], int], is_over: Callable[[Sequence[Any], Sequence[Any]], bool] | None = None

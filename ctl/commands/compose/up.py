@@ -54,7 +54,7 @@ def up(
     ] = (),
     abort: Annotated[bool, _flag("--abort-on-container-exit", help="Stop all services once one exits.")] = False,
     exit_code_from: Annotated[
-        str, _flag("--exit-code-from", metavar="SERVICE", help="The same, and exit with this service's status.")
+        str, _flag("--exit-code-from", metavar="SERVICE", help="Stop all once this one exits, with its status.")
     ] = "",
     timestamps: Annotated[bool, _flag("--timestamps", help="Prefix each log line with its time.")] = False,
     no_prefix: logs.NoPrefix = False,
@@ -86,6 +86,7 @@ def up(
         raise usage("--force-recreate and --no-recreate are mutually exclusive")
     if (abort or exit_code_from) and (detach or wait):
         raise usage("--abort-on-container-exit and --exit-code-from cannot be used with -d or --wait")
+    app.flush_lines()
     project = Project.of(app)
     project.require([exit_code_from] if exit_code_from else [])
     read = project.render(names, more=_scaled(project, scale), consequence=deploying.NOTHING)
