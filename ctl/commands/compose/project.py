@@ -66,7 +66,9 @@ class Project:
     def model(self) -> ComposeModel:
         from cloudless.manifest.foreign.compose.files.model import load_model
 
-        model, problems = load_model(self.sources, manifests.workstation(self._app, self.settings))
+        model, problems = load_model(
+            [(each.name, each.data) for each in self.sources], manifests.workstation(self._app, self.settings)
+        )
         manifests.refuse_problems(self._app, problems)
         assert model is not None
         return model

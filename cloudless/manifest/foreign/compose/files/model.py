@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cloudless.manifest.compose_files import is_compose, load_compose
 from cloudless.manifest.compose_model import ComposeModel
@@ -15,24 +15,23 @@ from cloudless.manifest.workstation import Workstation
 from cloudless.yamlfile import loader
 from cloudless.yamlfile.problem import Problem
 
-if TYPE_CHECKING:
-    from cloudless.manifest.parse import Source
 
-
-def load_model(sources: Sequence[Source], workstation: Workstation) -> tuple[ComposeModel | None, list[Problem]]:
-    """The model is None if there are problems."""
+def load_model(
+    sources: Sequence[tuple[str, bytes | str]], workstation: Workstation
+) -> tuple[ComposeModel | None, list[Problem]]:
+    """`sources` are the name and content of each file. The model is None if there are problems."""
     documents: list[tuple[str, loader.Mapping]] = []
     problems: list[Problem] = []
-    for source in sources:
-        roots, found = load_compose(source.data, source.name)
-        documents += [(source.name, root) for root in roots if isinstance(root, loader.Mapping) and is_compose(root)]
+    for name, data in sources:
+        roots, found = load_compose(data, name)
+        documents += [(name, root) for root in roots if isinstance(root, loader.Mapping) and is_compose(root)]
         if not found and not (all(map(is_compose, roots)) and documents):
             remedy = "write its services under `services:`; other manifests need `cloudlessctl apply -f`"
-            found = [Problem(source.name, 0, 0, "", "this is not a Compose file", remedy)]
+            found = [Problem(name, 0, 0, "", "this is not a Compose file", remedy)]
         problems += found
     if problems:
         return None, problems
-    translation = Translation(sources[0].name)
+    translation = Translation(sources[0][0])
     try:
         project, tree = load_project(translation, documents, workstation)
     except ExpansionExceeded as exceeded:
