@@ -85,7 +85,7 @@ def test_a_project_through_its_life(
             assert attached.wait(timeout=120) == 130
         assert (tmp_path / "anonymous").read_text() == (tmp_path / "named").read_text() == "dear diary"
         assert states() == {"store": "exited"}
-        assert compose("logs", "--no-log-prefix").stdout == "store started\n"
+        assert "the stopped replica store-0-" in compose("logs").stderr, "these nodes keep no logs"
 
         compose("down", "-v")
         assert ctl("get", "volumes", "-o", "name").stdout == ""

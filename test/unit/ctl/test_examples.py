@@ -13,8 +13,8 @@ import typer
 from cloudless.ctl.app import App
 from cloudless.ctl.cli.tree import Command, Group, root
 
-# Up to a pipe, a redirection or the end of a substitution.
-_CALL = re.compile(r"\bcloudlessctl ((?:'[^']*'|\"[^\"]*\"|[^|<>)'\"\n])+)")
+# Up to a pipe, a redirection, `&&` or the end of a substitution.
+_CALL = re.compile(r"\bcloudlessctl ((?:'[^']*'|\"[^\"]*\"|[^|<>&)'\"\n])+)")
 
 
 def commands(group: Group, path: tuple[str, ...] = ()) -> Iterator[tuple[str, Command]]:
@@ -41,6 +41,8 @@ def parse(call: str) -> Command:
     context = typer.Context(root, info_name="cloudlessctl", obj=App(environment={}))
     command: Command | Group = root
     while isinstance(command, Group):
+        if command.name == "compose":  # its flags go before its command
+            _, words, _ = command.make_parser(typer.Context(command)).parse_args(words)
         _, found, words = command.resolve_command(context, words)
         assert found is not None
         command = found
