@@ -185,7 +185,7 @@ def as_user(fabric: LocalFabric, home: Path, docker: Docker, *arguments: str) ->
 
 def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(fabric: LocalFabric, home: Path) -> None:
     with enterable_directory() as engine, running_docker(engine) as docker:
-        os.chown(engine / "docker.sock", USER, USER)
+        os.chown(engine / "docker.sock", 999, 999)
         docker("load", "--input", str(fabric.directory / "postgres.tar"))
         mounts: tuple[str, ...] = (f"--volume={home}/postgres:{DATA}", "--volume=shop_files:/files", "--volume=/cache")
         mounts += ("--label=com.docker.compose.project=shop",)
@@ -203,6 +203,8 @@ def test_a_database_that_docker_wrote_is_imported_by_a_user_who_cannot_read_it(f
 
         up = ("compose", "up", "--wait")
         assert said(*up, "--dry-run").startswith("passed")
+        assert "you may not ask Docker whether it has data for volume/shop-files" in said(*up)
+        os.chown(engine / "docker.sock", USER, USER)
         assert re.search(
             r"(?s)^failed.*/cache in an anonymous.*postgres, docker:shop_files.*--no-import-data", said(*up)
         )

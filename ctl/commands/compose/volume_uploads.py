@@ -14,6 +14,7 @@ from cloudless.core.translated.compose_names import dns_label
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import changed_files, transfer
 from cloudless.ctl.commands.volume import importer, mirror, sources
+from cloudless.ctl.commands.volume.readers import Docker
 from cloudless.ctl.commands.volume.sources import Source
 from cloudless.ctl.commands.volume.target import Target, planned_node, room_for
 from cloudless.ctl.output import table
@@ -61,6 +62,7 @@ class _Uploads:
         self._volumes = {each.key: volume_pb2.PersistentVolume() for each in parsed.of(VolumeManifest)}
         for manifest in parsed.of(VolumeManifest):
             fill_spec(manifest, self._volumes[manifest.key])
+        self._docker = Docker(app, choice.read_with)
         self._unfinished: set[str] = set()  # volumes with an import that was begun
 
     def _target(self, each: VolumeUpload) -> Target:
@@ -79,7 +81,11 @@ class _Uploads:
         }
         found = [VolumeUpload("", *key, Path()) for key in sorted(keys)]
         found = [each for each in found if not _was_used(self._target(each).get())]
-        names = sources.ask_docker(self._app, "volume", "ls", "--quiet") if found else []
+        if found and self._docker.is_denied:
+            empty = listed([f"volume/{each.volume}" for each in found])
+            self._app.note(f"warning: you may not ask Docker whether it has data for {empty}, so none is imported")
+            self._app.note("hint: if it has: cloudlessctl volume import VOLUME docker:NAME --read-with sudo --replace")
+        names = self._docker.ask("volume", "ls", "--quiet") if found else []
         named = [
             replace(each, docker_volume=name) for each in found for name in names if dns_label(name) == each.volume
         ]
@@ -90,7 +96,7 @@ class _Uploads:
         deployed = {each.metadata.name for each in list_workloads(self._app, self._app.namespace)}
         if deployed.isdisjoint(each.metadata.name for each in self._parsed.manifests):
             for project in self._parsed.projects:
-                for path, name in sources.anonymous_volumes(self._app, project.name):
+                for path, name in self._docker.anonymous_volumes(project.name):
                     self._app.note(f"warning: Docker keeps {path} in an anonymous volume, which is not imported")
                     self._app.note(
                         f"hint: stop its service, and run: cloudlessctl volume import VOLUME {name} --replace"
@@ -155,9 +161,9 @@ class _Uploads:
         """None: `apply` goes on without what it cannot read."""
         choice = self._choice
         if choice.asks or choice.imports:
-            sources.refuse_if_in_use(self._app, each.source)
+            self._docker.refuse_if_in_use(each.source)
         if each.docker_volume:
-            return sources.docker_volume(self._app, each.docker_volume)
+            return sources.docker_volume(self._docker, each.docker_volume)
         try:
             return sources.local(self._app, each.directory, read_with=choice.read_with)
         except FailedPrecondition as error:

@@ -61,7 +61,7 @@ def import_(
     cloudlessctl volume import www backup.tar.gz --strip-components 1 --replace
     cloudlessctl volume import media node/nas:/srv/media
     """
-    from cloudless.ctl.commands.volume import importer, sources
+    from cloudless.ctl.commands.volume import importer, readers, sources
     from cloudless.ctl.commands.volume.target import Target
 
     if cancel is bool(source):
@@ -76,7 +76,7 @@ def import_(
     else:
         found = sources.named(app, source, read_with=read_with or "", strip=strip)
         if not found.node:
-            sources.refuse_if_in_use(app, found.name)
+            readers.Docker(app, read_with or "").refuse_if_in_use(found.name)
         work = importer.Import(target, found, replace, lambda: _prepare(target, found, node, size_bytes))
         last = work.run()
         result = {"source": found.name, "files": last.files, "bytes": last.size_bytes}

@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-import csv
-import io
 import os
-import re
 import shutil
 import stat
-import subprocess
 import sys
-import tempfile
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,17 +15,14 @@ from typing import Final
 from cloudless.api.v1 import control_pb2
 from cloudless.archive.packing import Packer
 from cloudless.archive.report import Report
-from cloudless.archive.tarstream import END
-from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.cp import transfer
-from cloudless.ctl.commands.image.source import CHUNK_BYTES, decompressed
+from cloudless.ctl.commands.image.source import decompressed
+from cloudless.ctl.commands.volume.readers import DOCKER, SUDO, Docker, output
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 
-DOCKER, SUDO = "docker", "sudo"
 UNREADABLE: Final = "SourceUnreadable"  # the reason of an error that DOCKER or SUDO may overcome
-_QUERY_S: Final = 20.0
 _GNU_TAR: Final = ("--xattrs", "--xattrs-include=*", "--sparse")
 
 Pieces = Generator[bytes, None, None]
@@ -56,7 +47,7 @@ def named(app: App, text: str, *, read_with: str, strip: int) -> Source:
         if strip:
             raise usage("--strip-components applies only to an archive")
         if text.startswith("docker:"):
-            return docker_volume(app, text.removeprefix("docker:"))
+            return docker_volume(Docker(app, read_with), text.removeprefix("docker:"))
         if text.startswith("node/") and path:
             return Source(text, partial(_of_node, app, node, path), node=node)
         if os.path.isfile(text):
@@ -81,44 +72,17 @@ def local(app: App, path: Path, *, read_with: str = "") -> Source:
     whole, is_file = Path(os.path.realpath(path)), os.path.isfile(path)
     if read_with == DOCKER:
         mount = ("type=bind", f"source={whole}", f"target=/source/{path.name}" if is_file else "target=/source")
-        return Source(str(path), partial(_through_docker, app, mount), strip=1)
+        return Source(str(path), partial(Docker(app).archive, mount), strip=1)
     where = ("-h", "-C", str(path.parent), "--", path.name) if is_file else ("-C", str(whole), ".")
     tar = ("tar", "-cf", "-", "--format=pax", "--numeric-owner", *(_GNU_TAR if sys.platform == "linux" else ()), *where)
-    return Source(str(path), partial(_output, app, (SUDO, *tar)))
+    return Source(str(path), partial(output, app, (SUDO, *tar)))
 
 
-def docker_volume(app: App, name: str) -> Source:
-    if name not in _run(app, (DOCKER, "volume", "ls", "--quiet")).split():  # mounting it would create it
+def docker_volume(docker: Docker, name: str) -> Source:
+    if name not in docker.run("volume", "ls", "--quiet"):  # mounting it would create it
         raise NotFound(f"Docker has no volume {name!r:.80}", reason="PathNotFound", remedy="see `docker volume ls`")
     mount = ("type=volume", f"source={name}", "target=/source", "volume-nocopy")
-    return Source(f"docker:{name}", partial(_through_docker, app, mount), strip=1)
-
-
-def ask_docker(app: App, *arguments: str) -> list[str]:
-    """The words that a query prints. Empty if this user has no Docker that answers."""
-    try:
-        return _run(app, (DOCKER, *arguments), timeout_s=_QUERY_S).split()
-    except FailedPrecondition:
-        return []
-
-
-def anonymous_volumes(app: App, project: str) -> list[tuple[str, str]]:
-    """The mount path and the source's name of each that a container of this Compose project has."""
-    containers = ask_docker(app, "ps", "--all", "--quiet", f"--filter=label={COMPOSE_PROJECT}={project}")
-    template = "--format={{range .Mounts}}{{.Name}}:{{.Destination}} {{end}}"
-    mounts = (each.partition(":") for each in (ask_docker(app, "inspect", template, *containers) if containers else ()))
-    return sorted({(path, f"docker:{name}") for name, _, path in mounts if re.fullmatch("[0-9a-f]{64}", name)})
-
-
-def refuse_if_in_use(app: App, name: str) -> None:
-    """`name` is that of a `Source`. The files of a database that runs do not belong to one moment."""
-    mounted = name.removeprefix("docker:") if name.startswith("docker:") else os.path.abspath(name)
-    if running := ask_docker(app, "ps", "--format={{.Names}}", f"--filter=volume={mounted}"):
-        raise FailedPrecondition(
-            f"the Docker container {running[0]} is running on {name}, so a copy could be inconsistent",
-            reason="SourceInUse",
-            remedy=f"stop it first: docker stop {' '.join(running)}",
-        )
+    return Source(f"docker:{name}", partial(docker.archive, mount), strip=1)
 
 
 def ask(question: str, answers: Sequence[str]) -> str:
@@ -191,53 +155,3 @@ def _of_node(app: App, node: str, path: str) -> Pieces:
     start = control_pb2.CopyStart(namespace=app.namespace, node_id=node, path=path)
     report = yield from transfer.CopyCall(app, start).received()
     transfer.note_left_out(app, Report(left_out=list(report.left_out), left_out_count=report.left_out_count))
-
-
-def _through_docker(app: App, mount: Sequence[str]) -> Pieces:
-    """The engine itself reads the mount, in a container of an empty image that never starts. Nothing is pulled."""
-    csv.writer(option := io.StringIO(), lineterminator="").writerow([*mount, "readonly"])
-    with contextlib.ExitStack() as made:
-        image = _run(app, (DOCKER, "import", "--message=cloudlessctl volume import", "-"), stdin=END).split()[-1]
-        made.callback(ask_docker, app, "rmi", image)
-        create = (DOCKER, "create", "--network=none", f"--mount={option.getvalue()}", image, "none")
-        container = _run(app, create).split()[-1]
-        made.callback(ask_docker, app, "rm", container)
-        yield from _output(app, (DOCKER, "cp", f"{container}:/source", "-"))
-
-
-def _run(app: App, command: Sequence[str], *, stdin: bytes = b"", timeout_s: float | None = None) -> str:
-    with _started(command):
-        done = subprocess.run(command, input=stdin, capture_output=True, env=app.environment, timeout=timeout_s)
-    _check(command, done.returncode, done.stderr)
-    return done.stdout.decode(errors="replace")
-
-
-def _output(app: App, command: Sequence[str]) -> Pieces:
-    """sudo asks for its password on the terminal. A program that is abandoned ends when its pipe closes."""
-    with (
-        _started(command),
-        tempfile.TemporaryFile() as errors,
-        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors, env=app.environment) as process,
-    ):
-        assert process.stdout is not None
-        yield from iter(partial(process.stdout.read, CHUNK_BYTES), b"")
-        process.wait()
-        errors.seek(max(0, errors.seek(0, os.SEEK_END) - 4096))
-        _check(command, process.returncode, errors.read())
-
-
-@contextlib.contextmanager
-def _started(command: Sequence[str]) -> Iterator[None]:
-    try:
-        yield
-    except (OSError, subprocess.TimeoutExpired) as error:
-        what = f"cannot run {command[0]}: {getattr(error, 'strerror', '') or 'it does not answer'}"
-        raise FailedPrecondition(what, reason="ReaderFailed", remedy="check that it is installed") from None
-
-
-def _check(command: Sequence[str], status: int, errors: bytes) -> None:
-    if status:
-        said = " ".join(errors.decode(errors="replace").split())[-500:]
-        raise FailedPrecondition(
-            f"`{' '.join(command[:2])}` exited with status {status}: {said}", reason="ReaderFailed"
-        )

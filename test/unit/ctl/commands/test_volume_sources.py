@@ -79,3 +79,13 @@ def test_an_archive_is_recognised_by_its_content(tmp_path: Path, compress: Any) 
         archive.addfile(tarfile.TarInfo("top/rows"))
     (tmp_path / "backup").write_bytes(compress(plain.getvalue()))
     assert modes(sources.named(App(), str(tmp_path / "backup"), read_with="", strip=1)) == {"rows": 0o644}
+
+
+def test_an_engine_that_refuses_the_user_is_asked_through_sudo_only_on_request(tmp_path: Path) -> None:
+    script = '#!/bin/sh\n[ -n "$ROOT" ] && echo rows && exit\necho "connect: permission denied" >&2; exit 1\n'
+    (tmp_path / "docker").write_text(script)
+    (tmp_path / "docker").chmod(0o755)
+    app = with_sudo(tmp_path, 'ROOT=1 exec "$@"')
+    assert sources.named(app, "docker:rows", read_with="sudo", strip=0).name == "docker:rows"
+    with pytest.raises(CloudlessError, match="you may not use Docker"):
+        sources.named(app, "docker:rows", read_with="", strip=0)
