@@ -21,6 +21,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import deploying
 from cloudless.ctl.output import formats
+from cloudless.ctl.output.errors import naming
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
@@ -288,8 +289,12 @@ class _ResourceOutcome:
         return getattr(self.outcome, name)
 
 
+def _kind(outcome: Any) -> str:
+    return outcome.kind.lower() if isinstance(outcome, _ResourceOutcome) else "workload"
+
+
 def _full_name(outcome: Any) -> str:
-    return f"{outcome.kind.lower() if isinstance(outcome, _ResourceOutcome) else 'workload'}/{outcome.name}"
+    return f"{_kind(outcome)}/{outcome.name}"
 
 
 def _data(outcome: Any) -> dict[str, Any]:
@@ -307,7 +312,8 @@ def _report(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> int:
     else:
         _lines(app, outcomes, format, suffix)
     for outcome in refused:
-        app.note(f"error: {_full_name(outcome)}: {outcome.error_message or outcome.error_code}")
+        message = outcome.error_message or outcome.error_code
+        app.note(f"error: {naming(_kind(outcome), outcome.namespace, outcome.name, message)}")
         if outcome.error_remedy:
             app.note(f"hint: {outcome.error_remedy}")
     if not refused:

@@ -15,6 +15,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import Command, command, with_examples
 from cloudless.ctl.client.client import gather
+from cloudless.ctl.output.errors import naming
 from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.replica import wait as replicas
@@ -154,10 +155,10 @@ def _named(app: App, what: tuple[str, ...]) -> list[Target]:
 
 
 def _cause(target: Target, error: CloudlessError) -> str:
-    """A missing resource is reported as `get` reports it. Other errors start with the resource's name."""
+    """A missing resource is reported as `get` reports it. Other errors name the resource."""
     resource, namespace, name = target
     if not isinstance(error, NotFound):
-        return f"{resource.singular}/{name}: {error.message}"
+        return naming(resource.singular, namespace, name, error.message)
     return f"{resource.singular} {name!r} was not found" + (f" in namespace {namespace}" if namespace else "")
 
 

@@ -73,7 +73,7 @@ async def test_policies_from_manifest_to_refusal(ctl: Run) -> None:
     out, _ = await ctl("apply", "-f", "-", stdin=WITH_POLICY)
     assert out.splitlines() == ["policy/mine unchanged", "workload/good unchanged"]
     _, errors = await ctl("apply", "-f", "-", stdin=BAD, code=4)
-    assert "error: workload/bad: workload default/bad is denied by policy mine, rule few: ask us" in errors
+    assert "error: workload default/bad is denied by policy mine, rule few: ask us" in errors
     _, errors = await ctl("apply", "-f", "-", "--dry-run=server", stdin=BAD, code=4)
     assert "rule few" in errors
     _, errors = await ctl("scale", "workload/good", "--replicas", "2", code=4)

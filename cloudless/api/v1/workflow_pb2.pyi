@@ -484,7 +484,7 @@ class WorkflowSpec(_message.Message):
     def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ...) -> None: ...
 
 class Workflow(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version", "paused")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -492,6 +492,7 @@ class Workflow(_message.Message):
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: WorkflowSpec
     revision: int
@@ -499,7 +500,8 @@ class Workflow(_message.Message):
     updated_at_ms: int
     generation: int
     version: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    paused: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., paused: bool = ...) -> None: ...
 
 class PutWorkflowRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")

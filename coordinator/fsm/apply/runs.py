@@ -22,6 +22,12 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, WorkloadType
 from cloudless.errors import Conflict, FailedPrecondition
 
+_SKIP_CAUSES: Final = {
+    "Forbidden": "an earlier run has not finished, and the concurrency policy is Forbid",
+    "Missed": "its due time was missed, and the schedule does not catch up",
+    "TooManyRuns": "too many earlier runs have not finished",
+}
+
 
 def start_run(t: Transition, command: StartRun) -> ApplyResult:
     """Starts a manual run, in addition to the scheduled ones. The result's message is its number.
@@ -189,7 +195,12 @@ def _outdated(record: WorkloadRecord, why: str) -> Conflict:
 def _emit(t: Transition, record: WorkloadRecord, before: JobRun | None, run: JobRun) -> None:
     severity, word, text = Severity.INFO, "", ""
     if run.phase is RunPhase.SKIPPED:
-        severity, word, text = Severity.WARNING, "skipped", f"run {run.number} is left out: {run.reason}"
+        severity, word = Severity.WARNING, "skipped"
+        text = versions.reworded(
+            t.state,
+            f"run {run.number} was skipped: {_SKIP_CAUSES.get(run.reason, run.reason)}",
+            formerly=f"run {run.number} is left out: {run.reason}",
+        )
     elif run.phase is RunPhase.SUCCEEDED:
         word, text = "succeeded", f"run {run.number} succeeded"
     elif run.phase is RunPhase.FAILED:

@@ -19,6 +19,7 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion, curren
 from cloudless.coordinator.workflows.definitions.preparation import WorkflowAdmission
 from cloudless.coordinator.workflows.definitions.state import TABLE, DeleteWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.triggers.schedules import stored_state
 from cloudless.errors import InvalidArgument, NotFound
 
 _VERSIONS_PER_PAGE: Final = 500
@@ -48,8 +49,13 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         return response
 
     def renderer(self, state: State) -> Callable[[StoredWorkflow], Message]:
-        """The two messages have the same wire format."""
-        return lambda workflow: pb.Workflow.FromString(encode(workflow, pb.StoredWorkflow))
+        def render(workflow: StoredWorkflow) -> Message:
+            message = pb.Workflow.FromString(encode(workflow, pb.StoredWorkflow))  # they have the same wire format
+            version = current_version(state, workflow.metadata.namespace, workflow.metadata.name)
+            message.paused = version is not None and bool(stored_state(state, version).paused_by)
+            return message
+
+        return render
 
     async def ListWorkflowVersions(
         self, request: pb.ListWorkflowVersionsRequest, context: Any

@@ -29,6 +29,12 @@ def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]
     return answers
 
 
+def _schedule(workflow: Any) -> str:
+    schedule = workflow.spec.schedule
+    state = " (paused)" if workflow.paused else " (suspended)" if schedule.suspend else ""
+    return f"{schedule.cron or '-'}{state}"
+
+
 WORKFLOW: Final = dataclasses.replace(
     standard(
         _STUB,
@@ -36,11 +42,11 @@ WORKFLOW: Final = dataclasses.replace(
             NAME_COLUMN,
             Column("GENERATION", lambda each, _: str(each.generation)),
             Column("STEPS", lambda each, _: "BPMN" if each.spec.HasField("bpmn") else str(len(each.spec.steps))),
-            Column("SCHEDULE", lambda each, _: each.spec.schedule.cron or "-"),
+            Column("SCHEDULE", lambda each, _: _schedule(each)),
             AGE_COLUMN,
         ),
         describe=describe,
-        status=lambda each: {"generation": each.generation, "version": each.version},
+        status=lambda each: {"generation": each.generation, "version": each.version, "paused": each.paused},
     ),
     put=_put,
 )

@@ -144,6 +144,16 @@ def test_failed_handshake_prints_no_grpc_log_lines(tmp_path: Path) -> None:
 # refusals
 
 
+def test_an_error_names_its_resource_once(ctl: Ctl, fabric: FakeControl) -> None:
+    for subject, named in (("default/web", ""), ("default/web-2", "workload/web: ")):
+        refusal = FailedPrecondition(f"workload {subject} is in use", reason="InUse")
+        fabric.fail("DeleteWorkload", refusal)
+        fabric.refused["default", "web"] = refusal
+        expected = f"error: {named}workload {subject} is in use\n"
+        assert ctl("delete", "workload", "web").err == expected
+        assert ctl("apply", "-f", "-", stdin=WEB.encode()).err == expected
+
+
 def test_error_remedy_is_printed_as_a_hint(ctl: Ctl, fabric: FakeControl) -> None:
     refusal = FailedPrecondition("1 replica(s) are still on node n1", reason="NodeNotEmpty", remedy=DRAIN_FIRST)
     expected = f"1 replica(s) are still on node n1\nhint: {DRAIN_FIRST}\n"

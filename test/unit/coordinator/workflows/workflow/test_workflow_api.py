@@ -54,6 +54,13 @@ async def test_workflow_lifecycle(tmp_path: Path) -> None:
         first = await stub.GetWorkflowVersion(workflow_pb2.GetWorkflowVersionRequest(name="w", generation=1))
         assert (first.version.spec.steps[0].worker.type, first.version.author) == ("first", "user/admin")
 
+        assert "paused" not in await ctl("get", "workflows")
+        await ctl("workflow", "pause", "workflow/w")
+        assert "- (paused)" in await ctl("get", "workflows")
+        assert json.loads(await ctl("get", "workflow", "w", "-o", "json"))["status"]["paused"]
+        await ctl("workflow", "resume", "workflow/w")
+        assert "paused" not in await ctl("get", "workflows")
+
         assert "has live runs: 1" in await ctl("delete", "workflow", "w", fails=True)
         await ctl("workflow", "cancel", "1")
         await ctl("delete", "workflow", "w")

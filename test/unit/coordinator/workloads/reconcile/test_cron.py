@@ -166,6 +166,23 @@ def test_forbid_policy_skips_overlapping_runs():
     assert len(fabric.active()) == 1
 
 
+@pytest.mark.parametrize(
+    ("schema", "text"),
+    [
+        (16, "run 2 is left out: Forbidden"),
+        (17, "run 2 was skipped: an earlier run has not finished, and the concurrency policy is Forbid"),
+    ],
+)
+def test_skipped_run_event_names_the_cause_once_every_coordinator_is_upgraded(schema, text):
+    fabric, events = fabric_at(), []
+    fabric.apply(c.AnnounceCoordinator("c1", "1", schema), actor="coordinator/c1")
+    fabric.observers.append(lambda applied: events.extend(applied.events))
+    fabric.lasts_ms = lambda replica: 2 * HOUR
+    put(fabric)
+    fabric.advance(HOUR + MINUTE)
+    assert [event.description for event in events if event.type == "run.skipped"] == [text]
+
+
 def test_allow_policy_overlaps_runs():
     fabric = fabric_at()
     fabric.lasts_ms = lambda replica: 2 * HOUR + MINUTE

@@ -1,0 +1,9 @@
+"""Words an error about one resource of several."""
+
+from __future__ import annotations
+
+
+def naming(kind: str, namespace: str, name: str, message: str) -> str:
+    """Prefixes the message with `kind/name`, unless it already starts with that resource."""
+    subject = f"{kind} {namespace}/{name}" if namespace else f"{kind} {name}"
+    return message if message.startswith((f"{subject} ", f"{subject}:")) else f"{kind}/{name}: {message}"
