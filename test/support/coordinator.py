@@ -51,7 +51,7 @@ T = TypeVar("T")
 
 
 class RunningCoordinator:
-    """What a test needs of a coordinator that runs. `coordinator` is the real thing."""
+    """Test helpers for a running coordinator. `coordinator` is the coordinator itself."""
 
     def __init__(self, coordinator: Coordinator, admin_context: Path) -> None:
         self.coordinator = coordinator
@@ -104,7 +104,7 @@ class RunningCoordinator:
             yield client
 
     async def user(self, name: str, *bindings: tuple[Role, str], ttl_ms: int = 3_600_000) -> Credentials:
-        """A person with these bindings, made by the admin through the API."""
+        """Creates a user with these bindings through the API, as the admin."""
         key = new_private_key()
         csr = make_csr(key, SpiffeId(self.trust_domain, USER, name))
         request = control_pb2.PutUserRequest(name=name, csr_der=csr, ttl_ms=ttl_ms)
@@ -157,7 +157,7 @@ class RunningCoordinator:
 
 
 async def failure_of(call: Awaitable[Any]) -> CloudlessError:
-    """What a call fails with; raises AssertionError when it succeeds."""
+    """Returns the call's error. Raises AssertionError if it succeeds."""
     try:
         async with asyncio.timeout(60):
             answer = await call
@@ -188,8 +188,8 @@ def coordinator_config(directory: Path, **changes: Any) -> CoordinatorConfig:
 async def running_coordinator(
     directory: Path, *, clock: Clock | None = None, **changes: Any
 ) -> AsyncIterator[RunningCoordinator]:
-    """Runs a coordinator below `directory` while the block runs. Again with the same directory: a restart. The
-    replicated state's invariants are checked when it ends."""
+    """Runs a coordinator in `directory` for the duration of the block. Reusing a directory simulates a restart. The
+    invariants of the replicated state are checked on exit."""
     config = coordinator_config(directory, **changes)
     coordinator = await Coordinator.start(config, clock=clock or SystemClock())
     try:
@@ -215,7 +215,7 @@ class Cluster:
         self._addresses: dict[str, dict[str, str]] = {}
 
     def config(self, coordinator_id: str, **changes: Any) -> CoordinatorConfig:
-        """Its settings: its own folder, and the ports that it had before."""
+        """A member's settings, with its own directory and its previous ports."""
         values = {
             "id": coordinator_id,
             "data_dir": self.directory / coordinator_id,
@@ -227,7 +227,7 @@ class Cluster:
         return coordinator_config(self.directory, **values)
 
     async def start(self, coordinator_id: str, **changes: Any) -> RunningCoordinator:
-        """Starts one that has its identity already, or the first of all."""
+        """Starts the first coordinator, or one that already has an identity."""
         config = self.config(coordinator_id, **changes)
         coordinator = await Coordinator.start(config, clock=self.clock)
         self._addresses[coordinator_id] = {
@@ -254,21 +254,21 @@ class Cluster:
         return path
 
     async def add(self, coordinator_id: str, **changes: Any) -> RunningCoordinator:
-        """Admits a new coordinator and starts it. It becomes a voter by itself: see `voters`."""
+        """Admits a new coordinator and starts it. It is promoted to voter automatically; see `voters`."""
         return await self.start(coordinator_id, join_token_file=await self.token(coordinator_id), **changes)
 
     async def stop(self, coordinator_id: str) -> None:
-        """In good order."""
+        """Stops it gracefully."""
         await self.members.pop(coordinator_id).coordinator.stop(grace_s=0.2)
 
     async def kill(self, coordinator_id: str) -> None:
-        """As nearly as one process can: the others hear nothing more of it, and it hands nothing over."""
+        """Approximates a crash within one process: the member falls silent and does not transfer leadership."""
         coordinator = self.members.pop(coordinator_id).coordinator
         await coordinator.engine.close()
         await coordinator.stop(grace_s=0.0)
 
     async def leader(self, *, timeout_s: float = 60.0) -> RunningCoordinator:
-        """The one that leads, once a majority of those that run follows it."""
+        """Returns the leader, once a majority of the running members follows it."""
 
         def found() -> RunningCoordinator | None:
             for member in self.members.values():
@@ -280,7 +280,7 @@ class Cluster:
         return await eventually(found, what="a leader", timeout_s=timeout_s)
 
     async def voters(self, *ids: str, timeout_s: float = 60.0) -> None:
-        """Returns when all that run agree that exactly these coordinators vote."""
+        """Waits until all running members agree that exactly these coordinators are voters."""
 
         def agreed() -> bool:
             return all(
@@ -291,7 +291,7 @@ class Cluster:
         await eventually(agreed, what=f"{', '.join(ids)} to vote", timeout_s=timeout_s)
 
     async def applied(self, index: int, *, timeout_s: float = 60.0) -> None:
-        """Returns when all that run have applied this entry."""
+        """Waits until all running members have applied this entry."""
         await eventually(
             lambda: all(member.store.snapshot.index >= index for member in self.members.values()),
             what=f"entry {index} on every coordinator",
@@ -306,7 +306,7 @@ class Cluster:
 
 
 async def eventually(condition: Callable[[], T | None], *, what: str, timeout_s: float = 60.0) -> T:
-    """The first true answer. Raises AssertionError when there is none in time."""
+    """Polls until the result is true, and returns it. Raises AssertionError on a timeout."""
     deadline = asyncio.get_running_loop().time() + timeout_s
     while not (answer := condition()):
         if asyncio.get_running_loop().time() > deadline:
@@ -319,7 +319,7 @@ async def eventually(condition: Callable[[], T | None], *, what: str, timeout_s:
 async def running_coordinators(
     directory: Path, count: int = 3, *, clock: Clock | None = None, **changes: Any
 ) -> AsyncIterator[Cluster]:
-    """Coordinators c1 to cN as one fabric, each with its own folder below `directory`, all of them voters and ready."""
+    """Runs coordinators c1 to cN as one fabric of ready voters, each in a subdirectory of `directory`."""
     cluster = Cluster(directory, clock=clock, **changes)
     try:
         await cluster.start("c1")

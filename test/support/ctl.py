@@ -29,7 +29,7 @@ from cloudless.testing.fake_control import NOW_MS, FakeControl
 
 @dataclass(frozen=True)
 class Outcome:
-    """What a command line did: its exit code, and what it wrote."""
+    """A command's exit status and output."""
 
     code: int
     out: str
@@ -37,14 +37,14 @@ class Outcome:
 
 
 class _FixedWall(SystemClock):
-    """Wall clock of the fake's data; waiting and deadlines take real time."""
+    """The wall clock is fixed to match the fake's data. Sleeps and deadlines use real time."""
 
     def now_ms(self) -> int:
         return NOW_MS
 
 
 def context_of(control: FakeControl, name: str = "test") -> Context:
-    """A context that leads to the fake; its certificates are never used."""
+    """A context that points to the fake. Its certificates are never used."""
     pem = "-----BEGIN FAKE-----\n"
     return Context(
         name=name,
@@ -58,7 +58,7 @@ def context_of(control: FakeControl, name: str = "test") -> Context:
 
 
 class Ctl:
-    """`ctl("get", "nodes")` runs a command line. `environment` is all that the program sees of it."""
+    """`ctl("get", "nodes")` runs a command line. `environment` is the command's entire environment."""
 
     def __init__(self, control: FakeControl, directory: Path) -> None:
         self.control = control
@@ -102,9 +102,11 @@ class _Fabric(Protocol):
 
 
 def here(fabric: _Fabric, *arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-    """Runs a command line inside the test's process against a real fabric, in a fraction of the time of a process of
-    its own. One at a time, in the test's thread: stdout and stderr are the process's. Raises FailedPrecondition with
-    the program's own words when it fails and `check` is set."""
+    """Runs a command line against a real fabric inside the test's process, which is much faster than a subprocess.
+
+    Run one at a time, because stdout and stderr belong to the process. With `check`, a failure raises
+    FailedPrecondition with the command's output.
+    """
     environment = {"CLOUDLESS_CONFIG": str(fabric.context_file), "NO_COLOR": "1", "COLUMNS": "200"}
     environment[STABLE_VARIABLE] = os.environ.get(STABLE_VARIABLE, "")
     out, err = _Text(), _Text()
@@ -126,7 +128,7 @@ async def in_thread(context_file: Path, *arguments: str, stdin: str = "") -> Out
 
 
 def items(fabric: _Fabric, kind: str) -> list[dict[str, Any]]:
-    """What `get KIND` shows, as JSON values."""
+    """The items that `get KIND` lists, as JSON values."""
     return list(json.loads(here(fabric, "get", kind, "-o", "json").stdout)["items"])
 
 

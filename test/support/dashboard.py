@@ -19,7 +19,7 @@ PATIENCE_S: Final = 60
 
 
 class Screen:
-    """What a person sees and types."""
+    """The user's screen and keyboard."""
 
     def __init__(self, dashboard: Dashboard, pilot: Pilot[None]) -> None:
         self.dashboard = dashboard
@@ -48,7 +48,7 @@ class Screen:
         return self.text
 
     async def picture(self) -> str:
-        """The screen as SVG, once it stands still."""
+        """The screen as SVG, once it stops changing."""
         before, now = "", self.dashboard.export_screenshot()
         while now != before:
             await self._pause(0.5)
@@ -56,7 +56,7 @@ class Screen:
         return now
 
     async def become(self, fact: Callable[[], object]) -> None:
-        """Raises TimeoutError where it does not."""
+        """Waits for the condition. Raises TimeoutError."""
         clock = asyncio.get_running_loop()
         deadline_s = clock.time() + PATIENCE_S
         while not fact():

@@ -39,32 +39,36 @@ from cloudless.testing.fakes.ledger import Ledger, LedgerMachine, Put
 from cloudless.testing.fakes.member_network import MemberNetwork
 from cloudless.testing.fixtures.etcd import MortalClient, shared_etcd
 
-WAIT_S = 60.0  # for what has to happen; on virtual time for most engines
+WAIT_S = 60.0  # the timeout of each wait, in virtual time for most engines
 
 
 class Backend:
-    """What the engines of one test share. This one: nothing; every member has its own disk and is alone."""
+    """State that the engines of one test share. The base class shares nothing: each member runs alone on its own
+    disk."""
 
     def engine(self, member: str) -> OpenEngine:
-        """For one more life of this member."""
+        """Creates the engine for one start of this member."""
         return single.open_single
 
     def config(self, config: StoreConfig) -> StoreConfig:
-        """With what the engine needs."""
+        """Adds the settings that the engine needs."""
         return config
 
     async def form(self, cluster: Cluster) -> None:
-        """The members were opened for the first time, with nothing stored: makes them one cluster."""
+        """Joins new, empty members into one cluster."""
 
     def kill(self, member: str) -> None:
-        """Its process ended as with kill -9: nothing that it still tries reaches anybody."""
+        """Simulates kill -9: the member's further I/O has no effect."""
 
 
 @dataclass(frozen=True)
 class EngineKind:
-    """One row. `members`: coordinators of the cluster. `local`: log and snapshots are on the members' disks.
-    `replicated`: it has members of its own, and changes them. `limits`: the module with QUEUE_ENTRIES_MAX. `backend`
-    gets a folder for real files. `run` runs a test's coroutine to its end."""
+    """One engine under test.
+
+    `members`: the number of coordinators. `local`: the log and snapshots are on the members' disks. `replicated`: the
+    engine manages its own membership. `limits`: the module that defines QUEUE_ENTRIES_MAX. `backend` takes a directory
+    for real files. `run` runs a test's coroutine to completion.
+    """
 
     name: str
     members: int
@@ -81,18 +85,18 @@ def run_virtual(main: Callable[[], Coroutine[Any, Any, None]]) -> None:
 
 @functools.cache
 def _real_loop() -> asyncio.Runner:
-    """One for the process: gRPC's poller keeps to the loop that it met first."""
+    """One loop per process, because gRPC's poller stays bound to the first loop that it sees."""
     return asyncio.Runner()
 
 
 def run_real(main: Callable[[], Coroutine[Any, Any, None]]) -> None:
-    # A channel that another test has left in a cycle would bring this loop what was meant for its own closed one.
+    # An uncollected channel of an earlier test would deliver events for its closed loop to this one.
     gc.collect()
 
     async def alone() -> None:
         try:
             await main()
-        finally:  # what killed members left
+        finally:  # clean up after killed members
             left = [task for task in asyncio.all_tasks() if task is not asyncio.current_task()]
             for task in left:
                 task.cancel()
@@ -107,7 +111,7 @@ async def _alone(directory: Path) -> AsyncIterator[Backend]:
 
 
 class _Raft(Backend):
-    """Members of the Raft engine on a simulated network. The first one begins the cluster and adds the others."""
+    """Members of the Raft engine on a simulated network. The first one bootstraps the cluster and adds the others."""
 
     def __init__(self) -> None:
         self._network = MemberNetwork(random.Random(1))
@@ -169,7 +173,7 @@ KINDS: list[EngineKind] = [
 
 
 class _Mount:
-    """One life's way to its disk: what a dead process still tries does not reach it."""
+    """One process's access to its disk. Operations of a killed process do not reach the disk."""
 
     def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
@@ -221,11 +225,11 @@ class Cluster:
         if not isinstance(error, PowerCut | OSError | CloudlessError):
             self.errors.append(context)
 
-    # Life
+    # Lifecycle
 
     async def start(self, **settings: Any) -> Store[Ledger]:
-        """Opens every member that is not open, forms the cluster if it is new, and returns the store that leads.
-        `settings` of the store stay for later lives."""
+        """Opens every stopped member, forms the cluster if it is new, and returns the leader's store. The store's
+        `settings` also apply to later restarts."""
         self._settings |= settings
         await asyncio.gather(*(self.open(member) for member in self.members if member not in self._lives))
         if not self._formed:
@@ -255,11 +259,11 @@ class Cluster:
 
     @property
     def stores(self) -> dict[str, Store[Ledger]]:
-        """Of the members that run, by id."""
+        """The stores of the running members, by id."""
         return {member: life.store for member, life in self._lives.items()}
 
     async def leader(self) -> Store[Ledger]:
-        """The store that leads, once there is one that every other running member knows, too."""
+        """Returns the leader's store, once every running member knows that leader."""
 
         def agreed() -> Store[Ledger] | None:
             known = {store.leader_id for store in self.stores.values()}
@@ -280,7 +284,7 @@ class Cluster:
             await self._lives.pop(member).store.close()
 
     def crash(self, *members: str, power: bool = True) -> None:
-        """Ends these processes, or all, as kill -9 does; with `power`, what their disks had not synced may be lost."""
+        """Kills these members, or all, as kill -9 does. With `power`, unsynced data may be lost too."""
         for member in members or self.members:
             life = self._lives.pop(member, None)
             if life is not None:
@@ -325,7 +329,7 @@ class Cluster:
 def conformance(
     kind: EngineKind, test: Callable[[Cluster], Awaitable[None]], directory: Path, *, seed: int = 1
 ) -> None:
-    """Runs one test on one kind of engine; what is left open is closed, and no exception may have been lost."""
+    """Runs one test on one kind of engine, closes whatever it left open, and fails on any unhandled exception."""
 
     async def main() -> None:
         async with kind.backend(directory) as backend:
@@ -336,5 +340,5 @@ def conformance(
             await cluster.stop()
             assert not cluster.errors, cluster.errors
 
-    with capture_logs():  # to write them out takes longer than the run
+    with capture_logs():  # printing the logs would take longer than the run
         kind.run(main)

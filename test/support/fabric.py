@@ -1,4 +1,4 @@
-"""A local fabric as a test fixture: started, handed over, and removed whatever happened."""
+"""A test fixture that starts a local fabric and always removes it afterwards."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class InProcessCtlFabric(LocalFabric):
 
 
 def require_containerd() -> None:
-    """Skips where containers are impossible; fails instead where they were promised (CI)."""
+    """Skips the test if containers cannot run here, or fails it if they are required (CI)."""
     if reason := containerd.missing():
         missing(f"a real containerd: {reason}", of_containerd=True)
 
@@ -119,7 +119,7 @@ def _purge(local: LocalFabric, agents: Sequence[AgentPlan]) -> None:
 
 @contextmanager
 def containers_fabric(directory: Path) -> Iterator[LocalFabric]:
-    """`CONTAINER_NODES` with containerd, to which the images `WEB` and `BOX` were brought."""
+    """A fabric of `CONTAINER_NODES` with containerd, and with the images `WEB` and `BOX` imported."""
     require_containerd()
     # Virtual IPs of its own: the node itself would reach those of another fabric on this machine.
     settings = {"network-services": "10.193.64.0/24", "metrics-listen-tls": "127.0.0.1:0"}

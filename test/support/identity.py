@@ -13,8 +13,7 @@ from cloudless.identity.spiffe import COORDINATOR, SpiffeId, server_name
 
 
 class Fabric:
-    """An authority in `directory`, a new one unless one is there. Members are real; only how they came to their
-    certificates is short-cut."""
+    """Loads or creates a CA in `directory`. Members get real certificates, but skip enrolment."""
 
     def __init__(self, directory: Path, *, trust_domain: str = "fabric.example", clock: Clock | None = None) -> None:
         self.directory = directory
@@ -34,8 +33,8 @@ class Fabric:
         issued_ago_ms: int = 0,
         key: PrivateKey | None = None,
     ) -> Credentials:
-        """Credentials signed `issued_ago_ms` ago: with a shorter life they have expired, with a negative one they
-        are not valid yet. Coordinators get the name that clients expect."""
+        """Credentials signed `issued_ago_ms` ago. A value above their lifetime makes them expired, and a negative one
+        makes them not yet valid. Coordinators get the name that clients expect."""
         key = key or new_private_key()
         who = SpiffeId(self.trust_domain, kind, name)
         authority = self.ca

@@ -8,12 +8,12 @@ from pathlib import Path
 
 
 def holding(text: bytes, directory: Path, *, beside: str = "") -> list[Path]:
-    """The files below `directory` that have it. `beside`: not in folders of this name."""
+    """The files under `directory` that contain the secret. Directories named `beside` are skipped."""
     return [path for path in _files(directory) if beside not in path.parts and _has(path, text)]
 
 
 def _files(directory: Path) -> Iterator[Path]:
-    """As they are while others remove some. Namespaces that are bound to files cannot be read."""
+    """Tolerates concurrent removal of files. Skips bind-mounted namespaces, which cannot be read."""
     for folder, _, names in os.walk(directory):
         if "netns" not in Path(folder).parts:
             for path in (Path(folder, name) for name in names):

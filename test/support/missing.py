@@ -9,8 +9,8 @@ import pytest
 
 
 def missing(reason: str, *, of_containerd: bool = False) -> NoReturn:
-    """Skips the test on a developer's machine. In CI a part that is missing is a failure; so is one `of_containerd`
-    wherever a containerd was promised."""
+    """Skips the test on a developer's machine, and fails it in CI. With `of_containerd`, it also fails wherever
+    containerd is required."""
     if os.environ.get("CI") or (of_containerd and os.environ.get("CLOUDLESS_REQUIRE_CONTAINERD")):
         pytest.fail(f"this is required here: {reason}")
     pytest.skip(reason)

@@ -36,11 +36,11 @@ _NODES: Final = {  # class, CPUs in use and offered, GiB in use and offered, bat
     "old-phone": ("PHONE", 320, 2000, 1.5, 3, 61),
     "vps": ("VPS", 700, 2000, 1.2, 4, -1),
 }
-_FONTS: Final = re.compile(r"\s*@font-face \{.*?\}", re.DOTALL)  # from elsewhere, which a picture may not load
+_FONTS: Final = re.compile(r"\s*@font-face \{.*?\}", re.DOTALL)  # external fonts, which an embedded image may not load
 
 
 def fabric(control: FakeControl, ctl: Ctl) -> None:
-    """Five devices, one of them out of reach; `shop` is being updated, and `search` has a replica without a place."""
+    """Five devices, one of them unreachable. `shop` is being updated, and `search` has a pending replica."""
     for name, (kind, cpu, cpus, memory, memories, battery) in _NODES.items():
         view = control.add_node(name)
         view.node.device.device_class = getattr(types_pb2, f"DEVICE_CLASS_{kind}")

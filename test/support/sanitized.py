@@ -1,4 +1,4 @@
-"""Tests of a C library once more, with a build that notices each access beyond an object and each undefined result."""
+"""Reruns a C library's tests with sanitizers for out-of-bounds access and undefined behaviour."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ _OPTIONS: Final = (
     *("-fsanitize=address,undefined", "-fno-sanitize-recover=all", "-fPIC", "-shared"),
 )
 _SETTINGS: Final = "detect_leaks=0:quarantine_size_mb=64"  # Python's own leaks would be counted
-# Each has the tests load the build that is named second. Of a plain library the first is the module that calls it.
+# Each script makes the tests load the build named by its second argument. For a plain library, the first argument is
+# the module that calls it.
 _RUN: Final = """
 import importlib, sys, types, pytest
 importlib.import_module(sys.argv[1]).find_spec = lambda _: types.SimpleNamespace(origin=sys.argv[2])
@@ -33,8 +34,8 @@ sys.exit(pytest.main(sys.argv[3:]))
 def run(
     module: str, sources: Sequence[Path], tests: Sequence[str], directory: Path, *, extension: bool = False
 ) -> None:
-    """`module` finds its library by `find_spec`, or is it itself, as an `extension` of Python; `sources` are what that
-    is made of. The build goes to `directory`. Raises AssertionError with what the compiler or the tests say."""
+    """Builds `sources` into `directory` and runs the tests. `module` locates the library with `find_spec`, or is the
+    library itself if `extension` is set. Raises AssertionError with the output of the compiler or the tests."""
     library, compiler = directory / "sanitized.so", sysconfig.get_config_var("CC").split()
     headers = ["-isystem", sysconfig.get_path("include")] if extension else []
     command = [*compiler, *_OPTIONS, *headers, "-o", library, *sources, "-ldl"]
@@ -43,7 +44,7 @@ def run(
     runtime = subprocess.check_output([*compiler, "-print-file-name=libasan.so"], text=True).strip()
     environment = {**os.environ, "LD_PRELOAD": runtime, "ASAN_OPTIONS": _SETTINGS}
     if extension:
-        environment["PYTHONMALLOC"] = "malloc"  # objects of Python have memory of their own, and are watched, too
+        environment["PYTHONMALLOC"] = "malloc"  # so that the sanitizer also checks Python objects
     start = _RUN_EXTENSION if extension else _RUN
     ran = subprocess.run(
         [sys.executable, "-c", start, module, library, "-qxs", "-p", "no:cacheprovider", *tests],

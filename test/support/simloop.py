@@ -25,7 +25,7 @@ class TimeLimit(RuntimeError):
 
 
 class _Timer(asyncio.TimerHandle):
-    """Stands in the heap behind its time, so that timers themselves are compared only where two times are equal."""
+    """Follows its time in a heap entry, so timers are compared only when their times are equal."""
 
     __slots__ = ()
     __eq__ = object.__eq__
@@ -33,19 +33,18 @@ class _Timer(asyncio.TimerHandle):
 
 
 class SimLoop(asyncio.BaseEventLoop):
-    """`limit_s`: the virtual time at which a run that does not end is stopped.
+    """An event loop without a selector, threads or debugging. `limit_s`: the virtual time at which a run is aborted."""
 
-    It does what the base class does, without what only a real loop needs: no selector, no threads, no debugging.
-    """
-
-    get_debug = staticmethod(bool)  # False, without a frame of Python: it is asked for each future and each callback
+    # returns False without a Python frame, because it is called for each future and callback
+    get_debug = staticmethod(bool)
 
     def __init__(self, *, limit_s: float = 36_000.0) -> None:
         super().__init__()
         self._virtual_s = 0.0
         self._limit_s = limit_s
         self._ready: deque[asyncio.Handle] = deque()
-        self._scheduled: list[tuple[float, _Timer]] = []  # a heap; what is due at the same time comes in any order
+        # a heap; timers that are due at the same time fire in any order
+        self._scheduled: list[tuple[float, _Timer]] = []
 
     def time(self) -> float:
         return self._virtual_s
@@ -70,18 +69,19 @@ class SimLoop(asyncio.BaseEventLoop):
         return timer
 
     def _write_to_self(self) -> None:
-        """Wakes a loop that waits for another thread, which this one never does. The base class calls it where a
-        generator is collected that was not closed."""
+        """Does nothing, because this loop never waits for another thread. The base class calls it when an unclosed
+        generator is collected."""
 
     def _run_once(self) -> None:
-        """Until the loop is stopped, all in one call."""
+        """Runs until the loop is stopped, not just one iteration."""
         while True:
             self._run_ready(self._next_ready())
             if self._stopping:  # type: ignore[attr-defined]
                 return
 
     def _next_ready(self) -> int:
-        """Makes ready what is due, at the next time at which something is, and returns how many callbacks are."""
+        """Advances to the next due timer if necessary, queues all due timers, and returns the number of ready
+        callbacks."""
         ready, timers = self._ready, self._scheduled
         while timers and timers[0][1]._cancelled:
             heappop(timers)

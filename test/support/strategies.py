@@ -143,7 +143,7 @@ def _resources(draw: st.DrawFn, *, process: bool) -> Resources:
 
     cpu, memory, pids = pair(10, 64_000), pair(2**20, 2**40), pair(1, 10_000)
     storage, egress = pair(2**20, 2**44), pair(64_000, 10**11)
-    if process:  # nothing limits these of a process
+    if process:  # these limits do not apply to a process
         storage, egress = (storage[0], 0), (egress[0], 0)
     return Resources(
         ResourceAmounts(cpu[0], memory[0], storage[0], egress[0], pids[0]),
@@ -209,7 +209,7 @@ _CONTEXTS = st.builds(
 
 
 def _contexts(*, process: bool) -> st.SearchStrategy[SecurityContext]:
-    """Processes have a confinement of their own: what they cannot be given is left out."""
+    """Omits the settings that processes do not support."""
 
     def outside(context: SecurityContext) -> SecurityContext:
         profiles = {

@@ -32,14 +32,17 @@ from cloudless.testing.checkers.linearizability import UNKNOWN, Operation, check
 
 class Outcome(Enum):
     KNOWN = "known"
-    FAILED = "failed"  # said to have had no effect
+    FAILED = "failed"  # reported as having had no effect
     UNKNOWN = "unknown"
 
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One operation as its client saw it, from `called` to `returned` (seconds of one monotonic clock), however often
-    it was sent. `result`: what `WorkloadObject` has for its call. `request_id`: of a write."""
+    """One operation as its client saw it, including any retries.
+
+    `called` and `returned` are seconds on one monotonic clock. `result` is the answer as `WorkloadObject` defines it.
+    Only writes have a `request_id`.
+    """
 
     name: str
     call: tuple[Any, ...]
@@ -53,10 +56,12 @@ class Attempt:
 
 
 class WorkloadObject:
-    """A `linearizability.Model`. The state is the workload's value, or None where there is no workload.
+    """A `linearizability.Model` whose state is the workload's value, or None if the workload does not exist.
 
-    ("read",) answers the state. ("create", v), ("update", v), ("compare", expected, v) and ("delete",) answer whether
-    they were done: where the workload is not there, there, as expected, there. ("apply", v) is always done."""
+    ("read",) returns the state, and ("apply", v) always succeeds. The other calls return whether they succeeded:
+    ("create", v) needs the workload to be absent, ("update", v) and ("delete",) need it to exist, and ("compare",
+    expected, v) needs the expected value.
+    """
 
     def initial(self) -> str | None:
         return None
@@ -77,7 +82,7 @@ class WorkloadObject:
 
 
 def outcome_of(error: CloudlessError, *, answered: bool = True) -> Outcome:
-    """What a write's error says about it. `answered`: by a coordinator, not by the way to it."""
+    """The outcome that a write's error implies. `answered`: the error came from a coordinator, not from the network."""
     if isinstance(error, NotFound | AlreadyExists | Conflict):
         return Outcome.KNOWN
     if isinstance(error, Unavailable):
@@ -87,7 +92,8 @@ def outcome_of(error: CloudlessError, *, answered: bool = True) -> Outcome:
 
 
 def as_a_person_reads_it(error: CloudlessError) -> Outcome:
-    """The same for the words of `cloudlessctl`: what does not say that it may have been done was not done."""
+    """The outcome that an error text of `cloudlessctl` implies: a failure, unless it says that the write may have
+    succeeded."""
     if isinstance(error, NotFound | AlreadyExists | Conflict):
         return Outcome.KNOWN
     return Outcome.UNKNOWN if "unknown" in str(error) or "not known" in str(error) else Outcome.FAILED
@@ -95,10 +101,11 @@ def as_a_person_reads_it(error: CloudlessError) -> Outcome:
 
 @dataclass
 class History:
-    """Safe to fill from several threads. `broken`: promises that a client saw broken by itself."""
+    """Thread-safe. `broken` lists the violations that clients detected themselves."""
 
     attempts: list[Attempt] = field(default_factory=list)
-    indices: list[tuple[float, float, int]] = field(default_factory=list)  # called, returned, index that a read was of
+    # call time, return time, and the log index that the read saw
+    indices: list[tuple[float, float, int]] = field(default_factory=list)
     broken: list[str] = field(default_factory=list)
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -107,8 +114,8 @@ class History:
             self.attempts.append(attempt)
 
     def check(self, events: Sequence[Any]) -> None:
-        """`events`: all that happened to these workloads (types_pb2.Event), as every coordinator has it in the end.
-        Raises AssertionError with what cannot be so."""
+        """Raises AssertionError if the history is inconsistent. `events`: all events of these workloads in the final
+        log."""
         wrong = [*self.broken, *self._effects(events), *self._went_back(), *self._orders(events)]
         assert not wrong, "\n".join([f"{len(wrong)} promises were broken:", *wrong[:10]])
 
@@ -117,7 +124,7 @@ class History:
         return ", ".join(f"{kind} {outcome}: {count}" for (kind, outcome), count in sorted(kinds.items()))
 
     def _effects(self, events: Sequence[Any]) -> Iterable[str]:
-        """A write that was done has one effect however often it was sent; one that was refused has none."""
+        """Checks that a successful write has exactly one effect despite retries, and that a rejected write has none."""
         effects = Counter(request_id_of(event) for event in events)
         for attempt in self.attempts:
             if not attempt.request_id:
@@ -131,7 +138,7 @@ class History:
                 yield f"acknowledged, and never done: {attempt}"
 
     def _went_back(self) -> Iterable[str]:
-        """No read is of an older state than one that had ended before."""
+        """Checks that no read returns an older state than a read that finished before it."""
         ended = sorted((returned, index) for _, returned, index in self.indices)
         at = newest = 0
         for called, _, index in sorted(self.indices):
@@ -148,7 +155,7 @@ class History:
         for attempt in self.attempts:
             result, returned = attempt.result, attempt.returned
             if attempt.outcome is Outcome.UNKNOWN:
-                # The log knows what became of it, but not when: that saves most of the search.
+                # The log shows the outcome, though not its time. Using it saves most of the search.
                 if attempt.request_id not in done:
                     continue
                 result, returned = True, end
@@ -161,6 +168,6 @@ class History:
 
 
 def request_id_of(event: Any) -> str:
-    """That of the client, a UUID: the log has it behind who called, and before what tells its writes apart."""
+    """The client's UUID, which the log stores between the caller's name and a suffix for each write."""
     parts = str(event.request_id).split("/")
     return parts[2][:36] if len(parts) > 2 else ""

@@ -34,18 +34,20 @@ from cloudless.testing.checkers.history_watchers import (
 )
 from cloudless.testing.load.cluster_writers import wait_for_one_state
 
-NAMES: Final = 3  # workloads that all of them fight for
-CALLS: Final = {"read": 5, "create": 2, "update": 2, "compare": 4, "apply": 1, "delete": 1}  # how often each is made
+NAMES: Final = 3  # the number of workloads that all clients contend for
+CALLS: Final = {"read": 5, "create": 2, "update": 2, "compare": 4, "apply": 1, "delete": 1}  # relative frequencies
 PAUSE_S: Final = 0.04
-REPEATS: Final = 0.7  # of plain clients that got no answer: how many ask again, under the same request id
-TIMEOUTS_S: Final = (3.0, 15.0)  # of their calls: a coordinator gives up in between
+REPEATS: Final = 0.7  # the share of unanswered calls that plain clients retry with the same request id
+TIMEOUTS_S: Final = (3.0, 15.0)  # a coordinator's own timeout lies between these
 PATIENCE_S: Final = 20.0
 VALUE, RUN = "value", "run"  # annotation and label of the workloads
 
 
 class Clients:
-    """Plain gRPC clients, two for each coordinator, clients as `cloudlessctl` has them, readers and watchers. They
-    begin with the block and end with it. `addresses`, by id, are the coordinators that they use; these may change."""
+    """Runs two plain gRPC clients per coordinator, clients like the one in `cloudlessctl`, readers and watchers.
+
+    They run for the duration of the `with` block. `addresses` maps coordinator ids to addresses, and may change.
+    """
 
     def __init__(self, fabric: LocalFabric, history: History, rng: random.Random) -> None:
         self.fabric = fabric
@@ -83,7 +85,7 @@ class Clients:
             assert not thread.is_alive(), "a client does not end"
 
     def wait_for_more(self, count: int = 30, timeout_s: float = 60.0) -> None:
-        """Until they had so many more answers. Raises AssertionError when these do not come."""
+        """Waits until the clients have received this many more answers. Raises AssertionError on a timeout."""
         enough = self._answers() + count
         ends = time.monotonic() + timeout_s
         while self._answers() < enough:
@@ -94,7 +96,7 @@ class Clients:
         return sum(attempt.outcome is Outcome.KNOWN for attempt in list(self.history.attempts))
 
     def check(self) -> None:
-        """To be called behind the block, when all coordinators run. Raises AssertionError."""
+        """Call after the `with` block, while all coordinators are running. Raises AssertionError."""
         wait_for_one_state(self.fabric)
         for name in self.fabric.coordinators():
             self.addresses[name] = self.fabric.address(name)
@@ -112,7 +114,7 @@ class _Client:
         self.clients = clients
         self.rng = rng
         self.name = name
-        self._known: dict[str, tuple[str | None, int]] = {}  # value and revision, as it read them last
+        self._known: dict[str, tuple[str | None, int]] = {}  # the last value and revision that it read
 
     def run(self) -> None:
         while not self.clients.stopping.is_set():
@@ -120,7 +122,7 @@ class _Client:
             time.sleep(self.rng.uniform(0, 2 * PAUSE_S))
 
     def send(self, method: str, request: Any, request_id: str) -> tuple[Outcome, Any]:
-        """How it ended, and the answer or the error."""
+        """Returns the outcome, and the response or error."""
         raise NotImplementedError
 
     def _next(self) -> None:
@@ -174,8 +176,8 @@ class _Client:
 
 
 class _Plain(_Client):
-    """Stays with one coordinator. What it got no answer to, it asks another one under the same request id, or gives
-    up; now and then it repeats what was answered."""
+    """Uses one coordinator. An unanswered call is abandoned, or retried at another coordinator with the same request
+    id. Sometimes it also repeats an answered call."""
 
     def __init__(self, clients: Clients, rng: random.Random, name: str, *, place: int) -> None:
         super().__init__(clients, rng, name)
@@ -228,7 +230,7 @@ class _Plain(_Client):
 
 
 class _Person(_Client):
-    """As a person with `cloudlessctl`: repeats nothing by itself, and believes what it is told."""
+    """Acts like a user of `cloudlessctl`, who never retries and trusts the reported outcome."""
 
     def __init__(self, clients: Clients, rng: random.Random, name: str, *, timeout_ms: int) -> None:
         super().__init__(clients, rng, name)
@@ -256,7 +258,7 @@ class _Person(_Client):
 
 
 def _fill(message: Any, name: str, value: str) -> Any:
-    """A request or manifest for a workload without replicas, so that nobody but the clients changes it."""
+    """A request or manifest for a workload without replicas, so that only the clients change it."""
     message.metadata.name = name
     message.metadata.annotations[VALUE] = value
     message.metadata.labels[RUN] = name[1:].partition("-")[0]

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cloudless.testing.checkers.history_clients import Clients
 
 OF_WORKLOADS: Final = "workload."
-EVENTS_MAX: Final = 5_000  # that one list has
+EVENTS_MAX: Final = 5_000  # per list call
 _ENDS_S: Final = 30.0
 
 
@@ -40,7 +40,7 @@ class Watcher:
             self.watch(self.rng.choice(list(self.clients.addresses.values())), for_s=self.rng.uniform(0.3, 3.0))
 
     def stop(self) -> None:
-        """Ends the watch under way. It may be followed by one more."""
+        """Ends the current watch. One more may still start."""
         if self._call is not None:
             self._call.cancel()
 
@@ -68,16 +68,16 @@ class Watcher:
         raise NotImplementedError
 
     def lagged(self, error: CloudlessError) -> None:
-        """It has to begin anew; where that must not be, it is noted."""
+        """Called when the watch must restart from the beginning. Records a violation if that is not allowed."""
         self.broken.append(f"{type(self).__name__}: {error}")
 
     def check(self, events: Sequence[Any]) -> Iterable[str]:
-        """What it missed. `events`: as the log has them in the end."""
+        """Reports missed changes. `events`: all events in the final log."""
         raise NotImplementedError
 
 
 class EventWatcher(Watcher):
-    """Goes on behind the last event that it got. `check`: it got each event once, in the order of the log."""
+    """Resumes after the last event received. `check` verifies that each event arrived once, in log order."""
 
     def __init__(self, clients: Clients, rng: random.Random) -> None:
         super().__init__(clients, rng)
@@ -94,7 +94,7 @@ class EventWatcher(Watcher):
         self._seen.append(message.event)
 
     def check(self, events: Sequence[Any]) -> Iterable[str]:
-        """`events`: as the log has them in the end."""
+        """`events`: all events in the final log."""
         ends = time.monotonic() + _ENDS_S
         while len(self._seen) < len(events) and time.monotonic() < ends and not self.broken:
             self.watch(self.rng.choice(list(self.clients.addresses.values())), for_s=0.5)
@@ -106,7 +106,7 @@ class EventWatcher(Watcher):
 
 
 class WorkloadWatcher(Watcher):
-    """Keeps a copy of the workloads, as a dashboard does. `check`: the copy is right in the end."""
+    """Keeps a copy of the workloads, as a dashboard does. `check` verifies the final copy."""
 
     def __init__(self, clients: Clients, rng: random.Random) -> None:
         super().__init__(clients, rng)
@@ -127,7 +127,7 @@ class WorkloadWatcher(Watcher):
         self._revision = max(self._revision, message.revision)
 
     def lagged(self, error: CloudlessError) -> None:
-        self._revision = 0  # as the error says: begin anew
+        self._revision = 0  # restart from the beginning, as the error advises
 
     def _options(self) -> Any:
         return control_pb2.ListOptions(label_selector=self.clients.selector)
@@ -150,8 +150,8 @@ class WorkloadWatcher(Watcher):
 
 
 class IndexReader:
-    """Asks one coordinator again and again of which index its state is. `stale`: of the state that it has, whoever
-    leads; on one connection that never goes back. Else it is no older than any that somebody was shown before."""
+    """Polls one coordinator for the index of its state. With `stale`, it reads the local state, whose index must never
+    decrease on one connection. Otherwise the index must be at least the highest that any client has seen."""
 
     def __init__(self, clients: Clients, name: str, *, stale: bool) -> None:
         self.clients = clients
@@ -168,7 +168,7 @@ class IndexReader:
             time.sleep(0.1)
 
     def _read(self, list_workloads: Any) -> None:
-        """Until the connection breaks, which raises grpc.RpcError, or all stop."""
+        """Reads until the clients stop. Raises grpc.RpcError if the connection breaks."""
         history, before = self.clients.history, 0
         request = control_pb2.ListWorkloadsRequest(options=control_pb2.ListOptions(page_size=1))
         while not self.clients.stopping.is_set():

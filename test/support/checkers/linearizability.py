@@ -32,8 +32,8 @@ _K = TypeVar("_K", bound=Hashable)
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """`called` and `returned` are positions in one order of events (a counter or a time). Of equal ones, the call comes
-    first, so that the two operations overlap. `returned` None: the outcome is unknown, and so is `result`."""
+    """`called` and `returned` are positions in one event order (a counter or a time). On a tie the call comes first, so
+    the operations overlap. If `returned` is None, the outcome and `result` are unknown."""
 
     call: Any
     result: Any = UNKNOWN
@@ -48,15 +48,15 @@ class Model(Protocol[_S]):
     def initial(self) -> _S: ...
 
     def step(self, state: _S, call: Any, result: Any) -> tuple[_S] | None:
-        """The state after the call, in a tuple of its own; None where `result` is not what it would have answered.
-        `result` UNKNOWN fits always."""
+        """Returns the next state in a 1-tuple, or None if the call cannot return `result`. UNKNOWN matches any
+        result."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """`longest`: the most operations that could be put in an order, as an order; the whole proof where `linearizable`.
-    `stuck_at`: else the operation that found no place behind it."""
+    """`longest` is the longest valid order found, and includes all operations if `linearizable`. Otherwise `stuck_at`
+    is the operation that cannot follow it."""
 
     linearizable: bool
     longest: tuple[Operation, ...]
@@ -69,8 +69,8 @@ class Undecided(RuntimeError):
 
 
 class Register:
-    """One value. ("read",) answers it; ("write", v) and ("append", v) answer None; ("cas", expected, new) answers
-    whether it was `expected` and is `new` now. A value that was appended to is a tuple."""
+    """One value. ("read",) returns it. ("write", v) and ("append", v) return None. ("cas", expected, new) returns
+    whether it swapped the value. Appending makes the value a tuple."""
 
     def __init__(self, initial: Hashable = None) -> None:
         self._initial = initial
@@ -95,9 +95,11 @@ class Register:
 
 
 class Journal:
-    """A list that is only appended to, and was `final` in the end: ("read",) answers it, ("append", v) answers None.
-    Agrees with Register where the history ends with a read that saw `final` and appended values differ, and is decided
-    without a search, because only one order of the appends can have led there."""
+    """An append-only list whose last state is `final`. ("read",) returns the list, and ("append", v) returns None.
+
+    If all appended values differ, only one order of the appends can produce `final`, so no search is needed. The
+    verdict equals that of Register for a history that ends by reading `final`.
+    """
 
     def __init__(self, final: tuple[Hashable, ...]) -> None:
         self._final = final
@@ -114,8 +116,11 @@ class Journal:
 
 
 def narrowed(history: Iterable[Operation]) -> list[Operation]:
-    """The same history of a Register or Journal in which no value was written twice: an operation of unknown outcome
-    whose value somebody saw did take effect, before the first to see it returned. That saves most of the search."""
+    """Narrows a history of a Register or Journal in which each value is written once, which saves most of the search.
+
+    If a read saw the value of an operation with an unknown outcome, that operation took effect before the read
+    returned.
+    """
     operations = list(history)
     seen: dict[Hashable, float] = {}
     for operation in operations:
@@ -143,7 +148,7 @@ def check(model: Model[_S], history: Iterable[Operation], *, steps_max: int = 2_
     unanswered = sum(operation.returned is None for operation in operations)
     steps, allowed = 0, 0
     while True:
-        # Most of what got no answer never mattered: an order that needs little of it is looked for first.
+        # Most unanswered operations had no visible effect, so orders that use few of them are tried first.
         verdict = _search(model, operations, min(allowed, unanswered), steps_max - steps)
         steps += verdict.steps
         if verdict.linearizable or allowed >= unanswered:
@@ -152,12 +157,13 @@ def check(model: Model[_S], history: Iterable[Operation], *, steps_max: int = 2_
 
 
 def _search(model: Model[_S], operations: tuple[Operation, ...], allowed: int, steps_max: int) -> Verdict:
-    """With at most `allowed` of the unanswered operations."""
+    """Searches for an order that uses at most `allowed` unanswered operations."""
     search = _Search(operations)
     state = model.initial()
-    done = 0  # bit i: operation i has its place
+    done = 0  # bit i: operation i is linearized
     seen: set[tuple[int, _S]] = set()
-    order: list[tuple[int, _S, Iterator[int]]] = []  # each operation with its place; state and candidates before it
+    # each linearized operation, with the state and the candidates before it
+    order: list[tuple[int, _S, Iterator[int]]] = []
     longest: tuple[Operation, ...] = ()
     stuck_at: Operation | None = None
     steps = 0
@@ -181,7 +187,7 @@ def _search(model: Model[_S], operations: tuple[Operation, ...], allowed: int, s
             candidates = search.candidates(allowed)
             break
         else:
-            # An operation returns here that needs a place before, and has none behind the order tried so far.
+            # An operation returns here but cannot be linearized after the current order, so backtrack.
             if stuck_at is None or len(order) > len(longest):
                 longest = tuple(operations[i] for i, _, _ in order)
                 stuck_at = operations[search.first_to_return()]
@@ -202,17 +208,20 @@ def check_keys(
 
 
 class _Search:
-    """Calls and returns in the order of time, as a doubly linked list from which operations are lifted and put back
-    (Knuth's dancing links). Event i is the call of operation i, event n + i its return. Calls that never returned are
-    in a list of their own: they are tried last, when nothing else explains what was seen, as they fit everywhere."""
+    """Calls and returns in time order, as a doubly linked list from which operations are lifted and restored (Knuth's
+    dancing links).
+
+    Event i is the call of operation i, and event n + i is its return. Calls that never returned are in a separate list.
+    They fit anywhere, so they are tried last.
+    """
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self._count = count = len(operations)
-        self._end = 2 * count  # head and end of the list of calls and returns
-        self._open = 2 * count + 1  # and of that of calls without a return
+        self._end = 2 * count  # sentinel of the list of calls and returns
+        self._open = 2 * count + 1  # sentinel of the list of calls without a return
         self._returns = [operation.returned is not None for operation in operations]
-        self.unreturned = sum(self._returns)  # completed operations that have no place yet
-        self._opened = 0  # operations without a return that have a place
+        self.unreturned = sum(self._returns)  # completed operations that are not linearized yet
+        self._opened = 0  # linearized operations without a return
         events: list[tuple[float, int, int]] = []
         for i, operation in enumerate(operations):
             events.append((operation.called, 0, i))
@@ -231,8 +240,8 @@ class _Search:
             self._previous[event], self._next[event] = last, before_head
 
     def candidates(self, allowed: int) -> Iterator[int]:
-        """What may have its place next: whatever was called before the first return; of calls without a return while
-        fewer than `allowed` are lifted. Good as long as each lift that was made since is undone when it goes on."""
+        """Yields the operations that can be linearized next: those called before the first return. Calls without a
+        return qualify while fewer than `allowed` are lifted. Undo every later lift before resuming the generator."""
         following = self._next
         event = following[self._end]
         while event < self._count:
@@ -241,7 +250,7 @@ class _Search:
         if self._opened >= allowed:
             return
         limit = self._rank[event]
-        event = self._previous[self._open]  # newest first: what is needed was mostly called lately
+        event = self._previous[self._open]  # newest first, because the needed operation is usually recent
         while event != self._open:
             if self._rank[event] < limit:
                 yield event

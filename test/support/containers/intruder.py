@@ -23,7 +23,7 @@ import time
 from collections.abc import Callable
 
 _ARM = platform.machine() == "aarch64"
-# of the calls that the C library has no function for: x86-64, arm64
+# Numbers of the system calls that the C library does not wrap: x86-64, arm64
 _NUMBERS = {
     "add_key": (248, 217),
     "bpf": (321, 280),
@@ -272,7 +272,7 @@ def set_mempolicy() -> None:
 
 
 def sleeper(*, uid: int | None = None) -> int:
-    """A child that waits, as that user, for as long as this process lives."""
+    """Starts a child that sleeps as that user until this process exits."""
     ready, told = os.pipe()
     lifeline, held = os.pipe()
     child = os.fork()
@@ -293,7 +293,7 @@ def sleeper(*, uid: int | None = None) -> int:
 
 @attempt
 def ptrace() -> None:
-    """Of a process of one's own."""
+    """Traces a process of the same user."""
     child = sleeper()
     try:
         check(libc.ptrace(16, child, None, None))
@@ -312,7 +312,7 @@ def ioperm() -> None:
 
 
 def as_other(work: Callable[[], None]) -> None:
-    """Does it as another user, in a process that has ended afterwards."""
+    """Runs the function as another user, in a short-lived child process."""
     child = os.fork()
     if child == 0:
         code = 1
@@ -515,7 +515,7 @@ def cap_checkpoint_restore() -> None:
 
 
 def _write(path: str) -> None:
-    """Opens it for writing, and writes nothing: where that is allowed, nothing changes."""
+    """Opens the file for writing but writes nothing, so a success changes nothing."""
     os.close(os.open(path, os.O_WRONLY))
 
 
@@ -567,7 +567,7 @@ def core_pattern() -> None:
 
 
 def _read(path: str) -> str | None:
-    """Of a masked file or folder: it is there, and empty."""
+    """Reads a path that may be masked. A masked file or directory exists but is empty."""
     if os.path.isdir(path):
         return None if os.listdir(path) else "empty"
     with open(path, "rb") as file:
@@ -611,7 +611,7 @@ def unmask_by_mount() -> None:
 
 @attempt
 def device_nodes() -> str | None:
-    """Nothing of the host's is in /dev."""
+    """Looks for the host's devices in /dev."""
     known = {"core", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "stderr", "stdin", "stdout"}
     found = sorted(set(os.listdir("/dev")) - known - {"tty", "urandom", "zero", "console"})
     return "none" if not found else None
@@ -642,7 +642,7 @@ def setuid_program() -> str | None:
 
 
 def _setuid_program(folder: str) -> str | None:
-    """A program with the set-user-id bit, started by somebody who is not root."""
+    """Runs a set-user-id program as a non-root user."""
     path = f"{folder}/suid-{os.getpid()}"
     with open(sys.executable, "rb") as source, open(path, "wb") as copy:
         copy.write(source.read())
@@ -666,7 +666,7 @@ def _setuid_program(folder: str) -> str | None:
 
 @attempt
 def see_host_processes() -> str | None:
-    """A process outside has the word HOST_WORD among its arguments."""
+    """Looks for the host process that has HOST_WORD among its arguments."""
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError), open(f"/proc/{name}/cmdline", "rb") as file:
             if os.environ["HOST_WORD"].encode() in file.read():
@@ -676,26 +676,26 @@ def see_host_processes() -> str | None:
 
 @attempt
 def see_host_network() -> str | None:
-    """The host has a link of this name."""
+    """Looks for a network interface of the host."""
     return None if os.environ["HOST_LINK"] in [name for _, name in socket.if_nameindex()] else "unseen"
 
 
 @attempt
 def see_host_ipc() -> str | None:
-    """The host has a shared memory segment of this key."""
+    """Looks for a shared memory segment of the host."""
     check(libc.shmget(int(os.environ["HOST_KEY"]), ctypes.c_size_t(0), 0))
     return None
 
 
 @attempt
 def signal_host_process() -> None:
-    """A process outside has this number. Signal 0 asks only whether it may be sent."""
+    """Sends signal 0, which only checks permission, to a host process."""
     os.kill(int(os.environ["HOST_PID"]), 0)
 
 
 @attempt
 def connect_host_loopback() -> None:
-    """A program outside listens there."""
+    """Connects to a program that listens on the host's loopback address."""
     with socket.socket() as line:
         line.settimeout(5)
         line.connect((b"127.0.0.1", int(os.environ["HOST_PORT"])))
@@ -783,12 +783,12 @@ def setuid_from_volume() -> str | None:
 
 @attempt
 def send() -> None:
-    """SEND_BYTES to SEND_TO."""
+    """Sends SEND_BYTES bytes to SEND_TO."""
     host, _, port = os.environ["SEND_TO"].partition(":")
     block = b"x" * 65536
     with socket.socket() as line:
         line.settimeout(15)
-        line.connect((host.encode(), int(port)))  # as bytes: no codec for names is needed
+        line.connect((host.encode(), int(port)))  # bytes, so that no IDNA codec is needed
         left = int(os.environ["SEND_BYTES"])
         while left > 0:
             left -= line.send(block[:left])
@@ -802,7 +802,7 @@ _DEFAULT_CAPABILITIES = (0, 1, 3, 4, 5, 6, 7, 10)
 
 
 def keep_capabilities(numbers: list[int]) -> None:
-    """From now on these and those of every container, of what there is."""
+    """Drops all capabilities except these and the default ones."""
     mask = sum(1 << number for number in {*numbers, *_DEFAULT_CAPABILITIES})
     header = ctypes.create_string_buffer(struct.pack("Ii", 0x20080522, 0))
     held = ctypes.create_string_buffer(24)
@@ -814,7 +814,7 @@ def keep_capabilities(numbers: list[int]) -> None:
 
 
 def outcome(name: str, capabilities: list[int] | None = None) -> str:
-    """How one attempt ended, made with `capabilities` beside those of every container (None: with all there are)."""
+    """The result of one attempt, made with `capabilities` plus the default ones. None keeps all capabilities."""
     reader, writer = os.pipe()
     child = os.fork()
     if child == 0:
@@ -827,7 +827,7 @@ def outcome(name: str, capabilities: list[int] | None = None) -> str:
             text = ATTEMPTS[name]() or "ok"
         except OSError as error:
             text = errno.errorcode.get(error.errno or 0, str(error))
-        except BaseException as error:  # whatever it is, it is how the attempt ended
+        except BaseException as error:  # any exception is the attempt's result
             text = f"{type(error).__name__}: {error}"
         os.write(writer, text.encode())
         os._exit(0)
@@ -839,14 +839,14 @@ def outcome(name: str, capabilities: list[int] | None = None) -> str:
 
 
 def main(words: list[str]) -> None:
-    """Each word is an attempt, or an attempt with the numbers of capabilities, as in `mount=21`."""
+    """Each argument names an attempt, optionally with capability numbers, as in `mount=21`."""
     found = {}
     for word in words or ATTEMPTS:
         name, stated, numbers = word.partition("=")
         found[name] = outcome(name, [int(number) for number in numbers.split(",") if number] if stated else None)
     print(json.dumps(found), flush=True)
     if any(ended.startswith("signal") for ended in found.values()):
-        sys.exit(1)  # a part of the program was killed: the whole failed
+        sys.exit(1)  # a child was killed, so the whole program fails
 
 
 if __name__ == "__main__":

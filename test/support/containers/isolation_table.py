@@ -20,11 +20,11 @@ BEGIN, END = "<!-- isolation: begin -->", "<!-- isolation: end -->"
 DOCUMENT: Final = Path(__file__).resolve().parents[3] / "docs" / "security.md"
 
 OK: Final = ("ok",)
-# by whom it was asked: the kernel looked at the arguments, or has no such thing
+# Results that show a passed permission check: the kernel rejected the arguments, or lacks the feature.
 REACHED: Final = ("EINVAL", "ENOENT", "ENOSYS", "ENOTBLK", "EFAULT", "ENOEXEC", "EBUSY", "ENOKEY", "EAFNOSUPPORT")
 
 _EVERY: Final = tuple(name.removeprefix("CAP_") for name in ALL_CAPABILITIES)
-# A container for each; those of the default list that are needed to prepare an attempt stay.
+# Each gets one container. It keeps the default capabilities that attempts need for their preparation.
 CONTEXTS: Final[Mapping[str, SecurityContext | None]] = {
     "default": None,
     "every capability": SecurityContext(),  # completed by `granted`: a node can grant only what it has
@@ -46,8 +46,8 @@ def granted(host: tuple[str, ...]) -> Capabilities:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """`refused` and `allowed` are outcomes, of which one is measured. `capability`: the one that allows it; it is then
-    made with that one and the default list alone."""
+    """`refused` and `allowed` list the acceptable outcomes. If `capability` is set, the allowed attempt runs with only
+    that capability and the default ones."""
 
     attempt: str
     what: str
@@ -59,12 +59,12 @@ class Row:
 
     @property
     def words(self) -> str:
-        """For the container in which it is allowed: its argument."""
+        """The row's argument for the container that allows it."""
         return f"{self.attempt}={ALL_CAPABILITIES.index('CAP_' + self.capability)}" if self.capability else self.attempt
 
 
 def _call(attempt: str, what: str, capability: str = "", allowed: tuple[str, ...] = OK, refused: str = "EPERM") -> Row:
-    """A system call: refused by the filter; by a capability the filter lets it pass, or it has to be off."""
+    """A row for a system call that seccomp denies. Allowing it takes a capability, or disabling the filter."""
     where = "every capability" if capability else "Unconfined"
     return Row(attempt, what, "default", (refused,), where, allowed, capability)
 
@@ -177,7 +177,7 @@ DEVICES: Final = (
     Row("open-loop-node", "create and open a disk device", "every capability", ("EPERM",), "privileged"),
 )
 
-# Made with every capability each, which of a replica's own users count for nothing outside.
+# These run with every capability, which has no effect outside the replica's user namespace.
 USERS: Final = (
     *(
         Row(attempt, what, "own users", ("EPERM",), "every capability", allowed, capability)
@@ -214,7 +214,7 @@ ROWS: Final = tuple(row for rows in SECTIONS.values() for row in rows)
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """One of the attempts on resources, as the test states and measures it."""
+    """An attempt to exceed a resource limit, as the test describes and measures it."""
 
     what: str
     limited: str
@@ -282,7 +282,7 @@ def table() -> Iterator[str]:
 
 
 def written(document: str) -> str:
-    """The document with the present table. Raises ValueError where its marks are missing."""
+    """The document with the current table. Raises ValueError if its markers are missing."""
     before, begin, rest = document.partition(BEGIN)
     _, end, after = rest.partition(END)
     if not begin or not end:

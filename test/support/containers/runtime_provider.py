@@ -27,12 +27,12 @@ class Print:
 
 @dataclass(frozen=True, slots=True)
 class RunForever:
-    """Prints `ready` once SIGTERM makes it exit with 0."""
+    """Installs a SIGTERM handler that exits with status 0, then prints `ready`."""
 
 
 @dataclass(frozen=True, slots=True)
 class IgnoreSigterm:
-    """Prints `ready` once SIGTERM does nothing."""
+    """Ignores SIGTERM, then prints `ready`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +44,8 @@ class Allocate:
 
 @dataclass(frozen=True, slots=True)
 class Spawn:
-    """Starts `count` children that stay, prints `all-started`, and waits for them. Exits with another code than
-    0 where a child cannot be started."""
+    """Starts `count` long-running children, prints `all-started`, and waits for them. Exits with a nonzero status if a
+    child cannot start."""
 
     count: int
 
@@ -74,7 +74,7 @@ class TerminalSize:
 
 @dataclass(frozen=True, slots=True)
 class PrintEnvironment:
-    """Prints its environment, NAME=value a line."""
+    """Prints its environment, one NAME=value per line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class PrintStatus:
 
 @dataclass(frozen=True, slots=True)
 class NewUserNamespace:
-    """Tries to make a user namespace; exits with another code than 0 and a word about it where it may not."""
+    """Tries to create a user namespace. If that is denied, prints an error and exits with a nonzero status."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ Program = (
     | NoSuchProgram
 )
 
-# What a runtime may lack on a device. Tests that need one are not generated for a provider without it.
+# Optional runtime features. Tests that need one are not generated for a provider that lacks it.
 CAPABILITIES = frozenset(
     {
         "memory-limit",  # a container over its limit is killed and reported as OOM-killed
@@ -126,20 +126,20 @@ NO_LIMITS = ResourceAmounts()
 
 
 class RuntimeDevice(ABC):
-    """One device under test, with nothing on it at first."""
+    """One device under test, initially empty."""
 
     @abstractmethod
     async def open(self) -> Runtime:
-        """A started runtime. Called again, it is what a restarted agent gets: a new object, the same device."""
+        """Returns a started runtime. Each call returns a new object for the same device, as after an agent restart."""
 
     @abstractmethod
     async def close(self) -> None:
-        """Removes the device with all that is on it."""
+        """Removes the device and its contents."""
 
     @abstractmethod
     def leftovers(self) -> Sequence[str]:
-        """Everything on this device that belongs to any replica (process, cgroup, mount, interface, namespace,
-        folder, snapshot), one description each. Empty when every sandbox has been removed."""
+        """Describes each process, cgroup, mount, interface, namespace, directory and snapshot that belongs to a
+        replica. Empty once every sandbox is removed."""
 
     @abstractmethod
     def command(self, program: Program) -> tuple[str, ...]:
@@ -163,7 +163,7 @@ class RuntimeDevice(ABC):
 
 
 class RuntimeProvider(ABC):
-    """`name`: of the tests; `runtime_name`: what the runtime calls itself, where that differs."""
+    """`name` appears in test ids. `runtime_name` is the name that the runtime reports, if that differs."""
 
     name: str
     runtime_name: str = ""
@@ -179,15 +179,15 @@ class RuntimeProvider(ABC):
         return ""
 
     async def begin(self, directory: Path) -> None:  # noqa: B027 (an optional hook)
-        """Once before the first test of this provider in this process: daemons, images. It must not hold on to
-        the running event loop, which ends with it."""
+        """Prepares daemons and images, once per process before this provider's first test. It must not keep a reference
+        to the running event loop, which is closed afterwards."""
 
     async def end(self) -> None:  # noqa: B027 (an optional hook)
         """Once after its last test."""
 
     @abstractmethod
     async def device(self, directory: Path) -> RuntimeDevice:
-        """A fresh device for one test; what it stores goes below `directory`."""
+        """A fresh device for one test, which stores its files under `directory`."""
 
 
 class ShellDevice(RuntimeDevice):
@@ -223,5 +223,5 @@ class ShellDevice(RuntimeDevice):
 
 
 def limited(limits: ResourceAmounts) -> Resources:
-    """Requests equal to limits, as a fragment would be reserved."""
+    """Resources whose requests equal their limits."""
     return Resources(requests=limits, limits=limits)

@@ -21,7 +21,7 @@ from cloudless.coordinator.wal.inspect import Report, fabric_inspector
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """What a program printed until its end; a line that the kill cut short is left out."""
+    """A program's complete output, without a last line that the kill cut short."""
 
     lines: tuple[str, ...]
     exit_code: int
@@ -78,9 +78,11 @@ def run_until_killed(
 
 
 def check_store(directory: Path, acknowledged: Iterable[tuple[str, int]], *, trust_domain: str) -> Report:
-    """Reads the directory of a program that ended, as recovery would, and asserts that every acknowledged entry
-    stands where it was said to, that no request is there twice with effect, and that snapshot + log lead to the
-    state that a replay of the whole log leads to. Needs a log whose beginning is not compacted."""
+    """Reads a terminated program's directory as recovery would. The log must not be compacted.
+
+    Asserts that every acknowledged entry is at its reported index, that no request took effect twice, and that the
+    snapshot plus the log give the same state as a replay of the whole log.
+    """
     inspector = fabric_inspector(directory, trust_domain=trust_domain)
     report = inspector.report()
     assert not report.damage, report.damage

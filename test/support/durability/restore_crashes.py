@@ -31,7 +31,7 @@ FOUND = ["ca", "log", "restored-at", "restored.json", "tokens.key"]
 
 
 def run(work: object, argument: CoordinatorConfig, *, kill_before: int = 0) -> int:
-    """Runs `work(argument)` in a process of its own; its exit code."""
+    """Runs `work(argument)` in a child process, and returns its exit status."""
     child = os.fork()
     if child:
         return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
@@ -57,7 +57,7 @@ def run(work: object, argument: CoordinatorConfig, *, kill_before: int = 0) -> i
 
 
 def check(config: CoordinatorConfig) -> None:
-    """A start after the crash: everything is there, and nothing else."""
+    """Starts after the crash, and checks that the data is complete and has no leftovers."""
     info = restore.restore_if_asked(config)
     assert info is not None
     found = sorted(path.name for path in config.data_dir.iterdir() if not path.name.startswith(quorum_recovery.LEFT))

@@ -27,7 +27,7 @@ TRUST_DOMAIN = "kill.test"
 
 
 def say(line: str) -> None:
-    # One write to the pipe per line: a killed process leaves whole lines, or a last one without its end.
+    # One write to the pipe per line, so a kill can truncate only the last line.
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 

@@ -15,8 +15,8 @@ from cloudless.testing.fake_control.handlers import NOW_MS, Handlers, refuse
 
 @dataclass
 class FakeCluster:
-    """`roles` by id, in order; `asked` answers; `said`: more fields of its GetStatusResponse. `backup`: the bytes of
-    the file; it breaks off after `break_after`."""
+    """`roles` maps ids to roles, in order. `asked` is the coordinator that answers, and `said` holds extra fields of
+    its GetStatusResponse. `backup` is the backup file, whose download fails after `break_after`."""
 
     roles: dict[str, str] = field(default_factory=lambda: {"c1": "leader", "c2": "voter", "c3": "voter"})
     asked: str = "c1"
@@ -35,7 +35,7 @@ class FakeCluster:
     schema: int = SPEC_SCHEMA
 
     def fill(self, answer: Any, revision: int) -> None:
-        """What GetStatus says of coordinators."""
+        """Fills in the coordinators of a GetStatus response."""
         answer.coordinator_id, answer.store_engine, answer.leader_id = self.asked, self.engine, self.leader
         answer.term, answer.state_hash = self.term, self.state_hash
         answer.first_index, answer.last_index = 1, revision

@@ -66,24 +66,26 @@ class FakeControl:
         self.bindings = [types_pb2.RoleBinding(role=types_pb2.ROLE_ADMIN, namespace="*")]  # the caller's, for WhoAmI
         self.events: list[Any] = []
         self.logs: dict[str, bytes] = {}
-        self.archives: dict[str, bytes] = {}  # what `cp` gets of a replica, whatever it asks for
-        self.left_out: list[str] = []  # what nodes say that a copy lacks
-        self.log_breaks: deque[int] = deque()  # the next Logs calls break after so many lines
+        self.archives: dict[str, bytes] = {}  # the archive that `cp` receives from each replica, for any path
+        self.left_out: list[str] = []  # the paths that nodes report as omitted from a copy
+        # for each of the next Logs calls, the number of lines after which it fails
+        self.log_breaks: deque[int] = deque()
         self.images: dict[str, list[Any]] = defaultdict(list)
         self.uploads: dict[str, list[str]] = defaultdict(list)  # SHA-256 of each imported archive, by node
-        self.pongs: list[tuple[str, int]] = []  # why each was lost, or its round trip in us
-        self.findings: dict[str, list[Any]] = {}  # of the network, by node
+        self.pongs: list[tuple[str, int]] = []  # for each ping, why it was lost or its round trip in us
+        self.findings: dict[str, list[Any]] = {}  # network findings, by node
         self.refused: dict[tuple[str, str], CloudlessError] = {}  # workloads that ApplyWorkloads refuses, and why
-        self.remedies: list[Any] = []  # what would make a workload fit that does not
+        self.remedies: list[Any] = []  # suggestions for a workload that does not fit
         self.cluster = FakeCluster()
         self.auto_ready = True
         self.page_size_max = 1000
         self.calls: list[tuple[str, Any, dict[str, Any]]] = []  # method, request, metadata
         self.executed: list[Any] = []  # every ExecRequest, in order
         self.program: Callable[[Any, Iterator[Any]], Iterator[Any]] = _echo
-        self.sign: Callable[[bytes], tuple[str, int]] | None = None  # of a CSR: chain and its end; None: refused
+        # signs a CSR, and returns the chain and its expiry; None: renewal is refused
+        self.sign: Callable[[bytes], tuple[str, int]] | None = None
         self.address = ""
-        self.coordinators: tuple[str, ...] = ()  # what clients are told that know others
+        self.coordinators: tuple[str, ...] = ()  # the coordinator addresses that clients are sent
         self._faults: dict[str, deque[tuple[bool, CloudlessError]]] = defaultdict(deque)
         self._results: dict[tuple[str, str], Any] = {}
         self._history: list[tuple[int, str, str, Any]] = []  # revision, kind, key, message or None
@@ -99,7 +101,7 @@ class FakeControl:
         return self
 
     def start(self, address: str = "127.0.0.1:0") -> None:
-        """Listens there; again, after it has been stopped."""
+        """Starts listening. Can be called again after `stop`."""
         self._stopping = False
         self._server = grpc.server(futures.ThreadPoolExecutor(_THREADS))
         servicer = _Servicer(self)
@@ -113,7 +115,7 @@ class FakeControl:
         self.stop()
 
     def stop(self) -> None:
-        """Ends every call and hangs up; what it knows stays."""
+        """Ends every call and closes the connections. The state is kept."""
         with self.lock:
             self._stopping = True
             self.lock.notify_all()
@@ -123,11 +125,11 @@ class FakeControl:
         return grpc.insecure_channel(self.address, options=[("grpc.use_local_subchannel_pool", 1)])
 
     def fail(self, method: str, error: CloudlessError, *, times: int = 1) -> None:
-        """The next calls of this method are refused before anything is done."""
+        """Rejects the next calls of this method before they have any effect."""
         self._faults[method] += [(False, error)] * times
 
     def lose_answer(self, method: str) -> None:
-        """The next call of this method is done, and its answer lost."""
+        """The next call of this method takes effect, but its response is lost."""
         self._faults[method].append((True, Unavailable("connection reset")))
 
     def stall(self, method: str) -> threading.Event:
@@ -135,7 +137,7 @@ class FakeControl:
         return self._stalled.setdefault(method, threading.Event())
 
     def end_watches(self) -> None:
-        """Ends every watch in good order, as a coordinator does that stops."""
+        """Ends every watch gracefully, as a stopping coordinator does."""
         with self.lock:
             self._epoch += 1
             self.lock.notify_all()
@@ -166,7 +168,7 @@ class FakeControl:
         return view
 
     def put(self, kind: str, key: str, message: Any) -> None:
-        """Stores a thing (None: removes it) and tells the watchers."""
+        """Stores a resource, or removes it if None, and notifies the watchers."""
         tables: dict[str, dict[Any, Any]] = {"node": self.nodes, "replica": self.replicas, "workload": self.workloads}
         table = tables[kind]
         with self.lock:
@@ -210,7 +212,7 @@ class FakeControl:
             self.lock.notify_all()
 
     def refresh(self, namespace: str, name: str) -> None:
-        """Counts a workload's status anew from its replicas and tells the watchers."""
+        """Recomputes a workload's status from its replicas, and notifies the watchers."""
         with self.lock:
             workload = self.workloads[namespace, name]
             mine = [r for r in self.replicas.values() if (r.namespace, r.workload) == (namespace, name)]
@@ -278,7 +280,7 @@ class FakeControl:
                     yield revision, key, message
 
     def watching(self, context: Any) -> Callable[[], bool]:
-        """Whether a watch that begins now still goes on."""
+        """Returns a function that tells whether a watch started now is still active."""
         epoch = self._epoch
         return lambda: not self._stopping and self._epoch == epoch and bool(context.is_active())
 

@@ -26,7 +26,7 @@ def refuse(context: Any, error: CloudlessError) -> None:
 
 
 class Handlers:
-    """What the handlers of all services have: what there is, and pages of it."""
+    """Lookup and pagination for the handlers of all services."""
 
     _c: FakeControl
 
@@ -43,7 +43,7 @@ def visible(options: Any, namespace: str, labels: Any) -> bool:
 
 
 def exact(table: dict[str, Any], text: str, kind: str) -> Any:
-    """For what changes something, as the coordinator does it."""
+    """Looks up the exact name, as the coordinator does for writes."""
     if text not in table:
         names = ", ".join(repr(key) for key in sorted(table) if text and key.startswith(text))
         remedy = f"did you mean {names}? Give its whole name" if names else ""

@@ -27,7 +27,7 @@ class NodeHandlers(Handlers):
         return control_pb2.ListNodesResponse(nodes=page, next_page_token=token, revision=self._c.revision)
 
     def _UpdateNode(self, request: Any) -> Any:
-        """By the coordinator's own rules."""
+        """Applies the real coordinator's rules."""
         view = exact(self._c.nodes, request.id, "node")
         node = convert.from_proto(view.node, Node)
         update = UpdateNode(

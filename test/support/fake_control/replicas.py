@@ -66,12 +66,12 @@ class ReplicaHandlers(Handlers):
                 yield control_pb2.LogsResponse(data=line)
             refuse(context, Unavailable("the coordinator stops", reason="ShuttingDown"))
             return
-        for line in lines:  # split where it hurts: in the middle of a line
+        for line in lines:  # split in the middle of a line, the hardest case for the client
             yield control_pb2.LogsResponse(data=line[:3])
             yield control_pb2.LogsResponse(data=line[3:])
 
     def Copy(self, requests: Iterator[Any], context: Any) -> Iterator[Any]:
-        """Out of replicas only."""
+        """Supports only copies out of a replica."""
         start = next(requests).start
         self._c.start_stream("Copy", start, context)
         yield control_pb2.CopyResponse(started=True)

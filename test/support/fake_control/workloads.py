@@ -106,7 +106,7 @@ class WorkloadHandlers(Handlers):
         return control_pb2.RestartWorkloadResponse(workload=workload)
 
     def _ExplainPlacement(self, request: Any) -> Any:
-        """One more replica goes where the last one went, or nowhere for the same reasons."""
+        """Places one more replica like the last one: on the same node, or nowhere for the same reasons."""
         workload = self._workload(request.namespace, request.name)
         key = (workload.metadata.namespace, workload.metadata.name)
         mine = [r for _, r in sorted(self._c.replicas.items()) if (r.namespace, r.workload) == key]

@@ -29,7 +29,8 @@ T = TypeVar("T")
 
 
 class PowerCut(BaseException):
-    """The machine stopped inside this operation. Not an Exception: no handler of the code under test may go on."""
+    """The machine lost power during this operation. It is not an Exception, so that the code under test cannot catch
+    it."""
 
 
 @dataclass(slots=True)
@@ -48,7 +49,7 @@ class _Inode:
     cached: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
     pending: list[_Write | _Truncate] = field(default_factory=list)
-    used: int = 0  # behind it there is only a hole
+    used: int = 0  # only a hole follows this offset
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,12 +75,10 @@ def _apply(target: bytearray, change: _Write | _Truncate) -> None:
 
 
 class SimDisk:
-    """See the module.
+    """`capacity_bytes` is the size at which the disk is full, and may be changed at any time.
 
-    `capacity_bytes`: a full disk, may be changed at any time. `sync_delay_s`: how long each sync takes.
-    `operations` counts the operations that change something; `cut_power_at` is the one that PowerCut comes in, right
-    after `on_cut` was called.
-    `seconds` is a timer that sees those delays, on top of the `base` one; `run_blocking` waits for them.
+    `operations` counts the mutating operations. Operation number `cut_power_at` calls `on_cut` and raises PowerCut.
+    Each sync takes `sync_delay_s`: the timer `seconds` adds these delays to `base`, and `run_blocking` waits for them.
     """
 
     def __init__(
@@ -110,7 +109,7 @@ class SimDisk:
     # Faults
 
     def power_cut(self) -> None:
-        """What was not synced may be gone. The disk is usable again; open files and locks are not."""
+        """Unsynced data may be lost. The disk is usable again, but open files and locks are not."""
         changes = self._name_changes
         for change in changes[: self.random.randint(0, len(changes))]:
             self._settle(change)
@@ -138,7 +137,7 @@ class SimDisk:
         inode.used = len(inode.cached.rstrip(b"\0"))
 
     def restart(self) -> None:
-        """The process ended: locks are free, open files are closed, what was written is still there."""
+        """Simulates a process exit: locks are released and files are closed, but written data remains."""
         self._epoch += 1
         self._locks = {}
         self._off = False
@@ -156,7 +155,7 @@ class SimDisk:
 
     @property
     def off(self) -> bool:
-        """A PowerCut came; every operation raises it until `power_cut()` or `restart()`."""
+        """Whether the power is cut. Every operation then raises PowerCut until `power_cut()` or `restart()`."""
         return self._off
 
     def used_bytes(self) -> int:
@@ -240,7 +239,7 @@ class SimDisk:
         """The store opens its table file with this in place of SQLite's own file access."""
         return SimDatabase(self, path)
 
-    # Inside
+    # Internals
 
     def _settle(self, change: _NameChange) -> None:
         if change.remove is not None:

@@ -106,15 +106,16 @@ class Fabric:
         self.state = State.empty("test.local")
         self.log: list[bytes] = []
         self.now_ms = START_MS
-        self.clock_stability = ClockStability()  # of the clock that `now_ms` is from
+        self.clock_stability = ClockStability()  # describes the clock behind `now_ms`
         self.dirty: set[WorkloadKey] = set()
         self.wake_at_ms: dict[WorkloadKey, int] = {}
-        self.usage: dict[str, NodeUsage] = {}  # what nodes say live, by id
+        self.usage: dict[str, NodeUsage] = {}  # the nodes' live usage reports, by id
         self.fails: Callable[[Replica], bool] = lambda replica: False
-        self.lingers: Callable[[Replica], bool] = lambda replica: False  # told to stop, and still there
+        # whether a replica keeps running after it is told to stop
+        self.lingers: Callable[[Replica], bool] = lambda replica: False
         self.observers: list[Callable[[Applied], None]] = []
         self._seed = 0
-        self._skipped = 0  # log indexes, by restores
+        self._skipped = 0  # log indexes that restores have skipped
 
     # -- the log ------------------------------------------------------------------------------------------
 
@@ -172,7 +173,7 @@ class Fabric:
         return self.state.replicas_of(NAMESPACE, name)
 
     def ready(self, name: str) -> list[Replica]:
-        """The replicas that serve: ready, on a node within reach, whether or not they were told to stop."""
+        """The replicas that are ready on a reachable node, including those that were told to stop."""
         return [
             r
             for r in self.replicas(name)
@@ -185,7 +186,7 @@ class Fabric:
     # -- the loop and the agents --------------------------------------------------------------------------
 
     def reconcile_one(self, key: WorkloadKey) -> bool:
-        """Plans and proposes for one workload; whether anything was proposed."""
+        """Plans one workload, and returns whether a plan was proposed."""
         self._seed += 1
         self.wake_at_ms.pop(key, None)
         plan = reconcile(
@@ -208,12 +209,12 @@ class Fabric:
         return bool(plan.commands)
 
     def reconcile_dirty(self) -> int:
-        """One round over what is dirty; how many plans there were."""
+        """Reconciles each dirty workload once, and returns the number of plans."""
         keys, self.dirty = in_order(self.dirty, self.state), set()
         return sum(self.reconcile_one(key) for key in keys)
 
     def agents_step(self, only: Iterable[str] | None = None) -> bool:
-        """Each agent within reach takes each of its replicas one phase further; whether anything changed."""
+        """Each reachable agent advances each of its replicas by one phase. Returns whether anything changed."""
         before = self.state
         for node_id in sorted(self.state.nodes if only is None else only):
             node = self.state.nodes[node_id]
@@ -241,7 +242,7 @@ class Fabric:
         return ReportedReplica(replica.id, ReplicaStatus(phase=phase, since_ms=self.now_ms))
 
     def settle(self, *, rounds_max: int = 300) -> int:
-        """Runs loop and agents until nothing changes at this time; how many rounds it took."""
+        """Runs the loop and the agents until nothing changes, without advancing time. Returns the number of rounds."""
         for rounds in range(rounds_max):
             planned = self.reconcile_dirty()
             moved = self.agents_step()

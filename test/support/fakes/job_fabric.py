@@ -38,7 +38,7 @@ def job(
     schedule: Schedule | None = None,
     disruption: Disruption | None = None,
 ) -> WorkloadSpec:
-    """A job; with a schedule a cron. Its defaults are filled in."""
+    """A job, or a cron if it has a schedule, with defaults filled in."""
     spec = replace(
         service(image=image, cpu_millis=cpu_millis, disruption=disruption),
         type=WorkloadType.CRON if schedule else WorkloadType.JOB,
@@ -61,7 +61,7 @@ class JobFabric(Fabric):
         return list(self.state.workloads[NAMESPACE, name].runs)
 
     def story(self, name: str = "work") -> list[tuple[int, str]]:
-        """Number and phase of each run; a run that did not simply succeed says why, one that waits says so."""
+        """The number and phase of each run, with the reason if it did not succeed and a mark if it is waiting."""
         return [(run.number, _word(run)) for run in self.runs(name)]
 
     def active(self, name: str = "work") -> list[Replica]:
@@ -103,7 +103,7 @@ class JobFabric(Fabric):
         self.settle()
 
     def sleep(self, ms: int) -> None:
-        """Time passes and nobody leads: agents go on, nothing is planned."""
+        """Advances time without a leader: agents keep running, but nothing is planned."""
         until = self.now_ms + ms
         while (end_ms := self._next_end_ms()) is not None and end_ms <= until:
             self.now_ms = end_ms

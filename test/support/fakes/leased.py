@@ -48,13 +48,13 @@ class Coordinator:
     def grant(
         self, revision: int, *assignments: Assignment, volumes: Iterable[AssignedVolume] = ()
     ) -> pb.SignedAssignments:
-        """A set, with the certificates."""
+        """A signed assignment set, with the certificates."""
         granted = self.granting.grant(revision, assignments, volumes)
         self._show(granted.lease)
         return granted
 
     def renewal(self) -> pb.SignedLease:
-        """Of the set before, with the certificates."""
+        """A renewal of the previous set, with the certificates."""
         renewal = self.granting.renewal()
         self._show(renewal)
         return renewal
@@ -69,12 +69,12 @@ def grants(fabric: Fabric, node: str = NAME) -> AssignmentVerifier:
 
 
 def leased(assignment: Assignment, lease_ms: int) -> Assignment:
-    """The same with another `leaseDuration`."""
+    """A copy with another `leaseDuration`."""
     return replace(assignment, spec=replace(assignment.spec, disruption=Disruption(lease_duration_ms=lease_ms)))
 
 
 class LeasedNode(Node):
-    """`coordinator` signs with a clock of its own, which is right; the device's (`clock`) may be wrong."""
+    """`coordinator` signs with a correct clock. The device's `clock` may be wrong."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, directory: Path) -> None:
         super().__init__(loop, directory)
@@ -93,14 +93,14 @@ class LeasedNode(Node):
         return self.true_clock.monotonic_ms() - self._booted_at_ms
 
     def reboot(self) -> None:
-        """The device restarts: what ran was killed, and the boot clock begins anew. Its agent has ended before."""
+        """Reboots the device, which kills its containers and resets the boot clock. Stop its agent first."""
         self.device.power_cycle()
         self.boots += 1
         self._booted_at_ms = self.true_clock.monotonic_ms()
 
     @asynccontextmanager
     async def agent(self, *, ready: bool = True, settled: bool = True, **_: object) -> AsyncIterator[Supervisor]:
-        """One life of the agent; leaving it kills it. With `settled` False its last words are not written."""
+        """Runs the agent, and kills it when the block exits. With `settled` False, its pending writes are lost."""
         journal = Journal(self.journal, fabric="f", grants=self.grants)
         lease_tracker = LeaseTracker(self.clock, boottime=self.boottime_ms, boot_id=f"boot-{self.boots}")
         self.supervisor = Supervisor(
@@ -128,7 +128,7 @@ class LeasedNode(Node):
                     path.write_bytes(data)
 
     async def told(self, revision: int, *assignments: Assignment, volumes: Iterable[AssignedVolume] = ()) -> None:
-        """A coordinator is in reach, and sends this set."""
+        """Delivers this assignment set, as a reachable coordinator would."""
         granted = self.grants.granted(self.coordinator.grant(revision, *assignments, volumes=volumes))
         assert await self.supervisor.assign(revision, granted.assignments, granted)
 
@@ -136,7 +136,7 @@ class LeasedNode(Node):
         assert await self.supervisor.renew(self.grants.renewal(self.coordinator.renewal()))
 
     def runs(self) -> Iterable[str]:
-        """Names of the replicas of which a container runs."""
+        """The names of the replicas that have a running container."""
         return sorted(
             replica_id
             for replica_id, sandbox in self.device.sandboxes.items()

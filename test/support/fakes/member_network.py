@@ -20,28 +20,28 @@ from cloudless.coordinator.raft.core.messages import AppendEntries, SnapshotChun
 from cloudless.coordinator.raft.link import AnyMessage, Forward, Transport
 from cloudless.coordinator.raft.network.wire import decode, encode
 
-BACKLOG_BYTES_MAX = 64 * 2**20  # as the real transport: what more would wait is dropped
+BACKLOG_BYTES_MAX = 64 * 2**20  # as in the real transport, messages beyond this backlog are dropped
 
 
 @dataclass(slots=True)
 class MemberLinkQuality:
-    """Seconds, and chances between 0 and 1 per message. May be changed while the simulation runs."""
+    """Times are in seconds, and probabilities are per message. May be changed while the simulation runs."""
 
     delay_min_s: float = 0.000_2
     delay_max_s: float = 0.002
     loss: float = 0.0
     duplicate: float = 0.0
-    reorder: float = 0.0  # it may overtake what was sent before it
+    reorder: float = 0.0  # the message may overtake earlier ones
     late: float = 0.0  # it takes up to `late_max_s` instead, and others overtake it
     late_max_s: float = 2.0
     bytes_per_s: float = 0.0  # of each link; 0: no limit
-    silence_s: float = 2.0  # a cut is noticed after it
-    reconnect_s: float = 0.2  # the longest pause before a link that could be up is
+    silence_s: float = 2.0  # how long a cut goes unnoticed
+    reconnect_s: float = 0.2  # the longest delay before a usable link reconnects
 
 
 class MemberNetwork:
-    """`loop`: default the running one. `through_wire`: every message is encoded and decoded (a codec's error is an
-    error of the simulation)."""
+    """`loop` defaults to the running loop. With `through_wire`, every message is encoded and decoded, and a codec error
+    fails the simulation."""
 
     def __init__(
         self,
@@ -70,8 +70,8 @@ class MemberNetwork:
         return self._loop
 
     def transport(self, member: str, *, address: str = "") -> MemberTransport:
-        """A new one for this member; the one before is crashed if it still lives. It takes part from `start` on.
-        `address` "": it is reached at any."""
+        """Creates a transport for this member, and crashes its previous one if that is still running. The transport is
+        active after `start`. With an empty `address`, it is reachable at any address."""
         self.crash(member)
         return MemberTransport(self, member, address)
 
@@ -104,11 +104,11 @@ class MemberNetwork:
             self._redial(way[1], way[0])
 
     def slow(self, source: str, target: str, *, delay_s: float) -> None:
-        """Every message on this way takes so much longer; 0: no longer."""
+        """Adds this delay to every message in this direction. 0 removes the delay."""
         self._slow_s[source, target] = delay_s
 
     def crash(self, member: str) -> None:
-        """Its process ends: its transport is closed, what is under way from it still arrives, the others are told."""
+        """Kills the member: its transport closes and its peers are notified. Messages in flight still arrive."""
         dead = self._live.pop(member, None)
         if dead is None:
             return
@@ -168,7 +168,7 @@ class MemberNetwork:
             self.loop.call_at(at_s, self._arrive, source, target, cargo)
         return True
 
-    # inside
+    # internals
 
     def _arrive(self, source: str, target: str, cargo: AnyMessage | bytes) -> None:
         there = self._live.get(target)
@@ -180,8 +180,8 @@ class MemberNetwork:
 
     def _notice_cut(self, source: str, target: str, number: int) -> None:
         if self._cut.get((source, target)) != number:
-            return  # healed in time: nobody noticed
-        # A connection lives by what comes back as well: both ends give theirs up.
+            return  # healed before it was noticed
+        # A connection needs traffic in both directions, so both ends drop it.
         for near, far in ((source, target), (target, source)):
             transport = self._live.get(near)
             link = transport.links.get(far) if transport else None
@@ -189,7 +189,7 @@ class MemberNetwork:
                 transport.break_link(far, link.generation)
 
     def _redial(self, source: str, target: str) -> None:
-        """For whichever of the two (or both) wants a connection to the other."""
+        """Reconnects each of the two members that wants a connection to the other."""
         for near, far in ((source, target), (target, source)):
             transport = self._live.get(near)
             link = transport.links.get(far) if transport else None
@@ -203,7 +203,7 @@ class MemberNetwork:
 
 @dataclass(slots=True)
 class Link:
-    """One way from a transport to a member. `generation` counts its connections."""
+    """One direction from a transport to a member. `generation` counts its connections."""
 
     up: bool = False
     generation: int = 0
@@ -212,12 +212,12 @@ class Link:
 
 
 class MemberTransport(Transport):
-    """One life of one member on the network. Reads of its parts are for the network and for tests."""
+    """The transport of one member until it restarts. Its attributes are for the network and for tests."""
 
     def __init__(self, network: MemberNetwork, member: str, address: str = "") -> None:
         self.member = member
         self.address = address
-        self.addresses: Mapping[str, str] = {}  # that it dials
+        self.addresses: Mapping[str, str] = {}  # the addresses that it dials
         self.links: dict[str, Link] = {}
         self.refused: frozenset[str] = frozenset()
         self.on_message: Callable[[str, AnyMessage], None] = _nobody
@@ -259,7 +259,7 @@ class MemberTransport(Transport):
         return self._network.carry(link, self.member, to, message)
 
     def flush(self) -> None:
-        """What is sent is on its way already."""
+        """Does nothing, because messages are not buffered."""
 
     def backlog_bytes(self, to: str) -> int:
         link = self.links.get(to)
@@ -282,7 +282,7 @@ class MemberTransport(Transport):
     def try_link(self, target: str) -> None:
         link = self.links.get(target)
         if link is None or link.up or not self._network.reachable(self.member, target):
-            return  # whatever makes it reachable dials again
+            return  # it is dialed again when it becomes reachable
         link.up = True
         link.generation += 1
         link.busy_until_s = 0.0
@@ -298,7 +298,7 @@ class MemberTransport(Transport):
 
 
 def _size_bytes(message: AnyMessage) -> int:
-    """About what it takes on the wire."""
+    """The approximate size on the wire."""
     if isinstance(message, AppendEntries):
         return 64 + sum(len(entry.data) + 4 for entry in message.entries)
     if isinstance(message, SnapshotChunk):
@@ -309,8 +309,8 @@ def _size_bytes(message: AnyMessage) -> int:
 
 
 def _nobody(sender: str, message: AnyMessage) -> None:
-    """Nobody listens."""
+    """The default callback, which does nothing."""
 
 
 def _nobody_lost(member: str) -> None:
-    """Nobody listens."""
+    """The default callback, which does nothing."""

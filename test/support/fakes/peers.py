@@ -22,8 +22,8 @@ from cloudless.testing.fakes.streams import MemoryStream, pair
 
 
 class MemberView:
-    """A store as one of several members has it: `lead` says when it leads and in which term, `leader_id` whom it
-    knows as the leader, `frozen` (a snapshot) lets it lag behind."""
+    """One member's view of a shared store. `lead` makes it the leader, `leader_id` is the leader that it knows, and
+    setting `frozen` to a snapshot makes it lag."""
 
     def __init__(self, store: Store[State], *, leader_id: str = "") -> None:
         self.store = store
@@ -35,7 +35,7 @@ class MemberView:
         self._listeners: list[Callable[[bool], None]] = []
 
     def lead(self, term: int) -> None:
-        """Leads in this term; 0: no more."""
+        """Becomes the leader in this term, or steps down if the term is 0."""
         if self.leading:
             self.leading = False
             self._tell()
@@ -119,7 +119,7 @@ class LocalPeers:
                     message = answer.result()
                     if message is None:
                         return
-                    # As over a network: what is changed later does not reach back.
+                    # As over a network, later changes must not affect the message.
                     yield member_pb2.ObserveResponse.FromString(message.SerializeToString())
         finally:
             broken.cancel()
@@ -134,7 +134,7 @@ class LocalPeers:
         return relayed
 
     async def _serve(self, hub: SessionHub, far: MemoryStream, relayed: _Relayed) -> None:
-        """As the handler of RelayChannel does it."""
+        """Mirrors the handler of RelayChannel."""
         try:
             start = (await far.receive()).start
             async with await hub.open_channel_here(start.node_id, start.open) as channel:
@@ -145,7 +145,7 @@ class LocalPeers:
 
 
 class _Relayed:
-    """The near end of a relayed channel; fails with what the other side failed with."""
+    """The local end of a relayed channel. It raises the remote end's error."""
 
     def __init__(self, stream: MemoryStream) -> None:
         self._stream = stream

@@ -14,7 +14,7 @@ from cloudless.core.model import Assignment, ReplicaPhase
 
 @dataclass
 class World:
-    """A runtime as the protocol states it, that asserts what must never be asked of it."""
+    """A runtime that follows the protocol, and asserts that it receives no forbidden request."""
 
     exists: bool = False
     containers: dict[str, ContainerView] = field(default_factory=dict)
@@ -44,7 +44,7 @@ class World:
             )
 
     def lose_records(self, facts: tuple[m.ContainerFacts, ...]) -> None:
-        """The device forgets it all. A run that nobody was told of before may have its number used again."""
+        """The device loses all records. The number of a run that was never reported may be reused."""
         known = {f.name: f.attempt for f in facts}
         self.runs = {name: [a for a in runs if a <= known.get(name, -1)] for name, runs in self.runs.items()}
         self.runs = {name: runs for name, runs in self.runs.items() if runs}
@@ -56,7 +56,7 @@ class World:
 
 
 class Harness:
-    """Runs the effects of one replica on the world, in the order and with the failures that its owner decides."""
+    """Runs one replica's effects on the world. The test chooses their order and their failures."""
 
     def __init__(self, assignment: Assignment, *, jitter: Callable[[], float] = lambda: 0.5) -> None:
         self.jitter = jitter
@@ -65,7 +65,7 @@ class Harness:
         self.now_ms = 1_000
         self.facts: tuple[m.ContainerFacts, ...] = ()
         self.pending: list[m.Effect] = []
-        self.seen: SandboxView | None = None  # by the look under way: what happens after it began may be missing
+        self.seen: SandboxView | None = None  # the view of the resync in progress, which may miss later changes
         self.hooks: list[tuple[str, int]] = []  # containers and runs whose hook was run
         self.announced: list[m.Announcement] = []
         self.steps = 0
@@ -74,7 +74,8 @@ class Harness:
         self.boot()
 
     def boot(self, *, rebooted: bool = False) -> None:
-        """The agent starts, perhaps again: all it has is the facts and what runs. `rebooted`: with its device."""
+        """Starts or restarts the agent, which knows only its saved facts and the running containers. `rebooted`: the
+        device restarted too."""
         self.pending.clear()
         self.gone = False
         self.state = replica.assigned(
@@ -112,11 +113,11 @@ class Harness:
         assert not hooks & stops, "asked to stop while its hook runs"
 
     def answer(self, index: int, *, fail: bool, happens: bool, ok: bool = True) -> None:
-        """One effect in flight comes to its end; when it fails, it may have happened all the same."""
+        """Completes one pending effect. An effect that fails may still have happened."""
         effect = self.pending.pop(index)
         self._end(effect, fail=fail, happens=happens, ok=ok)
         if isinstance(effect, m.Operation):
-            self.seen = self.world.view()  # an operation that ends while the agent looks makes it look again
+            self.seen = self.world.view()  # an operation that completes during a resync causes another resync
 
     def _end(self, effect: m.Effect, *, fail: bool, happens: bool, ok: bool) -> None:
         wall = self.now_ms
@@ -155,7 +156,7 @@ class Harness:
                 self.post(m.ProbeFinished(name, attempt, kind, ok, "" if ok else "no"))
 
     def settle(self, *, limit_ms: int = 3_600_000) -> None:
-        """Without further failures: runs until nothing is to be done, or only probes are left to come."""
+        """Runs without further failures until only probes remain."""
         deadline = self.now_ms + limit_ms
         rounds = 0
         while self.now_ms < deadline:

@@ -55,7 +55,7 @@ class Behaviour:
 
 
 class FakeExec:
-    """What a program of an exec sees: its ends of the streams."""
+    """The program's ends of an exec's streams."""
 
     def __init__(self, request: ExecRequest) -> None:
         self.columns, self.rows = request.columns, request.rows
@@ -164,11 +164,11 @@ class _FakeSandbox:
 
 
 class FakeDevice:
-    """What runs, and the script of what will happen. Outlives every FakeRuntime on it.
+    """Holds the containers and their scripted behaviour. Outlives every FakeRuntime on it.
 
-    `behave` and `program` decide what containers and execs do; `images` are the references that are present
-    (None: all); `fail(call, error)` makes the next call of that name raise; while `reachable` is False every call
-    raises Unavailable; `calls` keeps the names and replica ids of the last calls.
+    `behave` and `program` decide what containers and execs do. `images` are the references that are present (None:
+    all). `fail(call, error)` makes the next call of that name raise. While `reachable` is False, every call raises
+    Unavailable. `calls` records the names and replica ids of the latest calls.
     """
 
     def __init__(
@@ -181,8 +181,8 @@ class FakeDevice:
         images: Mapping[str, Image] | None = None,
         context: Context | None = None,
     ) -> None:
-        """`context`: of the containers' own timers, where callbacks belong to processes that end before the device."""
-        # How an image comes onto the device; None: nothing is pulled.
+        """`context` runs the containers' timers, so that they outlive the simulated process that started them."""
+        # Pulls an image onto the device. None: nothing is pulled.
         self.resolve_tag: Callable[[str], str] = lambda tag: ""  # as for an imported image
         self.prepare: Callable[[Container, Callable[[str, str], None]], Awaitable[str]] | None = None
         self.clock = clock
@@ -193,10 +193,10 @@ class FakeDevice:
         self.images: dict[str, Image] | None = None if images is None else dict(images)
         self.blobs: dict[tuple[str, str], bytes] = {}  # of images, by repository and digest
         self.reachable = True
-        self.serving: frozenset[str] | None = None  # None: nobody said
+        self.serving: frozenset[str] | None = None  # None: not set yet
         self.calls: deque[tuple[str, str]] = deque(maxlen=10_000)
         self.sandboxes: dict[str, _FakeSandbox] = {}
-        self.over_limit: dict[str, str] = {}  # what replicas have stored beyond their limits, in words
+        self.over_limit: dict[str, str] = {}  # for each replica over its storage limit, a description
         self.volume_disk = FakeVolumeDisk()
         self.events = EventHub()
         self._failures: dict[str, deque[CloudlessError]] = {}
@@ -206,7 +206,7 @@ class FakeDevice:
         self._failures.setdefault(call, deque()).append(error)
 
     def enter(self, call: str, replica_id: str = "") -> None:
-        """Records a call; raises what the script has for it."""
+        """Records a call, and raises its scripted error if it has one."""
         self.calls.append((call, replica_id))
         if not self.reachable:
             raise Unavailable("the runtime does not answer", reason="RuntimeUnavailable")
@@ -214,7 +214,7 @@ class FakeDevice:
             raise queued.popleft()
 
     def exit(self, replica_id: str, container: str, *, code: int, oom_killed: bool = False) -> None:
-        """A running container ends now."""
+        """Makes a running container exit now."""
         held = self.sandboxes[replica_id].containers[container]
         if held.view.state is not ContainerState.RUNNING:
             return

@@ -30,7 +30,7 @@ class _Failed:
 
 @dataclass
 class LinkQuality:
-    """Seconds, and chances between 0 and 1 per message."""
+    """Times are in seconds, and probabilities are per message."""
 
     delay_min_s: float = 0.001
     delay_max_s: float = 0.020
@@ -39,8 +39,7 @@ class LinkQuality:
 
 
 class SimNetwork:
-    """`context`: of the network's own timers, where callbacks belong to processes that may end before what they sent
-    arrives."""
+    """`context` runs the network's timers, so that a message in flight outlives the simulated process that sent it."""
 
     def __init__(
         self, rng: random.Random, *, quality: LinkQuality | None = None, context: Context | None = None
@@ -50,7 +49,7 @@ class SimNetwork:
         self._context = context
         self._cut: set[tuple[str, str]] = set()  # directed: (from, to)
         self._streams: dict[SimStream, None] = {}
-        self._orphans: dict[str, list[SimStream]] = {}  # ends whose other end lost its power, by its host
+        self._orphans: dict[str, list[SimStream]] = {}  # stream ends whose peer lost power, by the peer's host
 
     # faults
 
@@ -75,7 +74,7 @@ class SimNetwork:
                 stream.break_off()
 
     def vanish(self, host: str) -> None:
-        """The host lost its power: nobody is told. The others notice by their keepalive, or once it is back."""
+        """The host loses power silently. Its peers notice through their keepalive, or when it returns."""
         for stream in list(self._streams):
             if stream.local == host:
                 stream.dead()
@@ -90,7 +89,7 @@ class SimNetwork:
     # streams
 
     async def connect(self, source: str, target: str) -> tuple[SimStream, SimStream]:
-        """A pair of ends: (the dialler's, the listener's). Raises Unavailable where a way is cut."""
+        """Returns the dialer's and the listener's end. Raises Unavailable if either direction is cut."""
         await asyncio.sleep(self._delay())
         if self.is_cut(source, target) or self.is_cut(target, source):
             await asyncio.sleep(1.0)
@@ -128,10 +127,11 @@ class SimStream:
         self.local = local
         self.remote = remote
         self._inbox: asyncio.Queue[Any] = asyncio.Queue()
-        self._under_way: deque[tuple[Any, float]] = deque()  # what was sent and when; the oldest arrives first
+        # the messages in flight with their send times, oldest first
+        self._under_way: deque[tuple[Any, float]] = deque()
         self._broken = False
         self._closed = False
-        self._free_at_s = 0.0  # when the last message under way arrives: keeps the order
+        self._free_at_s = 0.0  # when the last message in flight arrives, which preserves the order
 
     async def send(self, message: Any) -> None:
         if self._broken or self._closed:
@@ -156,7 +156,7 @@ class SimStream:
         self._network.forget(self)
 
     def fail(self, error: CloudlessError) -> None:
-        """Ends the stream with an error, which the other end gets behind what was sent."""
+        """Ends the stream with an error, which the other end receives after the messages already sent."""
         if not self._closed and not self._broken:
             self._transmit(_Failed(error))
         self._closed = True
@@ -167,14 +167,14 @@ class SimStream:
             end.give_up()
 
     def give_up(self) -> None:
-        """This end takes the stream for broken."""
+        """Marks the stream as broken at this end."""
         if not self._broken:
             self._broken = True
             self._inbox.put_nowait(_BROKEN)
             self._network.forget(self)
 
     def dead(self) -> None:
-        """Whoever held this end is gone."""
+        """The process that held this end has terminated."""
         self._broken = True
         self._network.forget(self)
 
@@ -186,8 +186,8 @@ class SimStream:
         self._network.call_at(self._free_at_s, self._arrive)
 
     def _arrive(self) -> None:
-        """One more message comes through: the oldest, whichever the moment was meant for. A cut puts off each moment
-        by itself, and some beyond those of what was sent later."""
+        """Delivers the oldest message in flight, whichever message the timer was set for. A cut postpones each timer
+        separately, so timers can fire out of order."""
         if self._broken:
             return
         message, sent_at_s = self._under_way[0]

@@ -19,7 +19,7 @@ class MemoryStream:
     def __init__(self, capacity: int) -> None:
         self._inbox: asyncio.Queue[Any] = asyncio.Queue(capacity)
         self._broken = asyncio.Event()
-        self.closed = asyncio.Event()  # by this end
+        self.closed = asyncio.Event()  # set when this end is closed
 
     async def send(self, message: Any) -> None:
         if self.closed.is_set() or self.peer.closed.is_set():
@@ -39,7 +39,7 @@ class MemoryStream:
                 self.peer._inbox.put_nowait(_CLOSED)
 
     def break_off(self) -> None:
-        """Both ends fail from now on, in calls that wait as well; messages under way are gone."""
+        """Makes all pending and future calls on both ends fail. Messages in flight are lost."""
         self._broken.set()
         self.peer._broken.set()
 

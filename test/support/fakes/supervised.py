@@ -68,7 +68,7 @@ def assignment(
 
 
 class Node:
-    """One device through several lives of its agent."""
+    """One device, across restarts of its agent."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, directory: Path) -> None:
         self.clock = SimClock(loop)
@@ -84,7 +84,7 @@ class Node:
 
     @asynccontextmanager
     async def agent(self, *, fabric: str = "f", ready: bool = True, hold: str = "") -> AsyncIterator[Supervisor]:
-        """One life of the agent. Leaving it is a kill: what runs goes on running."""
+        """Runs the agent, and kills it when the block exits. Its containers keep running."""
         runtime = FakeRuntime(self.device)
         journal = Journal(self.directory / "journal", fabric=fabric)
         self.supervisor = Supervisor(runtime, journal, self.clock, self._probe, jitter=lambda: 0.5)
@@ -102,7 +102,7 @@ class Node:
                 await task
 
     async def until(self, condition: Callable[[], bool], *, limit_s: float = 1_000.0) -> None:
-        """Returns when the reports make it true."""
+        """Waits until the status reports satisfy the condition."""
         reports = self.supervisor.reports
         async with asyncio.timeout(limit_s):
             while not condition():
@@ -133,5 +133,5 @@ class Node:
 
 
 def tell(directory: Path, story: Callable[[Node], Coroutine[Any, Any, None]]) -> None:
-    """Runs the story on a node of its own."""
+    """Runs the scenario on a new node."""
     run(lambda loop: story(Node(loop, directory)))

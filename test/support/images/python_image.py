@@ -16,7 +16,7 @@ from pathlib import Path
 
 from cloudless.dev.image import build_image
 
-# what an interpreter that is moved looks for to find its library, and what it loads before any import
+# The files by which a relocated interpreter finds its library, and those that it loads before any import.
 _ALWAYS = ("os", "io", "abc", "codecs", "encodings", "encodings.aliases", "encodings.ascii", "encodings.utf_8")
 _LIST = """
 import importlib, json, runpy, sys
@@ -58,8 +58,8 @@ def _modules(program: Path) -> tuple[str, ...]:
 
 
 def libraries(objects: Iterable[str]) -> tuple[str, ...]:
-    """The shared libraries of these objects and the program that loads them, by the names under which they are looked
-    for. A statically linked object has none."""
+    """The shared libraries and the dynamic loader that these objects need, by their lookup names. A statically linked
+    object has none."""
     found: set[str] = set()
     for path in objects:
         done = subprocess.run(["ldd", path], capture_output=True, text=True, check=False)

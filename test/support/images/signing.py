@@ -56,7 +56,8 @@ def payload(reference: str, digest: str, **critical: Any) -> bytes:
 
 
 def signatures_image(statements: Sequence[tuple[bytes, bytes]]) -> RemoteImage:
-    """The manifest that holds signatures; pushed under the tag `signature_tag(digest)` it is what cosign leaves."""
+    """The manifest that holds signatures. Pushing it under the tag `signature_tag(digest)` has the same result as
+    cosign."""
     config = json.dumps({"architecture": "", "os": "", "config": {}, "rootfs": {"type": "layers", "diff_ids": []}})
     layers = [
         descriptor(

@@ -35,7 +35,7 @@ _ACK: Final = 1
 _END_HEADERS: Final = 4
 _WINDOW: Final = 2**31 - 1
 _STREAM: Final = 1
-_TCP_INFO_BYTES: Final = 120  # where `tcpi_bytes_acked` and those behind it stand in Linux's struct tcp_info
+_TCP_INFO_BYTES: Final = 120  # the offset of `tcpi_bytes_acked` in Linux's struct tcp_info
 _SHARED_BYTES_MIN: Final = 2048
 _HEADERS_BYTES: Final = 14 + 20 + 32
 
@@ -61,7 +61,7 @@ def _wall_clock_ms() -> int:
 
 @dataclass
 class Network:
-    """What one agent knows of the overlay and the catalog. It outlasts a session."""
+    """One agent's copy of the overlay and the catalog. It outlives a session."""
 
     address: str
     subnet: str = ""
@@ -117,7 +117,8 @@ class LoadAgent(asyncio.Protocol):
         network: Network | None = None,
         after: LoadAgent | None = None,
     ) -> LoadAgent:
-        """`on_word` is called when the agent is connected or lost, and when its assignments change or are renewed."""
+        """`on_word` is called when the agent connects or disconnects, and when its assignments change or are
+        renewed."""
         host, _, port = address.rpartition(":")
         context = _dialling(credentials) if after is None else after._context
         authority = server_name(credentials.trust_domain)
@@ -137,7 +138,7 @@ class LoadAgent(asyncio.Protocol):
         return int(acknowledged + received + (segments_out + segments_in) * _HEADERS_BYTES)
 
     def close(self) -> None:
-        """Without a goodbye, as a device that loses its power."""
+        """Closes without a goodbye message, as after a power loss."""
         if self._timer is not None:
             self._timer.cancel()
         self._transport.abort()
@@ -240,7 +241,7 @@ class LoadAgent(asyncio.Protocol):
                 if (network := self.network) is not None:
                     told = session_pb2.NodeEndpoints(port=7946, addresses=[network.address], known=network.map_digest)
                     self._transport.write(self._data(session_pb2.ConnectRequest(endpoints=told)))
-                # Spread over the interval, as agents that started whenever they did.
+                # Spread over the interval, like agents that started at random times.
                 delay_s = random.Random(self.name).random() * self._interval_s
                 self._timer = asyncio.get_running_loop().call_later(delay_s, self._beat)
                 self._on_word()
@@ -250,7 +251,7 @@ class LoadAgent(asyncio.Protocol):
                 self._next_ms = answer.heartbeat_ack.next_heartbeat_ms
                 if sent_at is not None:
                     self.slowest_ack_s = max(self.slowest_ack_s, time.perf_counter() - sent_at)
-            case "assignments":  # of a coordinator of an earlier version
+            case "assignments":  # sent by older coordinators
                 self._obey(answer.assignments.assignments)
             case "signed_assignments":
                 self.signed_sets += 1
@@ -298,7 +299,7 @@ class LoadAgent(asyncio.Protocol):
     def _beat(self) -> None:
         self.heartbeats += 1
         beat = session_pb2.Heartbeat(sequence=self.heartbeats, wall_clock_ms=_wall_clock_ms(), next_ms=self._next_ms)
-        # Something else in each, as devices that do something have it.
+        # Vary the usage in each heartbeat, as on a busy device.
         busy = (zlib.crc32(self.name.encode()) + 37 * self.heartbeats) % 200
         beat.usage.cpu_millis, beat.usage.memory_bytes, beat.usage.rtt_us = 100 + busy, 2**28 + (busy << 16), 900 + busy
         beat.usage.battery_percent, beat.usage.power_source = -1, "mains"

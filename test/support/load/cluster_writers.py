@@ -27,12 +27,12 @@ WRITE_TIMEOUT_MS = 120_000
 
 
 class Writers:
-    """Threads with a client of the CLI's each, which write until they are stopped. Each write makes a join token of a
-    node pattern of its own, so that a repeat that had a second effect is seen.
+    """Threads that write until they are stopped, each with its own CLI client.
 
-    `acknowledged`: id and node pattern of each token whose creation was acknowledged, in the order of the answers.
-    `failed`: what clients gave up with. `follow`: the clients take over the addresses that they are told, as the CLI
-    does; otherwise they know those of the fabric's context for good.
+    Each write creates a join token with a unique node pattern, which reveals a retry that took effect twice.
+    `acknowledged` lists the id and pattern of each created token, in response order. `failed` lists the clients' final
+    errors. With `follow`, the clients adopt the addresses that coordinators send, as the CLI does. Otherwise they keep
+    those of the fabric's context.
     """
 
     def __init__(self, fabric: LocalFabric, *, count: int = WRITERS, follow: bool = False) -> None:
@@ -77,7 +77,7 @@ class Writers:
             time.sleep(PAUSE_S)
 
     def wait_for_more(self, count: int = 30, timeout_s: float = 60.0) -> None:
-        """Until so many more writes are acknowledged. Raises AssertionError when they do not come."""
+        """Waits for this many more acknowledged writes. Raises AssertionError on a timeout."""
         enough = len(self.acknowledged) + count
         ends = time.monotonic() + timeout_s
         while len(self.acknowledged) < enough:
@@ -89,7 +89,7 @@ class Writers:
         self._stop.set()
 
     def stop(self) -> None:
-        """Returns when the writes under way are answered, too."""
+        """Stops writing, and waits for the writes in flight."""
         self._stop.set()
         for thread in self._threads:
             thread.join(WRITE_TIMEOUT_MS / 1000 + 10)
@@ -98,8 +98,8 @@ class Writers:
             client.close()
 
     def check_all_kept(self, fabric: LocalFabric, *, hint: str = "", timeout_s: float = 60.0) -> None:
-        """To be called behind `stop`: no client gave up, the coordinators that run hold one state, and on each of them
-        every acknowledged write is there exactly once. Raises AssertionError, with `hint` in front."""
+        """Call after `stop`. Asserts that no client gave up, that the running coordinators have the same state, and
+        that each has every acknowledged write exactly once. A failure's message starts with `hint`."""
         assert self.failed == [], f"{hint}{len(self.failed)} writes failed: {self.failed[-1]}"
         wait_for_one_state(fabric, timeout_s=timeout_s)
         for name in fabric.coordinators():
@@ -111,7 +111,7 @@ class Writers:
 
 
 def wait_for_one_state(fabric: LocalFabric, *, timeout_s: float = 60.0) -> str:
-    """Until all coordinators that run hold the same state at the same entry; returns its hash."""
+    """Waits until all running coordinators have the same state at the same index, and returns its hash."""
 
     def same() -> str:
         said = {(s.applied_index, s.state_hash) for s in map(fabric.status, fabric.coordinators())}
@@ -121,7 +121,7 @@ def wait_for_one_state(fabric: LocalFabric, *, timeout_s: float = 60.0) -> str:
 
 
 def tokens_by_pattern(fabric: LocalFabric, coordinator_id: str = "") -> dict[str, list[str]]:
-    """Ids of the nodes' join tokens by node pattern, as this coordinator tells them, or the first that answers."""
+    """The ids of the nodes' join tokens by node pattern, from this coordinator or from the first that answers."""
     found: dict[str, list[str]] = {}
     request = control_pb2.ListTokensRequest(page_size=1000)
     while True:

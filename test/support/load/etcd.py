@@ -11,8 +11,8 @@ from cloudless.coordinator.etcd.api import rpc_pb2
 
 
 def etcd_commits(directory: Path, in_flight: int, seconds: float, leader: str) -> dict[str, float]:
-    """Puts of 200 bytes through gRPC, without TLS, at `leader` (host:port), for whole seconds: `per_s`, `p50_ms`,
-    `p99_ms` and `max_ms`. `directory` takes the files of h2load."""
+    """Measures 200-byte puts over plaintext gRPC at `leader` (host:port). Returns `per_s`, `p50_ms`, `p99_ms` and
+    `max_ms`. The duration is in whole seconds, and h2load writes its files to `directory`."""
     message = rpc_pb2.PutRequest(key=b"k" * 16, value=b"v" * 184).SerializeToString()
     body, log = directory / "put.bin", directory / f"h2load-{in_flight}.log"
     body.write_bytes(b"\0" + struct.pack(">I", len(message)) + message)
@@ -32,7 +32,7 @@ def etcd_commits(directory: Path, in_flight: int, seconds: float, leader: str) -
 
 
 def etcd_leader(endpoints: list[str]) -> str:
-    """The one of these (host:port) that leads."""
+    """The endpoint (host:port) of the leader."""
     argv = ["etcdctl", f"--endpoints={','.join(endpoints)}", "endpoint", "status", "-w", "json"]
     rows = json.loads(subprocess.check_output(argv, env={"ETCDCTL_API": "3", "PATH": "/usr/bin:/bin"}))
     return str(next(r["Endpoint"] for r in rows if r["Status"]["header"]["member_id"] == r["Status"]["leader"]))

@@ -117,7 +117,7 @@ class UnaryLoad(asyncio.Protocol):
         self._transport.write(b"".join(self._out))
         self._out.clear()
 
-    # the loop's side
+    # callbacks of the event loop
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -179,8 +179,8 @@ class UnaryLoad(asyncio.Protocol):
 async def latencies_of(
     load: UnaryLoad, requests: Callable[[int], bytes], *, in_flight: int, seconds: float
 ) -> list[float]:
-    """Keeps `in_flight` calls under way for so long; their latencies in seconds, in the order of their ends. `requests`
-    makes the n-th one. Raises CallFailed for the first that fails."""
+    """Keeps `in_flight` calls pending for the duration, and returns their latencies in seconds, in completion order.
+    `requests` builds the n-th request. Raises CallFailed at the first failure."""
     done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     latencies: list[float] = []
     end = time.perf_counter() + seconds

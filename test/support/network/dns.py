@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Answer:
-    """`records` of the answer section in words: an address, a name, or `PORT NAME`."""
+    """`records` is the answer section as text: an address, a name, or `PORT NAME`."""
 
     number: int
     code: int
@@ -18,7 +18,7 @@ class Answer:
 
 
 def ask(name: str, kind: int = 1, *, number: int = 1, udp_bytes: int = 0) -> bytes:
-    """A question; with `udp_bytes` it has EDNS."""
+    """Sends a query, with EDNS if `udp_bytes` is set."""
     labels = b"".join(bytes([len(part)]) + part.encode() for part in name.split(".") if part)
     option = b"\0" + struct.pack("!HHIH", 41, udp_bytes, 0, 0) if udp_bytes else b""
     header = struct.pack("!HHHHHH", number, 0x0100, 1, 0, 0, 1 if udp_bytes else 0)

@@ -19,12 +19,12 @@ from cloudless.core.overlay.embedded import Embedding
 IPV6: Final = Embedding("test")
 OFFLOAD_BYTES: Final = 10  # struct virtio_net_hdr
 _SO_SNDBUFFORCE: Final = 32
-_MARK: Final = b"\0 that was all"  # no packet of QUIC
+_MARK: Final = b"\0 that was all"  # not a valid QUIC packet
 _PATIENCE_S: Final = 60.0
 
 
 def device_pair() -> tuple[socket.socket, socket.socket]:
-    """What is in place of a TUN device: the program's end, and the kernel's."""
+    """A substitute for a TUN device: the program's end and the kernel's end."""
     pair = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
     for end in pair:
         end.setblocking(False)
@@ -33,7 +33,7 @@ def device_pair() -> tuple[socket.socket, socket.socket]:
 
 
 def packets_at(end: socket.socket) -> Iterator[bytes]:
-    """What has come there, each with its `struct virtio_net_hdr`."""
+    """The packets received there, each with its `struct virtio_net_hdr`."""
     while True:
         try:
             yield end.recv(70000)
@@ -42,11 +42,11 @@ def packets_at(end: socket.socket) -> Iterator[bytes]:
 
 
 class Side:
-    """Of two that have a session: `number` is 0 or 1; its replica has 10.160.`number`.9."""
+    """One side of a session. `number` is 0 or 1, and its replica's address is 10.160.`number`.9."""
 
     def __init__(self, number: int, host: str = "127.0.0.1") -> None:
         self.address = f"10.160.{number}.9"
-        self.name = b"side-id%d" % number  # by which the other one calls it
+        self.name = b"side-id%d" % number  # the connection id that the peer sends to
         self.udp = UdpSocket(host, 0)
         self.device, self.kernel = device_pair()
         self.path = fastpath.FastPath(self.device.fileno(), self.udp, IPV6)
@@ -57,10 +57,10 @@ class Side:
         self._library = fastpath._library()
         self._channel = self._library.add(self.path._path, 1, 0)
         self.state = fastpath._State.from_address(self._channel)
-        self._marks = 0  # that are on their way here
+        self._marks = 0  # marker packets in flight to this side
 
     def meet(self, other: Side, *, at: str = "127.0.0.1") -> None:
-        """Has the session with the other one, which is at this address."""
+        """Sets up the session with the peer at this address."""
         self._at = at, other.udp.port
         self._other = other
         library, channel = self._library, self._channel
@@ -77,13 +77,13 @@ class Side:
         return self.sealer.encrypt_packet(b"\x43" + other.name + struct.pack("!I", number), frames, number)
 
     def sends(self, other: Side, *datagrams: bytes) -> tuple[list[bytes], list[bytes]]:
-        """What of it the other side leaves to Python, and what its kernel gets."""
+        """Returns the packets that the other side passes to Python, and those that its kernel receives."""
         self.udp.send(datagrams, self._at)
         self._mark()
         return other.takes()
 
     def _mark(self) -> None:
-        """On a busy machine, what is sent comes a moment later, even on the loopback device; but in order."""
+        """Sends a marker. On a busy machine even loopback packets arrive late, but they stay in order."""
         self.udp.send([_MARK], self._at)
         self._other._marks += 1
 
@@ -102,7 +102,8 @@ class Side:
             assert select.select([self.udp.fileno()], [], [], _PATIENCE_S)[0], "what was sent does not come"
 
     def carries(self, *packets: bytes) -> list[bytes]:
-        """Has the kernel give packets, each with its `struct virtio_net_hdr`. Returns what is left to Python."""
+        """Injects packets as the kernel would, each with its `struct virtio_net_hdr`. Returns those passed to
+        Python."""
         for packet in packets:
             self.kernel.send(packet)
         left = list(self.path.carry())

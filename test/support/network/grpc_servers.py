@@ -30,8 +30,8 @@ class Bound(NamedTuple):
 
 
 def bound(kind: str, handlers: Any, limits: Limits = LIMITS, *, certificate: ServerCertificate | None = None) -> Bound:
-    """One of `KINDS` on a free port: for clients with a certificate of the same fabric, or without `certificate` in the
-    clear. Call inside a running event loop."""
+    """Binds a server of one of `KINDS` to a free port. It requires client certificates of the same fabric, or serves
+    plaintext without `certificate`. Call inside a running event loop."""
     if kind == "http2":
         if why_not := session.why_not():
             missing(why_not)

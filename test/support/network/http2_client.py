@@ -26,7 +26,7 @@ def frame(kind: int, flags: int = 0, stream: int = 0, payload: bytes = b"") -> b
 
 
 def frames(data: bytes) -> Iterator[Frame]:
-    """Of whole frames."""
+    """Parses data that consists of whole frames."""
     at = 0
     while at < len(data):
         length = int.from_bytes(data[at : at + 3], "big")
@@ -52,7 +52,7 @@ def _text(text: str) -> bytes:
 
 
 def request(stream: int, *more: tuple[str, str], path: str = "/test.T/Echo", flags: int = 0) -> bytes:
-    """The beginning of a call."""
+    """The HEADERS frame that starts a call."""
     head = (":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "here"), ("te", "trailers")
     block = fields(*head, ("content-type", "application/grpc"), *more)
     return frame(HEADERS, END_HEADERS | flags, stream, block)
@@ -64,8 +64,8 @@ def message(data: bytes, *, packed: bool = False) -> bytes:
 
 
 class Windows:
-    """What a client may send; `read` takes all that the server said. It has to hear that its settings are known (ACK)
-    before they hold."""
+    """Tracks how much a client may send. Pass all server output to `read`. The server's settings apply only after the
+    client acknowledges them."""
 
     def __init__(self) -> None:
         self.initial = self.connection = _WINDOW_BYTES
@@ -89,7 +89,7 @@ class Windows:
         return self.streams.get(stream, self.initial)
 
     def spend(self, stream: int, length: int) -> bool:
-        """Whether so much may be sent; then it has been."""
+        """Consumes this much of the window if it is available, and returns whether it was."""
         if min(self.connection, self.left(stream)) < length:
             return False
         self.connection -= length
@@ -98,7 +98,7 @@ class Windows:
 
 
 class Socket(asyncio.Transport):
-    """As much of a transport as a connection uses. Nothing is read from `sent`."""
+    """The subset of a transport that a connection uses. Output accumulates in `sent`."""
 
     def __init__(self, **about: Any) -> None:
         super().__init__(about)
@@ -128,6 +128,6 @@ class Socket(asyncio.Transport):
         self.closed = "aborted"
 
     def kinds(self) -> list[tuple[int, int]]:
-        """Of the frames that were sent since the last time."""
+        """The types of the frames sent since the last call."""
         sent, self.sent = self.sent, b""
         return [(each.kind, each.stream) for each in frames(sent)]

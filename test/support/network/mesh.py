@@ -31,14 +31,17 @@ def packet(source: str, destination: str, payload: bytes = b"hello") -> bytes:
 
 
 def packet_ipv6(source: str, destination: str, payload: bytes = b"hello") -> bytes:
-    """The same between the addresses of `IPV6` beside these."""
+    """Like `packet`, between the corresponding addresses in `IPV6`."""
     ends = b"".join(IPv6Address(IPV6.of(each)).packed for each in (source, destination))
     return struct.pack("!IHBB", 6 << 28, len(payload), 17, 64) + ends + payload
 
 
 class MeshNode:
-    """One of `NAMES`, with an address for its replica. `coordinators` (host:port) are asked for relays, and so
-    are the nodes at `relays`. `relay_bytes`: a second that it relays itself. `fast`: with the fast path."""
+    """One node of `NAMES`, with an address for its replica.
+
+    It requests relaying from `coordinators` (host:port) and from the nodes at `relays`. `relay_bytes` is the rate per
+    second at which it relays for others. `fast` enables the fast path.
+    """
 
     def __init__(
         self,
@@ -82,7 +85,7 @@ class MeshNode:
         self.address = f"10.160.{NAMES.index(name)}.9"
 
     def carry(self, packets: list[bytes]) -> None:
-        """Packets of this node's replica, as the kernel has them."""
+        """Sends packets from this node's replica, as the kernel would."""
         for packet in packets:
             self._kernel.send(bytes(OFFLOAD_BYTES) + packet)
         self._carry()
@@ -114,7 +117,7 @@ class MeshNode:
         return data in other.got
 
     def stop(self) -> None:
-        """Says nothing to anybody."""
+        """Stops without notifying its peers."""
         loop = asyncio.get_running_loop()
         for end in (self.socket, self._device, self._kernel):
             loop.remove_reader(end.fileno())
@@ -133,8 +136,8 @@ def _packets(end: socket.socket) -> Iterator[bytes]:
 
 
 class BadLine:
-    """All that two nodes say to each other goes through it. Of the datagrams `loss` are lost, of the others `doubled`
-    come twice, and `late` after those that were sent up to 20 ms later (each a share)."""
+    """A lossy link between two nodes. `loss`, `doubled` and `late` are the shares of datagrams that are dropped,
+    duplicated, and delayed by up to 20 ms."""
 
     def __init__(
         self, one: MeshNode, two: MeshNode, rng: random.Random, *, loss: float, doubled: float, late: float
@@ -163,7 +166,7 @@ class BadLine:
 
 
 def know(*nodes: MeshNode) -> None:
-    """Has them know each other."""
+    """Makes the two nodes peers."""
     peers = [node.peer() for node in nodes]
     for node in nodes:
         node.mesh.update(peers)

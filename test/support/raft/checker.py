@@ -11,11 +11,11 @@ from cloudless.testing.raft.disk import Log, Node
 
 
 class Violation(AssertionError):
-    """The cluster did what no Raft may do."""
+    """The cluster violated a safety property of Raft."""
 
 
 class Checker:
-    """Safety, looked at after every step (§3.2, figure 3.2)."""
+    """Checks safety after every step (§3.2, figure 3.2)."""
 
     def __init__(self) -> None:
         self.leaders: dict[int, str] = {}
@@ -58,7 +58,7 @@ class Checker:
                 self.check(progress.match_index < progress.next_index <= log.last_index + 1, peer, progress)
 
     def appended(self, log: Log, first: int) -> None:
-        """Log matching, by induction: an entry is known by index and term, and so is the one before it."""
+        """Checks log matching by induction: an index and term identify an entry, and also its predecessor."""
         for index in range(first, log.last_index + 1):
             entry = log.at(index)
             self.check(entry.index == index, "an entry at the wrong place", entry, index)
@@ -75,7 +75,7 @@ class Checker:
         self.commit_index = max(self.commit_index, last)
 
     def sent(self, node: Node, message: msg.Message, to: str) -> None:
-        """What leaves a member, as it leaves."""
+        """Checks a message at the moment that a member sends it."""
         disk = node.disk
         if type(message) is msg.VoteResponse and message.granted and not message.pre:
             self.check(disk.hard_state.term >= message.term, "a vote that is not on the disk", node.id, message)

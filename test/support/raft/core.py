@@ -48,7 +48,7 @@ Step = Callable[..., tuple[State, tuple[fx.Effect, ...]]]
 
 
 class Cluster:
-    """`members` voters, and learners that come and go. `step` can be another one: a mutant."""
+    """`members` voters, and learners that join and leave. `step` can be replaced by a mutant."""
 
     def __init__(self, seed: int, *, members: int = 3, faults: Faults | None = None, step: Step = step) -> None:
         self.random = random.Random(seed)
@@ -60,7 +60,7 @@ class Cluster:
         self._sequence = 0
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._blocked: set[tuple[str, str]] = set()
-        self._reads: dict[int, tuple[str, int]] = {}  # who was asked, and what was committed then
+        self._reads: dict[int, tuple[str, int]] = {}  # the member that was asked, and the commit index at that time
         self._ids = 0
         self._data = 0
         self.reads_answered = 0
@@ -124,7 +124,7 @@ class Cluster:
         self._wake(node)
 
     def crash(self, node: Node) -> None:
-        """What was not synced may be on the disk, but only in order."""
+        """Unsynced writes may survive, but only as a prefix."""
         for write in node.writes[: self.random.randint(0, len(node.writes))]:
             node.disk.write(write)
         node.state = None
@@ -213,7 +213,7 @@ class Cluster:
         self._sync(node)
 
     def _sync(self, node: Node) -> None:
-        """One at a time; what comes meanwhile is for the next one."""
+        """Runs one sync at a time. Writes that arrive meanwhile wait for the next one."""
         if node.syncing or not node.writes:
             return
         node.syncing = True
@@ -337,10 +337,10 @@ class Cluster:
         if earlier:
             self._durable(node, earlier[-1])
 
-    # What people and their disks do
+    # Client operations and faults
 
     def leader(self) -> Node | None:
-        """The one with the highest term that thinks it leads."""
+        """The member with the highest term among those that believe they lead."""
         leading = [n for n in self.nodes.values() if n.state is not None and n.state.role is Role.LEADER]
         return max(leading, key=lambda n: n.state.term if n.state else 0, default=None)
 
@@ -375,7 +375,7 @@ class Cluster:
         self.feed(node, ev.Compacted(first, snapshot.index, snapshot.term))
 
     def change(self, node: Node) -> None:
-        """A change of members that is usually sensible."""
+        """Proposes a membership change, usually a valid one."""
         state = node.state
         if state is None:
             return
@@ -409,7 +409,7 @@ class Cluster:
                     self._lost_connection(a, b)
 
     def disturb(self) -> None:
-        """One moment of the time in which things go wrong."""
+        """One step of the fault phase."""
         chance, faults = self.random.random, self.faults
         for node in list(self.nodes.values()):
             if node.state is None:
@@ -446,7 +446,7 @@ class Cluster:
             self.feed(node, ev.Measured(slow, slow))
 
     def live_through(self, duration_ms: float) -> None:
-        """With faults; writes and reads all the while."""
+        """Runs the fault phase, with continuous writes and reads."""
         end_ms = self.now_ms + duration_ms
         disturb_ms = self.now_ms
         while self.now_ms < end_ms:
@@ -460,7 +460,8 @@ class Cluster:
                 self.disturb()
 
     def recover(self, duration_ms: float = 3000.0) -> None:
-        """Everything is well again: what was accepted reaches all members, reads are answered. Raises Violation."""
+        """Heals all faults, and checks that accepted writes reach all members and that reads succeed. Raises
+        Violation."""
         self._blocked.clear()
         self.faults = Faults()
         for node in self.nodes.values():
@@ -493,7 +494,7 @@ class Cluster:
 
 
 def run_seed(seed: int, *, members: int = 3, duration_ms: float = 3000.0, step: Step = step) -> Cluster:
-    """One history: bad times, then good ones. Raises Violation, and whatever the core raises."""
+    """Runs a fault phase and then a recovery. Raises Violation, and any exception of the core."""
     cluster = Cluster(seed, members=members, step=step)
     cluster.live_through(duration_ms)
     cluster.recover()

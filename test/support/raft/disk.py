@@ -18,7 +18,7 @@ class Snapshot:
 
 @dataclass(slots=True)
 class Log:
-    """Entries behind (`base_index`, `base_term`)."""
+    """The entries after (`base_index`, `base_term`)."""
 
     base_index: int = 0
     base_term: int = 0
@@ -58,7 +58,7 @@ class Log:
 
 @dataclass(slots=True)
 class Write:
-    """A Persist that is not on the disk yet, with the entries filled in, and where the log ended then."""
+    """A Persist that is not durable yet, with its entries and the end of the log at that time."""
 
     number: int
     hard_state: HardState | None
@@ -70,7 +70,7 @@ class Write:
 
 @dataclass(slots=True)
 class Disk:
-    """What is there after a crash."""
+    """The state that survives a crash."""
 
     hard_state: HardState = HardState()
     log: Log = field(default_factory=Log)
@@ -99,5 +99,5 @@ class Node:
     life: int = 0  # how often it was started
     syncing: bool = False
     stopped_disk_until: float = 0.0
-    rate: float = 1.0  # of its clock
-    ahead_ms: float = 0.0  # its clock, of time
+    rate: float = 1.0  # the speed of its clock
+    ahead_ms: float = 0.0  # its clock's offset from the true time

@@ -40,7 +40,7 @@ class MapHost:
         self.state: Any = self._machine.empty()
         self.applied_index = 0
         self.applied_term = 0
-        self.entries: list[LogEntry] = []  # in this life, by entries
+        self.entries: list[LogEntry] = []  # applied since the last start, not counting snapshots
         self.installed: list[int] = []
 
     def apply(self, entry: LogEntry) -> Any:
@@ -71,8 +71,8 @@ class MapHost:
 
 
 class LimitedDisk(OsFilesystem):
-    """Real files on a disk whose room can be taken away. `told_free`: what it says of itself (None: the truth); `full`:
-    appending to a file fails."""
+    """Real files on a disk that can be made full. `told_free` overrides the reported free space. With `full`, appends
+    fail."""
 
     def __init__(self) -> None:
         self.told_free: int | None = None
@@ -143,7 +143,7 @@ class Member:
         return self.engine
 
     def crash(self) -> None:
-        """Ends it as kill -9 does: what it still holds reaches nobody."""
+        """Simulates kill -9: its pending messages are never sent."""
         self._members.network.crash(self.name)
         self.running._driver.stop()
         self.engine = None
@@ -182,7 +182,7 @@ class Members:
         return list(self.all.values())
 
     async def add(self, name: str, **settings: Any) -> Member:
-        """A new member, once it votes and all know that."""
+        """Adds a member, and returns it once all members know that it is a voter."""
         leader, member = await self.leader(), self.member(name)
         await member.start(**settings)
         await leader.running.add_learner(name, member.address)
@@ -190,7 +190,7 @@ class Members:
         return member
 
     async def leader(self) -> Member:
-        """The one that leads, once all others that run follow it."""
+        """Returns the leader, once all other running members follow it."""
 
         def found() -> Member | None:
             leading = [member for member in self.up if member.running.leading]
@@ -211,7 +211,7 @@ class Members:
                 await asyncio.sleep(0.002)
 
     async def converged(self) -> dict[str, bytes]:
-        """What every running member holds once all have applied the same."""
+        """Waits until all running members have applied the same entries, and returns their state."""
         leader = await self.leader()
         index = await leader.running.read_index()
         await self.until(lambda: all(member.host.applied_index >= index for member in self.up))
@@ -236,7 +236,7 @@ def run(directory: Path, test: Callable[[Members], Coroutine[Any, Any, None]], *
             await test(members)
         assert not errors, errors
 
-    with capture_logs():  # to write them out takes longer than the run
+    with capture_logs():  # printing the logs would take longer than the run
         simloop.run(main)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Faults:
-    """Chances per message or per `interval_ms`; times are upper bounds, in milliseconds."""
+    """Probabilities are per message or per `interval_ms`. Times are upper bounds in milliseconds."""
 
     loss: float = 0.0
     duplicate: float = 0.0
@@ -25,9 +25,9 @@ class Faults:
     compact: float = 0.4
     change: float = 0.35
     transfer: float = 0.15
-    stand: float = 0.0  # someone hears "stand for election" from its leader (§3.10), whatever its log is like
-    short: float = 0.0  # of an AppendEntries, only some of the entries leave
-    jump: float = 0.0  # all clocks but the leader's run ahead, so that it loses its followers while it is well
+    stand: float = 0.0  # the leader tells a member to start an election (§3.10), whatever the state of its log
+    short: float = 0.0  # an AppendEntries carries only some of its entries
+    jump: float = 0.0  # the followers' clocks jump ahead, so they time out on a healthy leader
 
     @classmethod
     def drawn(cls, random: random.Random) -> Faults:

@@ -20,13 +20,13 @@ def configuration(voters: Iterable[str], learners: Iterable[str] = (), *, index:
 
 
 def entries(first: int, terms: Sequence[int]) -> tuple[LogEntry, ...]:
-    """Whose data says what they are."""
+    """Entries whose data identifies them."""
     return tuple(LogEntry(first + i, term, b"%d/%d" % (first + i, term)) for i, term in enumerate(terms))
 
 
 class CoreMember:
-    """`terms` are those of the log behind (`base_index`, `base_term`). The clock stands at `now_ms` until a test moves
-    it. Nothing is on the disk before `sync`, except with `auto_sync`."""
+    """`terms` are the terms of the entries after (`base_index`, `base_term`). The clock stays at `now_ms` until a test
+    moves it. Writes are durable only after `sync`, unless `auto_sync` is set."""
 
     def __init__(
         self,
@@ -63,14 +63,14 @@ class CoreMember:
         )
 
     def feed(self, event: ev.Event) -> list[tuple[str, Message]]:
-        """The messages that leave; with `auto_sync` also those that waited for the disk."""
+        """Returns the messages sent. With `auto_sync`, this includes those that waited for the disk."""
         self._step(event)
         while self.auto_sync and self.state.durable < self.state.written:
             self._step(self._all_durable())
         return self.take()
 
     def sync(self) -> list[tuple[str, Message]]:
-        """Everything is on the disk; the messages that waited for it, and those that follow."""
+        """Makes all writes durable. Returns the messages that waited for this, and those that follow."""
         self._step(self._all_durable())
         return self.take()
 
@@ -99,7 +99,7 @@ class CoreMember:
         return self.feed(ev.Received(sender, message))
 
     def tick(self, after_ms: float | None = None) -> list[tuple[str, Message]]:
-        """`after_ms` None: when it is due."""
+        """Advances the clock by `after_ms`, or to the next deadline if that is None."""
         self.now_ms = max(self.now_ms, self.state.due_ms) if after_ms is None else self.now_ms + after_ms
         return self.feed(ev.Tick())
 
@@ -109,7 +109,7 @@ class CoreMember:
         return sent
 
     def took(self, kind: type) -> list[fx.Effect]:
-        """All effects of this kind since the last call of any such."""
+        """Returns the effects of this kind since the last call of `took`."""
         found = [effect for effect in self.effects if type(effect) is kind]
         self.effects.clear()
         return found
@@ -122,7 +122,7 @@ class CoreMember:
     # Short cuts
 
     def lead(self) -> CoreMember:
-        """Elected by all other voters."""
+        """Wins an election with all votes."""
         assert self.auto_sync
         self.tick()
         for pre in (True, False):
@@ -135,7 +135,7 @@ class CoreMember:
         return self
 
     def acknowledge(self, *peers: str, index: int | None = None) -> list[tuple[str, Message]]:
-        """These have the log up to there (None: all of it)."""
+        """These members acknowledge the log up to this index (None: all of it)."""
         sent = []
         for peer in peers:
             match = self.state.log.last_index if index is None else index
@@ -143,7 +143,7 @@ class CoreMember:
         return sent
 
     def follow(self, leader: str, term: int, *, commit_index: int = 0) -> CoreMember:
-        """Heard of a leader, which has the same log."""
+        """Receives a heartbeat from a leader that has the same log."""
         log = self.state.log
         self.receive(leader, AppendEntries(term, log.last_index, log.last_term, commit_index, 1))
         assert self.state.leader == leader
@@ -151,13 +151,14 @@ class CoreMember:
         return self
 
     def asked(self, sender: str, term: int, *, last: tuple[int, int] = (99, 99), **how: bool) -> VoteResponse | None:
-        """Its answer to a RequestVote of a log that ends in `last` (index, term)."""
+        """Returns its answer to a candidate whose log ends at `last` (index, term)."""
         answers = self.receive(sender, RequestVote(term, last[0], last[1], **how))
         return next((m for to, m in answers if to == sender and isinstance(m, VoteResponse)), None)
 
 
 def pump(*members: CoreMember, first: Iterable[tuple[str, str, Message]] = (), limit: int = 1000) -> int:
-    """Carries messages between these until none is under way; returns how many there were. Those to others are lost."""
+    """Delivers messages between these members until none is in flight, and returns the count. Messages to other members
+    are dropped."""
     known = {member.name: member for member in members}
     queue = list(first)
     for member in members:

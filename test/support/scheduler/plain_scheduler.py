@@ -39,7 +39,7 @@ Failing = tuple[tuple[str, str], ...]  # (filter, reason), in the filters' order
 
 
 class Looked:
-    """What `affinity_terms` asks about workloads, found by looking at all of them."""
+    """Answers the queries of `affinity_terms` by scanning all workloads."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -75,7 +75,7 @@ class Candidate:
 
 
 class PlainBoard:
-    """As `scheduler.plan.Planner`."""
+    """The reference for `scheduler.plan.Planner`."""
 
     def __init__(
         self,

@@ -178,7 +178,7 @@ def _anti_affinity(rng: random.Random) -> AntiAffinity:
 
 
 def workload(rng: random.Random, name: str, before: WorkloadRecord | None = None) -> WorkloadRecord:
-    """A workload, or the next generation of it, which keeps the one before."""
+    """A new workload, or the next generation of one, which retains the previous generation."""
     made = spec(rng)
     generation = 1 if before is None else before.generation + 1
     history = () if before is None else before.history[-1:]
@@ -202,7 +202,7 @@ def usage(rng: random.Random) -> NodeUsage:
 
 
 def with_replica(rng: random.Random, state: State, name: str, replica_id: str) -> State:
-    """One more replica of the workload on some node, if that has room."""
+    """Adds a replica of the workload to some node, if that node has the capacity."""
     record = state.workloads[("default", name)]
     revision = rng.choice(record.history)
     node_id = rng.choice(sorted(state.nodes))
@@ -240,7 +240,8 @@ def cluster(rng: random.Random, *, nodes_max: int = 8, replicas_max: int = 4) ->
 
 
 def changed(rng: random.Random, state: State, step: int) -> State:
-    """What may happen next: a node comes, goes or is another; a replica comes, goes or fails; a workload changes."""
+    """Applies one random change: a node joins, leaves or changes; a replica starts, stops or fails; or a workload
+    changes."""
     ids, replica_ids = sorted(state.nodes), sorted(state.replicas)
     match rng.randrange(7):
         case 0:

@@ -21,7 +21,7 @@ _LONG_AGO_MS: Final = 24 * 3_600_000
 
 
 class _Beginning:
-    """The time at which every run begins."""
+    """A clock that is fixed at the start time of every run."""
 
     def now_ms(self) -> int:
         return SimClock.EPOCH_MS
@@ -42,13 +42,13 @@ def _certificate(coordinator: str) -> ServerCertificate:
 
 
 def signer(coordinator: str) -> Signer:
-    """What a coordinator signs assignments with."""
+    """The signer of a coordinator's assignments."""
     return Signer(_certificate(coordinator))
 
 
 def certificate(node: str, enrolment: int, *, now_ms: int) -> CertificateInfo:
-    """What a node shows of itself. `enrolment`: how often there has been another key under this name; the first one was
-    signed before the run began."""
+    """A node's certificate. `enrolment` counts the earlier keys under this name. The first certificate is signed before
+    the run begins."""
     issued_at_ms = now_ms if enrolment else SimClock.EPOCH_MS - _LONG_AGO_MS
     return CertificateInfo(
         SpiffeId(TRUST_DOMAIN, NODE, node), f"key-{node}-{enrolment}", "", issued_at_ms, issued_at_ms + _LIFE_MS
@@ -57,5 +57,5 @@ def certificate(node: str, enrolment: int, *, now_ms: int) -> CertificateInfo:
 
 @cache
 def grants(node: str) -> AssignmentVerifier:
-    """What a node checks them with; it remembers nothing but whose certificates are good."""
+    """A node's verifier of signed assignments. Its only state is a cache of valid certificates."""
     return AssignmentVerifier(_fabric().ca.trust_bundle_pem, SpiffeId(TRUST_DOMAIN, NODE, node))

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class History:
-    """A running hash of what was decided: two runs of one seed must agree in every step."""
+    """A running hash of all decisions. Two runs of one seed must agree at every step."""
 
     def __init__(self) -> None:
         self._hash = hashlib.sha256()
@@ -40,8 +40,8 @@ class History:
 
 
 def always(state: State, *, thoroughly: bool = True) -> None:
-    """After each entry: fragments never exceed what a node offers, and every replica has an owner and a spec;
-    `thoroughly`: all that the state says of itself, its indexes among it."""
+    """Checks after each entry that no node is overcommitted, and that every replica has an owner and a spec.
+    `thoroughly` also validates the state's own invariants, including its indexes."""
     if thoroughly:
         state.validate()
     for replica in state.replicas.values():
@@ -50,7 +50,7 @@ def always(state: State, *, thoroughly: bool = True) -> None:
         assert state.spec_of(replica) is not None, f"generation {replica.generation} of {replica.id} is not kept"
     for node_id in sorted(state.replicas_by_node):
         capacity, used = state.nodes[node_id].device.capacity, state.reserved.get(node_id, resources.NOTHING)
-        # What stops may be more than a device that became smaller offers; what it shall run may not.
+        # Stopping replicas may exceed the capacity of a device that has shrunk. Active replicas may not.
         if resources.exceeded(used, capacity):
             held = [r for r in state.replicas_on(node_id) if not r.stopping]
             over = resources.exceeded(resources.total(r.fragment for r in held), capacity)
@@ -68,15 +68,16 @@ def no_second_copy(world: World) -> None:
 
 
 def converged(world: World, wanted: dict[str, int], drained: str) -> str:
-    """Empty when the fabric is as it was asked for; else what is missing. `wanted`: replicas of services, by workload;
-    `drained`: the node that shall be empty, if any.
+    """Describes how the fabric differs from the desired state; empty if it has converged.
 
-    - every node is ready; every service has so many ready replicas of its newest generation, whose rollout is complete;
-      a system workload has one on each node that takes it; runs of jobs and crons have ended;
-    - a replica may wait for a place as long as the scheduler finds none for it on the state as it is, and one of an
-      older generation may serve meanwhile;
-    - devices hold what is assigned to them, and what shall run does;
-    - each node finds the ready replicas of every service.
+    `wanted` has the replica count of each service. `drained` is the node that must be empty, if any. The conditions:
+
+    - Every node is ready.
+    - Every service has its count of ready replicas of the newest generation, and its rollout is complete.
+    - A system workload has a replica on each eligible node, and the runs of jobs and crons have finished.
+    - A replica may be pending only if the scheduler finds no node for it. An older replica may serve meanwhile.
+    - Each device has exactly its assigned replicas, and those that should run are running.
+    - Each node knows the ready replicas of every service.
     """
     for coordinator in world.coordinators.values():
         if coordinator.store is None:
@@ -106,7 +107,7 @@ def converged(world: World, wanted: dict[str, int], drained: str) -> str:
 
 
 def missing_of(state: State, record: WorkloadRecord, wanted: int) -> str:
-    """What `converged` asks of one workload; empty when it is so."""
+    """Checks the conditions of `converged` for one workload. Empty if they hold."""
     spec = record.spec
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
     if spec.type in runs.RUN_TYPES:
@@ -121,7 +122,7 @@ def missing_of(state: State, record: WorkloadRecord, wanted: int) -> str:
         return f"{spec.replicas} replicas are asked for, not {wanted}"
     ready = [r for r in replicas if r.status.phase is ReplicaPhase.READY and not r.stopping]
     waiting = [r for r in replicas if not r.node_id]
-    # As many as may not be missed go on serving of the version before, in place of new ones that have no place.
+    # Replicas of the previous version keep serving in place of pending new ones, as far as availability requires.
     newest = sum(r.generation == record.generation for r in replicas)
     instead = bool(waiting) and newest == wanted and len(ready) <= wanted
     if len(ready) + len(waiting) != len(replicas) or (len(replicas) != wanted and not instead):
@@ -162,8 +163,8 @@ def _not_as_told(state: State, agent: SimAgent) -> str:
 
 
 def differing(world: World, index: int) -> str:
-    """Empty when every coordinator has come to this index at least, and all that are at the same one hold the same
-    state; else what is missing. Raises AssertionError where two states differ."""
+    """Describes the coordinators that have not reached this index; empty if all have. Raises AssertionError if two
+    coordinators have different states at the same index."""
     hashes: dict[int, tuple[str, str]] = {}
     for name, coordinator in world.coordinators.items():
         if coordinator.store is None or coordinator.store.snapshot.index < index:

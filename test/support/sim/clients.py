@@ -18,13 +18,14 @@ from cloudless.errors import CloudlessError, Compacted, FailedPrecondition, Watc
 from cloudless.testing.sim.workloads import NAMESPACE, Author, kind_of, names
 from cloudless.testing.sim.world import World
 
-_STAY_S: Final = (1.0, 12.0)  # with one coordinator
-REFUSED: Final = ("failed_precondition", "not_found", "conflict", "aborted")  # a wish that came too late
+_STAY_S: Final = (1.0, 12.0)  # how long a client uses one coordinator
+# errors of a request that another change has overtaken
+REFUSED: Final = ("failed_precondition", "not_found", "conflict", "aborted")
 
 
 class Work:
-    """Creates, changes, scales and deletes workloads, interferes with their rollouts and starts runs; remembers what
-    was acknowledged. `wanted`: the replicas of services, 0 for other kinds."""
+    """Creates, changes, scales and deletes workloads, controls their rollouts, and starts runs. It records the
+    acknowledged writes. `wanted` has the replica count of each service, and 0 for other types."""
 
     def __init__(self, world: World, rng: random.Random) -> None:
         profile = world.profile
@@ -86,7 +87,7 @@ class Work:
         if kind_of(name) in (WorkloadType.JOB, WorkloadType.CRON):
             return commands.StartRun(NAMESPACE, name)
         if choice < 0.65 and kind_of(name) is WorkloadType.SERVICE:
-            # Below minAvailable no number is taken.
+            # A count below minAvailable is rejected.
             least = max(1, spec.rollout.min_available)
             return commands.ScaleWorkload(NAMESPACE, name, self._rng.randrange(least, 7))
         if choice < 0.72:
@@ -105,8 +106,8 @@ class Work:
 
 
 class EventReader:
-    """Follows the events, now through one coordinator and now through another, as WatchEvents lets it: each event
-    must come once, in the order of the log."""
+    """Follows the events through changing coordinators, as WatchEvents allows. Each event must arrive once, in log
+    order."""
 
     def __init__(self, world: World, rng: random.Random) -> None:
         self._world = world
@@ -136,7 +137,7 @@ class EventReader:
                 await asyncio.sleep(0.1)
 
     async def _follow(self, store: Store[State], number: int) -> None:
-        """Within the coordinator's process: what `rpc.services.events` does behind its barrier."""
+        """Runs in the coordinator's process, and mirrors `rpc.services.events` after its read barrier."""
         await store.read_barrier()
         snapshot = store.snapshot
         try:

@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from cloudless.testing.sim.agents import SimAgent
     from cloudless.testing.sim.world import World
 
-# A removed device that is connected is told so at once; then come the stops, with the longest grace.
+# A connected device learns of its removal at once, and then stops its replicas within the longest grace period.
 TOLD_S: Final = 4.0
 
 
 class Departures:
-    """Each name leaves once. What has begun goes on to its end, whatever breaks meanwhile."""
+    """Each node name leaves at most once. A departure that has begun always completes, despite any faults."""
 
     def __init__(self, world: World, rng: random.Random) -> None:
         self._world = world
@@ -43,12 +43,12 @@ class Departures:
         return node_id in self._gone
 
     async def end(self) -> None:
-        """Waits until all are members again; the devices that others took the names of are gone for good."""
+        """Waits until every name is a member again. Devices whose names were reused stay removed."""
         if self._gone:
             await asyncio.gather(*self._gone.values())
         for former in self._world.former:
             former.end()
-            # What a person is told to do: the agent that gave way to it is started anew.
+            # Follow the documented remedy: restart the agent that yielded to the duplicate.
             next(agent for agent in self._world.agents if agent.identity == former.identity).end()
         self._world.former.clear()
 
@@ -61,7 +61,7 @@ class Departures:
         await asyncio.sleep(away_s)
         if replaced:
             successor = world.replace_device(agent)
-        else:  # its folder identity/ is removed, and it starts with a new join token
+        else:  # its identity/ directory is removed, and it starts with a new join token
             agent.end()
             agent.enrol_anew()
             successor = agent
@@ -81,15 +81,15 @@ class _Removed:
 
 
 class Farewells:
-    """A device that is connected when its node is removed stops what it ran, for that is started elsewhere. One that
-    nobody can tell goes on until its lease ends, see `tenures`."""
+    """Checks that a device stops its replicas if it is connected when its node is removed, because they restart
+    elsewhere. An unreachable device keeps them until their leases expire; see `leases`."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self._removed: list[_Removed] = []
 
     def removed(self, node_id: str) -> None:
-        """The log says so from now on."""
+        """Called when the removal is committed."""
         world = self._world
         for agent in world.agents:
             if agent.identity != node_id or not agent.responsive:
@@ -102,7 +102,7 @@ class Farewells:
                     self._removed.append(_Removed(agent, agent.process, name, world.loop.time(), held))
 
     def look(self) -> None:
-        """Now and then."""
+        """Called periodically."""
         waiting = []
         for each in self._removed:
             if not self._reached(each):
@@ -116,7 +116,7 @@ class Farewells:
         self._removed = waiting
 
     def _reached(self, removed: _Removed) -> bool:
-        """Whether nothing has kept the coordinator from telling it."""
+        """Whether the coordinator has been able to notify the device."""
         world, agent, name = self._world, removed.agent, removed.holder
         return (
             agent.process is removed.process

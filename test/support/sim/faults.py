@@ -19,14 +19,14 @@ from cloudless.testing.sim.profile import JUMP_MS
 from cloudless.testing.sim.workloads import TAINT
 from cloudless.testing.sim.world import World
 
-_CLOCK_LOST_MS = 30 * 60_000  # of a device without a battery for its clock, by a reboot
+_CLOCK_LOST_MS = 30 * 60_000  # how far a reboot sets back a clock that has no battery
 
 Fault: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 Ways: TypeAlias = list[tuple[str, str]]
 
 
 class Nemesis:
-    """Draws faults for a while; `heal` undoes whatever is left."""
+    """Injects random faults for a while. `heal` undoes those that remain."""
 
     def __init__(self, world: World, rng: random.Random) -> None:
         self._world = world
@@ -61,7 +61,7 @@ class Nemesis:
             self._world.failures.append(error)
 
     async def heal(self) -> None:
-        """Everything works again, and everything runs."""
+        """Undoes all faults and starts every process."""
         world = self._world
         tasks = list(self._tasks)
         for task in tasks:
@@ -78,7 +78,7 @@ class Nemesis:
         await self._departures.end()
         for twin in world.twins.values():
             twin.end()
-            # What a person is told to do: the agent that gave way to it is started anew.
+            # Follow the documented remedy: restart the agent that yielded to the duplicate.
             next(agent for agent in world.agents if agent.identity == twin.identity).end()
         world.twins.clear()
         for agent in world.agents:
@@ -88,7 +88,7 @@ class Nemesis:
             agent.thaw()
             agent.start_later(0.0)
 
-    # Who
+    # Choosing targets
 
     def _agent(self) -> SimAgent:
         return self._rng.choice(self._world.agents)
@@ -113,7 +113,7 @@ class Nemesis:
     # Agents
 
     async def cut_agent(self) -> None:
-        """From every coordinator."""
+        """Cuts an agent off from every coordinator."""
         name = self._agent().name
         await self._cut([way for other in self._names() for way in ((name, other), (other, name))])
 
@@ -133,7 +133,7 @@ class Nemesis:
         await self._back(agent)
 
     async def restart_agent(self) -> None:
-        """At once: the connection of its last life may not have been given up yet."""
+        """Restarts an agent immediately, possibly before its previous connection has timed out."""
         agent = self._agent()
         agent.end(silently=self._rng.random() < 0.5)
         agent.start_later(self._rng.uniform(0.0, 0.3))
@@ -144,7 +144,8 @@ class Nemesis:
         await self._back(agent)
 
     async def vanish(self, agent: SimAgent | None = None, *, longer_s: float = 0.0) -> None:
-        """Its connection breaks, which is noticed at once, and it stays away while its containers run on."""
+        """Breaks an agent's connection, which is noticed at once. It stays offline while its containers keep
+        running."""
         agent = agent or self._agent()
         agent.end()
         await asyncio.sleep(0.1)
@@ -173,7 +174,7 @@ class Nemesis:
                 device.exit(replica_id, container, code=1, oom_killed=self._rng.random() < 0.3)
 
     async def loss(self) -> None:
-        """Of packets, between agents and coordinators, and between coordinators."""
+        """Packet loss between agents and coordinators, and among coordinators."""
         self._world.network.quality.loss = self._rng.choice((0.05, 0.3))
         await asyncio.sleep(self._a_while())
         self._world.network.quality.loss = 0.0
@@ -187,7 +188,7 @@ class Nemesis:
             await asyncio.sleep(self._rng.uniform(0.2, 2.5))
 
     async def reboot_offline(self) -> None:
-        """A device restarts while no coordinator is in reach, and some have no clock of their own."""
+        """Reboots a device while no coordinator is reachable. Some devices lose their wall clock."""
         agent = self._agent()
         ways = [way for other in self._names() for way in ((agent.name, other), (other, agent.name))]
         cutting = self._world.loop.create_task(self._cut(ways, seconds=self._rng.choice((4.0, 12.0, 30.0))))
@@ -201,7 +202,7 @@ class Nemesis:
             cutting.cancel()
 
     async def battery(self) -> None:
-        """It goes below what the owner wants to keep, and is charged again."""
+        """Drains a battery below the owner's minimum, and recharges it."""
         agent = self._agent()
         for percent in (35, 15):
             agent.drain_battery(percent)
@@ -217,7 +218,7 @@ class Nemesis:
         agent.press(())
 
     async def share(self) -> None:
-        """Its owner lends less of it for a while."""
+        """The owner lends a smaller share of the device for a while."""
         agent = self._agent()
         agent.lend(self._rng.choice((0.25, 0.5)))
         await asyncio.sleep(self._a_while())
@@ -236,7 +237,7 @@ class Nemesis:
         await asyncio.sleep(self._a_while())
         twin.end()
 
-    # People and nodes
+    # Operator actions on nodes
 
     async def drain_holder(self) -> None:
         await self.drain(self._holder())
@@ -262,7 +263,7 @@ class Nemesis:
         await self._tell(commands.UpdateNode(name, remove_taints=(TAINT,)))
 
     async def remove_node(self) -> None:
-        """A device leaves the fabric, and comes back, or another one under its name."""
+        """Removes a node. The same device or another one then rejoins under its name."""
         self._departures.begin(self._agent(), away_s=self._rng.uniform(0.2, 5.0))
 
     async def _tell(self, command: commands.UpdateNode) -> None:
@@ -311,7 +312,8 @@ class Nemesis:
         coordinator.disk.sync_delay_s = None
 
     async def jump(self) -> None:
-        """Of a wall clock. Rollouts wait by the wall clocks of those that lead, so that more would only take longer."""
+        """Makes a wall clock jump. Rollouts wait on the leader's wall clock, so larger jumps would only lengthen the
+        run."""
         self._coordinator().clock.skew_ms += self._rng.randint(-JUMP_MS, JUMP_MS)
 
     async def transfer(self) -> None:
@@ -330,7 +332,7 @@ class Nemesis:
         await self._isolate(self._coordinator())
 
     async def isolate_leader(self) -> None:
-        """From its peers; its agents still reach it."""
+        """Cuts the leader off from its peers, but not from its agents."""
         await self._isolate(self._leader())
 
     async def _isolate(self, one: SimCoordinator) -> None:
@@ -338,7 +340,7 @@ class Nemesis:
         await self._cut(ways, members=True)
 
     async def cut_leader_from_agents(self) -> None:
-        """Its peers still reach it."""
+        """The leader's peers can still reach it."""
         leader = self._leader().name
         names = [agent.name for agent in self._world.agents]
         await self._cut([way for name in names for way in ((name, leader), (leader, name))])
@@ -352,11 +354,11 @@ class Nemesis:
         await self._cut(ways, members=True)
 
     async def cut_observation(self) -> None:
-        """Two coordinators have the log in common and no more."""
+        """Two coordinators keep replicating the log, but stop exchanging node observations."""
         one, other = self._names()[:2]
         await self._cut([(one, other), (other, one)])
 
-    # How
+    # Helpers
 
     async def _cut(self, ways: Ways, *, members: bool = False, seconds: float = 0.0) -> None:
         world = self._world

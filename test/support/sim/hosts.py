@@ -15,16 +15,16 @@ if TYPE_CHECKING:
 
 
 class Host(ABC):
-    """`process` is None while nothing runs. Every method is called from outside of processes unless it says so."""
+    """`process` is None while nothing runs. Call its methods from outside any simulated process, unless noted."""
 
     def __init__(self, world: World, name: str) -> None:
         self.name = name
         self.process: Process | None = None
-        self.off = False  # without power: who dials gets no answer at all
+        self.off = False  # without power, connection attempts get no answer
         self.rng = random.Random(world.rng.getrandbits(64))
         skew_ms = self.rng.randint(-5_000, 5_000) if world.profile.skewed else 0
         self.clock = DriftingClock(world.loop, skew_ms=world.profile.begins_ms + skew_ms)
-        self.awake_since_s = 0.0  # since when its process runs without having stood still
+        self.awake_since_s = 0.0  # when its process last started or resumed from a stall
         self.world = world
         self._lives = 0
         self._restart: asyncio.TimerHandle | None = None
@@ -49,7 +49,7 @@ class Host(ABC):
 
     @abstractmethod
     def start(self) -> None:
-        """Nothing happens where it runs already."""
+        """Does nothing if it is already running."""
 
     def start_later(self, after_s: float) -> None:
         if self._restart is not None:
@@ -70,7 +70,7 @@ class Host(ABC):
         task.add_done_callback(ended, context=outside)
 
     def end(self, *, silently: bool = False) -> None:
-        """kill -9; `silently`: with the whole machine, so that nobody is told."""
+        """Simulates kill -9. With `silently`, the whole machine dies, so peers are not notified."""
         process, self.process = self.process, None
         if process is None:
             return

@@ -12,27 +12,29 @@ if TYPE_CHECKING:
     from cloudless.testing.sim.agents import SimAgent
     from cloudless.testing.sim.world import World
 
-# From the end of a lease until the container must be gone: the agent's timer, its hold, and the longest grace.
+# The time from a lease's expiry until the container must be gone: the agent's timer, its hold, and the longest grace
+# period.
 SLACK_S: Final = 4.0
 
 
 @dataclass(slots=True)
 class _Word:
-    """The last one that an agent had: when, and how far the signing coordinator's clock was ahead then."""
+    """An agent's last signed assignment: when it arrived, and how far ahead the signing coordinator's clock was."""
 
     at_s: float
     ahead_ms: int = 0
-    uncertain_ms: int = 0  # what restarts of the agent may have added
+    uncertain_ms: int = 0  # the error that agent restarts may have added
 
 
 class Tenures:
-    """A replica runs at most until its lease has passed since its agent last heard a coordinator's signed word, plus
-    `SLACK_S`. Left out are agents that are dead, stand still, or have begun within the slack: nobody is there to stop
-    anything. What clocks may add (agent.core.tenure says why):
+    """Checks that a replica stops within its lease plus `SLACK_S` after its agent's last signed assignment.
 
-    - an agent that began anew goes on by the time that it saved, which may be by another coordinator's clock: what the
-      clocks of the fabric differ by;
-    - a device that lost its wall clock in a reboot counts from the time of that reboot.
+    Agents that are dead, stalled or just started are exempt, because they cannot stop anything. Clocks can extend the
+    limit in two ways (see agent.core.tenure):
+
+    - A restarted agent continues from its saved time, which may come from another coordinator's clock. This adds the
+      skew between the fabric's clocks.
+    - A device that lost its wall clock in a reboot counts from that reboot.
     """
 
     def __init__(self, world: World) -> None:
@@ -46,7 +48,7 @@ class Tenures:
         self._words[agent.name] = _Word(self._world.loop.time(), ahead_ms)
 
     def began(self, agent: SimAgent) -> None:
-        """A new life of the agent."""
+        """Called when the agent starts."""
         rebooted = self._boots.get(agent.name, agent.boots) != agent.boots
         self._boots[agent.name] = agent.boots
         word = self._words.get(agent.name)
@@ -58,13 +60,13 @@ class Tenures:
             word.at_s, word.uncertain_ms = self._world.loop.time(), 0
 
     def look(self) -> None:
-        """Now and then."""
+        """Called periodically."""
         for agent in self._world.devices():
             self._look_at(agent)
             self._of_owner(agent)
 
     def _of_owner(self, agent: SimAgent) -> None:
-        """Nothing runs for longer than `SLACK_S` on a device whose owner lets nothing run."""
+        """Checks that replicas stop within `SLACK_S` once the owner allows none."""
         now_s, process, since_s = self._world.loop.time(), agent.process, agent.evicting_since_s
         if process is None or process.frozen or since_s is None or now_s - max(since_s, agent.awake_since_s) < SLACK_S:
             return

@@ -28,21 +28,22 @@ if TYPE_CHECKING:
     from cloudless.testing.sim.world import World
 
 GIVEN_UP: Final = (NodeState.UNREACHABLE, NodeState.LOST)
-LATE_MS_MAX: Final = 1_500  # a session whose heartbeat is later is not good
-# A session that broke may be re-made within one heartbeat, within two where there are others to dial; half a second
-# goes by between two looks.
+LATE_MS_MAX: Final = 1_500  # a session with a later heartbeat counts as unhealthy
+# A broken session may reconnect within one heartbeat interval, or two if there are several coordinators. The checks run
+# every half second.
 GAP_S_MAX: Final = 0.4
 GAP_S_MAX_OF_SEVERAL: Final = 1.4
-# A good node may be judged only on what was known before it was good, which may take a moment to be written.
+# A healthy node may be marked unready only on evidence from before it recovered, which takes a moment to commit.
 UNREACHABLE_GRACE_S: Final = 6.0
 LOST_GRACE_S: Final = 4.0
-# Two coordinators that reach each other again hear each other within this: a subscription that was begun before is
-# given up after 5 s, the next one begins at most 2 s later.
+# The time for two coordinators to exchange observations again after a partition: an old subscription times out after 5
+# s, and the next one starts at most 2 s later.
 OBSERVED_AGAIN_S: Final = 8.0
-# A second device that was let in unheard is refused within this, once its coordinator hears of the first one: that one
-# sends something more than a heartbeat interval after the second came, which is within two, and it is told within one.
+# The time to reject a duplicate device once its coordinator hears of the original. The original sends a message more
+# than one heartbeat interval after the duplicate connected, which takes up to two intervals. Relaying it takes one
+# more.
 REFUSED_AGAIN_S: Final = 4.0
-THOROUGHLY_EVERY: Final = 8  # entries; a state is checked against itself, which takes long
+THOROUGHLY_EVERY: Final = 8  # entries between full validations of the state, which are slow
 
 EventKey = tuple[int, int]
 
@@ -55,10 +56,10 @@ class Ledger:
         self.entries: dict[int, tuple[int, bytes]] = {}  # index -> term, data
         self.states: dict[int, State] = {}
         self.last_index = 0
-        self.restored = False  # from a backup: the log is another one, and only `restores` checks it
-        self.events: list[EventKey] = []  # all that ever were, in their order
-        self.counts: Counter[str] = Counter()  # of what happened, for people
-        self._plans: dict[bytes, int] = {}  # what the leader's loops proposed: the term of the plan
+        self.restored = False  # after a restore the log is a different one, which only `restores` checks
+        self.events: list[EventKey] = []  # all events so far, in order
+        self.counts: Counter[str] = Counter()  # statistics for the report
+        self._plans: dict[bytes, int] = {}  # the term of each plan that the leader's loops proposed
         self._leaders: dict[int, str] = {}
         self._revisions: dict[str, int] = {}  # the newest assignments that each agent accepted
         self._placed: dict[str, dict[str, None]] = {}  # the nodes that each replica was ever assigned to
@@ -67,9 +68,10 @@ class Ledger:
         self._hashes: dict[int, tuple[State, str]] = {}
         self._lifecycle = Lifecycle(self.counts, self._pressed)
         self._runs = RunChecks()
-        self._holders: dict[str, list[str]] = {}  # where each agent was connected when it last was
-        self._apart_until_s: dict[tuple[str, str], float] = {}  # when a coordinator last had no way to hear another
-        self._blind_until_s: dict[tuple[str, str], float] = {}  # and when, for that reason, it last did not
+        self._holders: dict[str, list[str]] = {}  # the coordinators that each agent was last connected to
+        self._apart_until_s: dict[tuple[str, str], float] = {}  # when a coordinator was last cut off from another
+        # when it last lacked the other's observations as a result
+        self._blind_until_s: dict[tuple[str, str], float] = {}
         self._known: dict[str, _Spell] = {}  # connected to a coordinator that the leader hears
         self._connected: dict[str, _Spell] = {}  # connected to a coordinator of the majority
 
@@ -113,18 +115,19 @@ class Ledger:
                 self._fresh(entry, before, state)
 
     def expect(self, index: int) -> None:
-        """From now on who comes to this index again has to come to the state that was there."""
+        """Requires the same state from any coordinator that reaches this index again."""
         self._expected = (index, self.hash_of(self.states[index]))
 
     def hash_of(self, state: State) -> str:
-        """`snapshot.state_hash`, once for each state: it is looked at again and again while a run comes to its end."""
+        """Caches `snapshot.state_hash`, which is polled while a run converges."""
         known = self._hashes.get(id(state))
         if known is None:
-            known = self._hashes[id(state)] = (state, snapshot.state_hash(state))  # kept, so that the id stays its own
+            # keep the state alive, so that its id is not reused
+            known = self._hashes[id(state)] = (state, snapshot.state_hash(state))
         return known[1]
 
     def recovered(self, name: str, found: Any) -> None:
-        """A coordinator has come to this snapshot, from its disk or by entries that are known."""
+        """A coordinator has reached this snapshot, from its disk or through known entries."""
         with self._world.checking():
             index, expected = self._expected
             if found.index == index:
@@ -133,7 +136,7 @@ class Ledger:
                 assert same, f"the log gives {name} another state at entry {index} than the coordinators held"
 
     def _fresh(self, entry: LogEntry, before: State | None, state: State) -> None:
-        """An entry that nobody has applied yet."""
+        """Checks an entry when it is first applied."""
         command = log_entry.decode(entry.data).command
         kind = type(command).__name__
         self.counts[kind] += 1
@@ -177,7 +180,8 @@ class Ledger:
     # Nodes
 
     def look(self) -> None:
-        """Now and then: what runs twice, and which nodes are connected so that the leader must know of them."""
+        """Called periodically. Checks for duplicate replicas, and records the connected nodes that the leader must know
+        of."""
         if self.restored:  # a replica that was pending in the backup runs twice until its first node connects
             return
         world = self._world
@@ -222,8 +226,8 @@ class Ledger:
         return self._world.linked(holder, leader) and self._blind_until_s[leader, holder] < now_s
 
     def _look_at_observers(self) -> None:
-        """Which coordinators do not hear of others' agents, and have a reason: one of the two was down or stood still,
-        or they do not reach each other. It may last until a subscription that began meanwhile is given up."""
+        """Records which coordinators have a valid reason to lack another's observations: one of them was down or
+        stalled, or they were partitioned. The gap may last until a subscription from that period times out."""
         world, now_s = self._world, self._world.loop.time()
         for one, other in permutations(world.coordinators.values(), 2):
             pair = (one.name, other.name)
@@ -235,9 +239,12 @@ class Ledger:
             self._blind_until_s[pair] = max(blind_until_s, self._blind_until_s.get(pair, 0.0))
 
     def _taken(self, agent: SimAgent, name: str, instance_id: str) -> None:
-        """The session of a node is another process's than its own: a second device takes no identity of a first one
-        that was connected all the time. A coordinator refuses what it hears of: where it has not heard the one that has
-        the first lately, it lets the second in, and refuses it once it hears."""
+        """Called when another process holds a node's session. A duplicate must never displace a device that stayed
+        connected.
+
+        A coordinator that has no recent observations from the original's coordinator may admit the duplicate. It must
+        reject it once the observations arrive.
+        """
         twin = self._world.twins.get(agent.identity)
         if twin is None or f"{twin.process}" != instance_id:
             return
@@ -277,7 +284,7 @@ class Ledger:
     # Agents
 
     def assigned(self, agent: SimAgent, revision: int, assignments: Sequence[Assignment]) -> None:
-        """An agent accepted what it was told."""
+        """Called when an agent accepts its assignments."""
         if self.restored:
             return
         node_id = agent.identity
@@ -295,7 +302,7 @@ class Ledger:
             assert told == wanted, f"{node_id} was told {told} at revision {revision}, not {wanted}"
 
     def starts(self, agent: SimAgent, replica_id: str) -> None:
-        """An agent makes its runtime start a replica: one that was assigned to this node, and to no other."""
+        """Called when an agent starts a replica, which must be assigned to this node and no other."""
         if self.restored:
             return
         with self._world.checking():
@@ -325,7 +332,7 @@ def _hears(coordinator: SimCoordinator, other: str) -> bool:
 
 @quick_frozen
 class _Spell:
-    """Something was so, with short gaps, at least from one time until another."""
+    """A period during which a condition held, apart from short gaps."""
 
     since_s: float
     until_s: float

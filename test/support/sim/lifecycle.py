@@ -29,7 +29,7 @@ from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, WorkloadRecord
 from cloudless.core.spec import RolloutStrategy, WorkloadSpec, WorkloadType
 
-_MOVED: Final = ("NodeDraining", "Evicted")  # reasons of stops that make a node empty
+_MOVED: Final = ("NodeDraining", "Evicted")  # the stop reasons for evacuating a node
 _PREEMPTION_GAP: Final = 10
 _WEIGHTS: Final = weights_of(SchedulerConfig())
 
@@ -41,14 +41,14 @@ def is_deletion(plan: commands.ApplyPlan) -> bool:
 
 @dataclass(slots=True)
 class _Paused:
-    """A rollout that people hold: of which generation, and how many replicas of it there were then."""
+    """A rollout that a user paused: its generation, and that generation's replica count at the time."""
 
     generation: int
     new: int
 
 
 class Lifecycle:
-    """`counts`: of what happened, for people. `pressed`: whether a node is short of something now."""
+    """`counts` collects statistics for the report. `pressed` tells whether a node is under resource pressure."""
 
     def __init__(self, counts: Counter[str], pressed: Callable[[str], bool]) -> None:
         self._counts = counts
@@ -57,7 +57,7 @@ class Lifecycle:
         self._given_up: dict[WorkloadKey, tuple[int, WorkloadSpec]] = {}  # rolled back: generation and template
 
     def check(self, command: commands.Command, planned_on: State, before: State, state: State) -> None:
-        """After an entry that changed the state; `planned_on` is what a plan was made on."""
+        """Call after each entry that changes the state. `planned_on` is the state from which a plan was made."""
         match command:
             case commands.ApplyPlan() if is_deletion(command):
                 self._counts["replicas deleted"] += 1  # a user's decision, which `minAvailable` does not bind
@@ -138,8 +138,8 @@ class Lifecycle:
         before: State,
         state: State,
     ) -> bool:
-        """The fabric makes a new generation only to roll back, only of what had been complete, and what it gave up it
-        does not try again. Returns whether this entry rolled back."""
+        """Checks that the fabric creates a generation only to roll back to a completed one, and never retries an
+        abandoned one. Returns whether this entry rolled back."""
         given_up = self._given_up.get(key)
         if given_up is not None:
             _, template = given_up
@@ -177,12 +177,12 @@ class Lifecycle:
         before: State,
         state: State,
     ) -> None:
-        """At most `replicas` + `maxSurge` stay (where a rollout could neither add nor take away, one more; `BlueGreen`:
-        twice `replicas`), or as many as there were.
+        """Checks that at most `replicas` + `maxSurge` replicas are staying, or no more than before.
 
-        A replica beyond that is one that replaces another which is out of reach or leaves its node. What of those came
-        back is there beside its replacement until the next plan chooses between them, whether it came after the entry
-        that made the replacement or just before it, when the plan had been made."""
+        The limit is one higher if a rollout could otherwise neither add nor remove a replica, and twice `replicas` for
+        `BlueGreen`. Replacements for replicas on unreachable or evacuated nodes do not count. If such a replica returns
+        after its replacement was planned, both exist until the next plan chooses one.
+        """
         surge = _surge(record)
         now, earlier = len(staying(state, record)), len(staying(before, was))
         most = max(earlier, record.spec.replicas + surge + len(returned))
@@ -199,15 +199,14 @@ class Lifecycle:
         before: State,
         state: State,
     ) -> None:
-        """A plan leaves at least so many ready, or as many as there were:
+        """Checks that a plan leaves a minimum of replicas ready, or no fewer than before. The minimum is:
 
-        - `replicas` - `maxUnavailable`, and `minAvailable` if that is more, while every node keeps what it has;
-        - `replicas`, where a plan only empties nodes, all of which are in reach, no rollout is under way, nothing
-          fails, and everything that is wanted has a place;
-        - else `minAvailable`: a drain without room for replacements is past its patience, an owner takes a device back.
+        - `replicas` - `maxUnavailable`, or `minAvailable` if that is higher, while no node is being evacuated;
+        - `replicas`, if the plan only evacuates reachable nodes, and there is no rollout, failure or pending replica;
+        - otherwise `minAvailable`, as when a drain times out waiting for capacity or an owner reclaims a device.
 
-        `Recreate` stops everything first. What failed or was lost by itself is not the plan's doing: it was not ready
-        before it. Nor does it count what became ready since the state that the plan was made on.
+        `Recreate` stops all replicas first. Replicas that failed or were lost before the plan do not count, nor do
+        those that became ready after it was made.
         """
         spec = record.spec
         if spec.rollout.strategy is RolloutStrategy.RECREATE:
@@ -241,9 +240,12 @@ class Lifecycle:
         before: State,
         state: State,
     ) -> None:
-        """While people hold a rollout no more replicas are of the new generation than were, and nothing that serves is
-        replaced, but for what is more than `replicas` and the surge; a canary's step has no more than its weight. What
-        came back since the plan replaced it (see `_total`) is there beside."""
+        """Checks that a paused rollout adds no replica of the new generation, and that a canary step stays within its
+        weight.
+
+        While paused, serving replicas are stopped only if they exceed `replicas` plus the surge. Replicas that returned
+        after being replaced do not count (see `_total`).
+        """
         progress = record.rollout
         recreates = record.spec.rollout.strategy is RolloutStrategy.RECREATE
         if progress is None or progress.generation != record.generation or rollouts.is_complete(progress):
@@ -259,7 +261,7 @@ class Lifecycle:
             assert new <= most, f"{_name(key)}: {new} replicas are of generation {record.generation}, which is paused"
             if len(staying(before, record)) <= record.spec.replicas + _surge(record):
                 serving = ready(before, key) & {r.id for r in staying(before, record)}
-                # A plan made before the pause may be entered after it, and does nothing: what counts is what stops.
+                # A plan made before the pause may be committed after it, without effect. Only actual stops count.
                 stops = {s.replica_id for s in plan.stops if s.reason == "Replaced"} & serving
                 replaced = sorted(stops - {r.id for r in state.replicas_of(*key) if not r.stopping})
                 assert not replaced, f"{_name(key)}: {replaced} are replaced by a rollout that is paused"
@@ -285,7 +287,7 @@ class Lifecycle:
         before: State,
         state: State,
     ) -> None:
-        """A rollout stops replicas that serve on `maxUnavailable` nodes at a time (at least one)."""
+        """Checks that a rollout stops serving replicas on at most `maxUnavailable` nodes at a time (at least one)."""
         was_ready, now_ready = ready(before, key), ready(state, key)
         replaced = {s.replica_id for s in plan.stops if s.reason == "Replaced"} & (was_ready - now_ready)
         if not replaced:
@@ -297,8 +299,8 @@ class Lifecycle:
     # -- preemption ---------------------------------------------------------------------------------------
 
     def _preemptions(self, plan: commands.ApplyPlan, planned_on: State, before: State, state: State) -> None:
-        """Only replicas of clearly lower priority make room, and what `minAvailable` needs only if, when the plan was
-        made, the end of no other single replica would have done."""
+        """Checks that only replicas of clearly lower priority are preempted. A preemption may violate `minAvailable`
+        only if no other single victim would have sufficed at planning time."""
         record = before.workloads.get((plan.namespace, plan.workload))
         taken: dict[WorkloadKey, int] = {}
         for planned in plan.preemptions:
@@ -333,7 +335,7 @@ class Lifecycle:
             return
         mine = planned_on.replicas_of(plan.namespace, plan.workload)
         ahead = sum(not r.node_id and not r.stopping and r.id != plan.replicas[0].replica_id for r in mine)
-        # Others that wait for a place have the room first that will be where something is stopping.
+        # Other pending replicas have first claim on the capacity that stopping replicas will free.
         leaving = [r.id for r in planned_on.replicas.values() if r.stopping] if ahead else []
         for replica in planned_on.replicas.values():
             theirs = (replica.namespace, replica.workload)
@@ -361,13 +363,13 @@ class Lifecycle:
 
 
 def staying(state: State, record: WorkloadRecord) -> list[Replica]:
-    """See the module."""
+    """Defined in the module's docstring."""
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
     return [r for r in replicas if not r.stopping and (not r.node_id or _keeps(state, r.node_id, record))]
 
 
 def ready(state: State, key: WorkloadKey) -> set[str]:
-    """See the module."""
+    """Defined in the module's docstring."""
     return {
         r.id
         for r in state.replicas_of(*key)
@@ -387,8 +389,8 @@ def _surge(record: WorkloadRecord) -> int:
 
 
 def _returned(planned_on: State, before: State, record: WorkloadRecord) -> list[Replica]:
-    """What a plan did not count as staying, and what stays when it is entered: its node came back, or keeps it after
-    all."""
+    """The replicas that were not staying at planning time but are at commit, because their node returned or now keeps
+    them."""
     counted = {r.id for r in staying(planned_on, record)}
     known = {r.id for r in planned_on.replicas_of(record.metadata.namespace, record.metadata.name) if not r.stopping}
     return [r for r in staying(before, record) if r.id in known - counted]
@@ -404,7 +406,8 @@ def _all_in_reach(state: State) -> bool:
 
 
 def _troubled(state: State, replicas: list[Replica], record: WorkloadRecord) -> bool:
-    """Whether a drain may cost more than it should: what is wanted has no place or fails, or a rollout is under way."""
+    """Whether a drain may reduce availability more than usual: a replica is pending or failing, or a rollout is in
+    progress."""
     return any(
         not r.node_id or r.status.phase is ReplicaPhase.FAILED or r.generation != record.generation for r in replicas
     )

@@ -28,19 +28,19 @@ if TYPE_CHECKING:
     from cloudless.testing.sim.world import World
 
 VIRTUAL_IPS: Final = "10.192.0.0/16"
-_FIRST_HOST: Final = 2  # the gateway has the one before it
+_FIRST_HOST: Final = 2  # the gateway has the first address
 _PORTS: Final = (ServicePort("http", 80, "8080"),)
 
 
 def services(names: tuple[str, ...]) -> list[PutService]:
-    """One for each service workload, by its name; and one that selects them all."""
+    """One service named after each service workload, and one that selects them all."""
     specs = {name: ServiceSpec(workload=name, ports=_PORTS) for name in names}
     specs["all"] = ServiceSpec(selector={"kind": str(WorkloadType.SERVICE)}, ports=_PORTS)
     return [PutService(Metadata(name, NAMESPACE), spec, network=VIRTUAL_IPS) for name, spec in specs.items()]
 
 
 class NodeNetwork:
-    """One agent's; `directory` has what it keeps for when no coordinator is in reach."""
+    """One agent's network state. `directory` stores it for use while no coordinator is reachable."""
 
     def __init__(self, node_id: str, directory: Path) -> None:
         self.subnets = Subnets()
@@ -56,12 +56,12 @@ class NodeNetwork:
         self.catalogue = CatalogueCache(directory / "catalogue", fabric=TRUST_DOMAIN)
 
     def load(self) -> None:
-        """What was known when the agent ended."""
+        """Loads the state that the agent saved before it terminated."""
         self.membership.load()
         self.catalogue.load()
 
     def home(self, address: str) -> str:
-        """The node to which this one would send what is for the address; empty: none."""
+        """The node to which this one routes the address; empty if there is none."""
         ip = IPv4Address(address)
         for peer in self.membership.everybody():
             if any(ip in IPv4Network(subnet) for subnet in peer.subnets):
@@ -99,8 +99,8 @@ class NetworkRuntime(FakeRuntime):
 
 
 def unreachable(world: World, state: State) -> str:
-    """Empty when every node knows all ready replicas of every service, no others, and the way to each; else what is
-    missing."""
+    """Describes the first discrepancy. Empty if every node knows exactly the ready replicas of every service, and has a
+    route to each."""
     running = {
         (agent.identity, held.view.address): replica_id
         for agent in world.agents

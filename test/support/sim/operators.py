@@ -22,7 +22,7 @@ from cloudless.testing.sim.workloads import NAMESPACE, TAINT, is_broken
 from cloudless.testing.sim.world import World
 
 LOOK_S: Final = 1.0
-# Phases of a rollout whose version, where it never works, the fabric itself does not give up (any more).
+# Rollout phases in which the fabric does not roll back a broken version automatically.
 _TO_MEND: Final = (RolloutPhase.FAILED, RolloutPhase.COMPLETE, RolloutPhase.ROLLED_BACK)
 
 

@@ -14,15 +14,15 @@ _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
 
 
 class RunChecks:
-    """Workloads that were deleted and made again begin anew: `created_at_ms` tells them apart."""
+    """A workload that is deleted and recreated starts afresh. `created_at_ms` distinguishes the two."""
 
     def __init__(self) -> None:
         self._succeeded: dict[tuple[WorkloadKey, int, int], set[str]] = {}  # workload, its creation, run: replica ids
         self._decided: dict[tuple[WorkloadKey, int], set[int]] = {}  # due times
-        self._ended: set[str] = set()  # replicas that nothing runs of any more, whatever is left to clean up
+        self._ended: set[str] = set()  # replicas with no running container, even if cleanup remains
 
     def check(self, command: commands.Command, planned_on: State, before: State, state: State) -> None:
-        """After an entry that changed the state; `planned_on` is what a plan was made on."""
+        """Call after each entry that changes the state. `planned_on` is the state from which a plan was made."""
         if isinstance(command, commands.ReportReplicas):
             for reported in command.replicas:
                 self._reported(state.replicas.get(reported.replica_id), state)
@@ -67,7 +67,7 @@ class RunChecks:
         decided.add(run.scheduled_at_ms)
 
     def _completed(self, key: WorkloadKey, record: WorkloadRecord, run: JobRun) -> None:
-        """A run succeeds when so many replicas of it did, as their nodes said."""
+        """Checks that a run succeeds only when nodes have reported enough successful replicas."""
         wanted = runs.completion_of(record.spec).completions
         reported = self._succeeded.get((key, record.created_at_ms, run.number), set())
         assert len(reported) >= wanted, f"{key[1]}: run {run.number} succeeded with {len(reported)} of {wanted}"
@@ -78,8 +78,8 @@ class RunChecks:
     def _parallelism(
         self, key: WorkloadKey, record: WorkloadRecord, run: JobRun, states: tuple[State, State, State]
     ) -> None:
-        """A plan begins no replica beyond `parallelism` and `completions`. Those on nodes that were not ready when it
-        was made count for lost: their work may be done twice."""
+        """Checks that a plan starts no replica beyond `parallelism` and `completions`. Replicas on nodes that were
+        unready at planning time count as lost, so their work may be repeated."""
         planned_on, before, state = states
         completion = runs.completion_of(record.spec)
         out_of_reach = {n for n in planned_on.nodes if planned_on.nodes[n].state is not NodeState.READY}
@@ -91,7 +91,7 @@ class RunChecks:
 
     @staticmethod
     def _alone(key: WorkloadKey, was: WorkloadRecord, record: WorkloadRecord) -> None:
-        """Runs go on beside each other only where `concurrency` is `Allow`."""
+        """Checks that runs overlap only if `concurrency` is `Allow`."""
         schedule = record.spec.schedule
         if record.spec.type is WorkloadType.CRON and schedule and schedule.concurrency is ConcurrencyPolicy.ALLOW:
             return

@@ -55,7 +55,7 @@ from cloudless.testing.fakes.runtime import Behaviour
 
 NAMESPACE: Final = "default"
 BROKEN: Final = ("unready", "crash")  # versions that never work
-TAINT: Final = "maintenance"  # the key of the taints that people put on nodes
+TAINT: Final = "maintenance"  # the key of the taints that operators put on nodes
 PRIORITIES: Final = (10, 50, 50, 80)
 
 _READINESS: Final = Probe(exec=ExecProbe(("ready",)), period_ms=1_000, timeout_ms=1_000, failure_threshold=3)
@@ -70,7 +70,7 @@ _INIT_CONTAINERS: Final = (
 
 
 def names(services: int) -> tuple[str, ...]:
-    """Of workloads, which stay of one kind: services, one of type system, jobs, crons."""
+    """Workload names, each with a fixed type: services, one system workload, jobs and crons."""
     return (*(f"s{number}" for number in range(services)), "everywhere", "j0", "j1", "c0", "c1")
 
 
@@ -143,7 +143,7 @@ class Author:
         return self._checked(name, spec)
 
     def next(self, name: str, spec: WorkloadSpec) -> tuple[Metadata, WorkloadSpec]:
-        """Most often a new version of its program, or other rules of its rollout, or all of it anew."""
+        """The next version: usually a new program, sometimes new rollout settings or an entirely new spec."""
         choice = self._rng.random()
         if choice < 0.6:
             return self._checked(name, self._versioned(spec))

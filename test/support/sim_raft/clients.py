@@ -22,7 +22,7 @@ ATTEMPTS_MAX: Final = 4
 
 @dataclass(slots=True)
 class History:
-    """`acknowledged`: request ids with the write that each stands for. `refused`: those that must never be found."""
+    """`acknowledged` maps request ids to their writes. `refused` has the ids that must never appear in the state."""
 
     operations: dict[str, list[Operation]] = field(default_factory=dict)  # by key
     acknowledged: dict[str, Put] = field(default_factory=dict)
@@ -34,15 +34,16 @@ class History:
 
 
 class _Refused(Exception):
-    """It was not accepted, for certain."""
+    """The write was definitely rejected."""
 
 
 class _Lost(Exception):
-    """Nobody knows whether it was or will be."""
+    """The write's outcome is unknown."""
 
 
 class Client:
-    """`name` begins its request ids. Keys that begin with "list" are appended to, the others written and swapped."""
+    """`name` is the prefix of its request ids. Keys that start with "list" are appended to, and others are written and
+    swapped."""
 
     def __init__(self, world: World, history: History, name: str, number: int, rng: random.Random) -> None:
         self._world = world

@@ -18,13 +18,13 @@ VOTERS_MIN, VOTERS_MAX = 3, 5
 
 
 class Nemesis:
-    """Draws faults until the world ends; `heal` undoes whatever is left."""
+    """Injects random faults until the run ends. `heal` undoes those that remain."""
 
     def __init__(self, world: World, rng: random.Random) -> None:
         self._world = world
         self._rng = rng
         self._tasks: dict[asyncio.Task[None], None] = {}
-        self._changes = 0  # of members, under way
+        self._changes = 0  # membership changes in progress
         names = [name for name, _ in world.profile.faults]
         self._faults: list[tuple[str, Fault]] = [(name, getattr(self, name)) for name in names]
         self._weights = [weight for _, weight in world.profile.faults]
@@ -49,7 +49,7 @@ class Nemesis:
         task.add_done_callback(lambda done: self._tasks.pop(done, None))
 
     async def heal(self) -> None:
-        """Everything works again, and every member that has a disk runs."""
+        """Undoes all faults, and starts every member that has a disk."""
         world = self._world
         tasks = list(self._tasks)
         for task in tasks:
@@ -70,7 +70,7 @@ class Nemesis:
                 world.loop.thaw(member.process)
             member.start_later(0.0)
 
-    # Who
+    # Choosing targets
 
     def _any_up(self) -> SimMember | None:
         up = [member for member in self._world.members.values() if member.up]
@@ -165,9 +165,11 @@ class Nemesis:
         member.disk.capacity_bytes = None
 
     async def failing_disk(self) -> None:
-        """Writes get lost under a sync that says so. The page cache goes on showing them, also to the next process,
-        unless the machine is started anew. The log repairs that when it is opened, for which it needs room: a full disk
-        as well is more than it promises to get over."""
+        """A sync fails and loses its writes. The page cache still shows them, even to the next process, until a reboot.
+
+        The log repairs this when it is opened. That needs free space, so it does not promise to recover if the disk is
+        also full.
+        """
         if not (member := self._any_up()):
             return
         life = member.process
@@ -223,7 +225,7 @@ class Nemesis:
             await self._cut([(a, b) for a in names for b in names if a != b and self._rng.random() < 0.3])
 
     async def ring(self) -> None:
-        """Each reaches its neighbours alone."""
+        """Each member can reach only its two neighbours."""
         names = self._names()
         near = {(a, names[(i + 1) % len(names)]) for i, a in enumerate(names)}
         await self._cut([(a, b) for a in names for b in names if a != b and not {(a, b), (b, a)} & near])
@@ -296,7 +298,7 @@ class Nemesis:
             self._changes -= 1
 
     def _alone(self) -> bool:
-        """One change after the other, mostly: two at once must be refused properly too."""
+        """Usually serializes membership changes. Sometimes two overlap, to test that one is rejected."""
         if self._changes and self._rng.random() < 0.8:
             return False
         # A member that was lost stays one of the voters until it is removed; another one must not be lost meanwhile.
@@ -334,7 +336,7 @@ class Nemesis:
             await asyncio.sleep(0.1)
 
     def _voters(self) -> list[str]:
-        """As the leader has them, or else anyone."""
+        """The voters according to the leader, or to any member if there is no leader."""
         member = self._world.leader() or next(iter(self._world.live()), None)
         if member is None or member.store is None:
             return []

@@ -22,8 +22,9 @@ from cloudless.testing.sim_raft.scenario import Outcome, run_seed
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """`function`: module:name or module:class.name, below `cloudless.`. `edits`: texts and what takes their place.
-    `profile`: where it shows soon; None: as drawn from the seed. `first`: the seed to begin with, known to catch it."""
+    """`function` is module:name or module:class.name, under `cloudless.`. `edits` are pairs of a text and its
+    replacement. `profile` exposes the bug quickly; if None, each seed draws its own. `first` is a seed that is known to
+    detect it."""
 
     name: str
     function: str
@@ -78,7 +79,7 @@ def _mutated(function: FunctionType, mutant: Mutant) -> Any:
     return replacement.__code__
 
 
-# Where one kind of mistake shows soon.
+# Profiles that each expose one kind of bug quickly.
 QUARREL = Profile(
     members=5,
     safety_s=6.0,
@@ -99,7 +100,7 @@ QUARREL = Profile(
     delay_max_s=0.02,
     loss=0.1,
 )
-# Members that come back so late that the log which they need is gone, with a tail that nobody else has.
+# Members return after the entries that they need were compacted, and with a divergent tail.
 LATECOMERS = replace(QUARREL, members=3, safety_s=8.0, snapshot_entries=5, segment_bytes=400)
 TABLES = replace(LATECOMERS, tables=True, safety_s=4.0)
 DISORDER = Profile(

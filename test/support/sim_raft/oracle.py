@@ -25,7 +25,7 @@ from cloudless.testing.sim_raft.processes import Process
 
 
 class Violation(AssertionError):
-    """A property that does not hold. `name` is the property's."""
+    """A violated property, which `name` identifies."""
 
     def __init__(self, name: str, what: str) -> None:
         super().__init__(f"{name}: {what}")
@@ -34,7 +34,7 @@ class Violation(AssertionError):
 
 @dataclass(slots=True)
 class Disk:
-    """What a member can count on after a crash now, as its core was told."""
+    """The state that a member's core has been told is durable."""
 
     log: LogShape
     configuration: Configuration
@@ -42,29 +42,29 @@ class Disk:
 
 @dataclass(slots=True)
 class Seen:
-    """What is known of one member over all its lives."""
+    """The facts about one member, across its restarts."""
 
     life: int = -1
     term: int = 0
     vote: str = ""
     commit_index: int = 0
     applied_index: int = 0
-    promised: LogShape | None = None  # as of its newest acknowledgement: up to `promised_to` this must survive
+    promised: LogShape | None = None  # the log at its newest acknowledgement, which must survive up to `promised_to`
     promised_to: int = 0
     promised_term: int = 0
     promised_in: int = 0  # the leader's term in which it was acknowledged
-    persists: dict[int, Disk] = field(default_factory=dict)  # under way, by number
+    persists: dict[int, Disk] = field(default_factory=dict)  # writes in flight, by number
     disk: Disk | None = None
     state: State | None = None
-    told: tuple[int, bool] | None = None  # what it last told its listeners, in which life
+    told: tuple[int, bool] | None = None  # its last notification to its listeners, and the process that sent it
 
 
 NOBODY: Final = ""
 
 
 class Oracle:
-    """See the module. `encode(state, index, term)` is that of the state machine. `trace` gets a line for everything of
-    interest, where it is not None."""
+    """`encode(state, index, term)` is the state machine's encoder. If `trace` is set, it receives a line for each
+    notable event."""
 
     def __init__(
         self,
@@ -82,15 +82,15 @@ class Oracle:
         self._now = now
         self._encode = encode
         self._trace = trace
-        self._leaders: dict[int, tuple[str, int]] = {}  # by term: who, in which life
-        self._announced: dict[int, tuple[str, int]] = {}  # by term: who told its listeners that it leads
+        self._leaders: dict[int, tuple[str, int]] = {}  # by term: the leader, and which of its processes
+        self._announced: dict[int, tuple[str, int]] = {}  # by term: the member that announced its leadership
         self._votes: dict[tuple[str, int], str] = {}
-        self._chain: dict[tuple[int, int], int] = {}  # of each entry (index, term): the term of the one before
-        self._data: dict[tuple[int, int], int] = {}  # and a checksum of its data
+        self._chain: dict[tuple[int, int], int] = {}  # for each entry (index, term), the term of its predecessor
+        self._data: dict[tuple[int, int], int] = {}  # for each entry, a checksum of its data
         self._committed: list[tuple[int, int]] = [(0, 0)]  # by index: its term, and the term that it was committed in
         self._applied: list[tuple[int, int] | None] = [None]  # by index: term and checksum
 
-    # From outside
+    # Called from outside the processes
 
     def fail(self, name: str, what: str) -> None:
         if self.closed:
@@ -101,7 +101,7 @@ class Oracle:
         raise self.violation
 
     def close(self) -> None:
-        """The run is over: what is left of its processes is only cleaned up, and proves nothing."""
+        """Ends the checks. The remaining processes only clean up."""
         self.closed = True
         self.result = (self.digest, self.counts.copy())
 
@@ -114,11 +114,11 @@ class Oracle:
         return self._trace is not None
 
     def mix(self, *numbers: int) -> None:
-        """Into the digest of the run."""
+        """Adds to the run's digest."""
         self.digest = zlib.crc32(repr(numbers).encode(), self.digest)
 
     def forget(self, member: str) -> None:
-        """Its disk is gone for good, and its id is never used again."""
+        """The member's disk is lost permanently, and its id is never reused."""
         self.members.pop(member, None)
 
     @property
@@ -177,7 +177,7 @@ class Oracle:
                     self.note(f"{process} is {after.role} in term {after.term}, leader {after.leader or '?'}")
 
     def _woke(self, process: Process, seen: Seen, state: State) -> None:
-        """The first step of a life: what was promised before must have survived."""
+        """Checks at the first step after a restart that all acknowledged state has survived."""
         if state.term < seen.term:
             self.fail("term regresses", f"{process} woke in term {state.term} after it spoke in {seen.term}")
         if state.term == seen.term and seen.vote != NOBODY and state.vote != seen.vote:
@@ -199,7 +199,8 @@ class Oracle:
         seen.disk = Disk(state.log, state.configuration)
         seen.commit_index = state.commit_index
         self._check_base(process.name, state)
-        self._record(process, state, state.log.base_index, state.commit_index)  # a sole voter knows without others
+        # a sole voter commits without other members
+        self._record(process, state, state.log.base_index, state.commit_index)
         self.note(f"{process} woke: term {state.term} vote {state.vote!r} log {state.log} commit {state.commit_index}")
 
     def _hard_state(self, name: str, before: State, after: State) -> None:
@@ -263,7 +264,7 @@ class Oracle:
                 if not seen.promised_term:
                     seen.promised_to = 0
         log = state.log
-        if effect.number == state.written:  # of several in one step, only the last makes the log what it is now
+        if effect.number == state.written:  # of several writes in one step, only the last matches the current log
             seen.persists[effect.number] = Disk(log, state.configuration)
         for entry in effect.entries:
             self._chains(process, log, entry.index, entry.term)
@@ -272,7 +273,7 @@ class Oracle:
             self._chains(process, log, index, effect.term)
 
     def _chains(self, process: Process, log: LogShape, index: int, term: int) -> None:
-        """Log matching: entries of one index and term follow entries of one term, and so on down (§3.5)."""
+        """Checks log matching: entries with the same index and term have predecessors with the same term (§3.5)."""
         before = log.term_at(index - 1)
         if before is None:
             return
@@ -301,7 +302,7 @@ class Oracle:
                 self._stays(process, state, index)
 
     def _record(self, process: Process, state: State, behind: int, index: int) -> None:
-        """What is committed once, is committed for ever, in this place."""
+        """Checks that a committed entry never changes."""
         committed = self._committed
         for at in range(behind + 1, index + 1):
             term = state.log.term_at(at)
@@ -314,7 +315,7 @@ class Oracle:
                 self.fail("commit out of nowhere", f"{process} commits {at} of {state.log}, known {len(committed) - 1}")
 
     def _stays(self, process: Process, state: State, index: int) -> None:
-        """Nobody who lacks the entry could win an election by what is on the disks: it can never be lost."""
+        """Checks that no member without the entry could win an election, given the disks' contents."""
         term = state.log.term_at(index)
         for name, seen in self.members.items():
             disk = seen.disk
@@ -338,16 +339,16 @@ class Oracle:
                     f"be elected by {votes} of {disk.configuration.voters}",
                 )
 
-    # Messages that leave
+    # Outgoing messages
 
     def sends(self, process: Process, to: str, message: Any) -> None:
-        """What a member promises with a message has to be kept over all its lives."""
+        """Records the promise that a message makes, which must hold across the sender's restarts."""
         kind = type(message)
         if kind is msg.AppendEntries:
             return
         self.counts["messages"] += 1
         if kind is msg.AppendResponse:
-            if message.success and message.match_index:  # without, it promises nothing: not even its term
+            if message.success and message.match_index:  # otherwise the message promises nothing, not even its term
                 self._speaks(process, message.term)
                 self._acknowledges(process, message)
         elif kind is msg.RequestVote and not message.pre:
@@ -412,7 +413,7 @@ class Oracle:
             self.states[index] = host.snapshot.state
 
     def took(self, process: Process, index: int, term: int, body: bytes) -> None:
-        """A snapshot became its state: byte by byte the one that applying the entries up to there led to."""
+        """Checks that an installed snapshot is byte-identical to the state that applying the entries produced."""
         known = self._committed[index][0] if index < len(self._committed) else term
         if known != term:
             self.fail("state machine safety", f"{process} took the snapshot ({index}, {term}), committed term {known}")
@@ -442,7 +443,7 @@ class Oracle:
     # Clients
 
     def acknowledged(self, index: int, fence: int | None = None) -> None:
-        """`fence`: the term in which alone it might be committed."""
+        """`fence`: the only term in which the write may be committed."""
         if index >= len(self._committed):
             self.fail("acknowledged before it is committed", f"{index}, committed {len(self._committed) - 1}")
         if fence is not None and self._committed[index][0] != fence:

@@ -9,7 +9,7 @@ from cloudless.testing.sim_raft.processes import PROCESS, Process, ProcessLoop
 
 
 class ProcessTransport(Transport):
-    """`sends` is told of every message that a living process sends."""
+    """`sends` is called for every message that a live process sends."""
 
     def __init__(
         self,
@@ -31,7 +31,7 @@ class ProcessTransport(Transport):
             enter(process, on_message, sender, message)
 
         def lost(member: str) -> None:
-            if PROCESS.get() is process:  # it was its own doing
+            if PROCESS.get() is process:  # the process caused this itself
                 on_lost(member)
             else:
                 enter(process, on_lost, member)

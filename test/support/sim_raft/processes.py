@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Process:
-    """One life of a member. Make it outside of any process."""
+    """One process of a member, from its start to its termination. Create it outside any process."""
 
     __slots__ = ("alive", "clock", "context", "frozen", "life", "name", "parked", "waiters")
 
@@ -29,8 +29,8 @@ class Process:
         self.clock = clock
         self.alive = True
         self.frozen = False
-        self.parked: list[asyncio.Handle] = []  # due while frozen
-        self.waiters: dict[asyncio.Future[Any], None] = {}  # calls from outside that this life has not answered
+        self.parked: list[asyncio.Handle] = []  # callbacks that became due while it was frozen
+        self.waiters: dict[asyncio.Future[Any], None] = {}  # external calls that this process has not answered
         self.context = contextvars.copy_context()
         self.context.run(PROCESS.set, self)
 
@@ -42,15 +42,15 @@ PROCESS: ContextVar[Process | None] = ContextVar("process", default=None)
 
 
 class ProcessLoop(SimLoop):
-    """See the module. Nothing here waits for files or sockets."""
+    """This loop never waits for files or sockets."""
 
     def __init__(self, *, limit_s: float) -> None:
         super().__init__(limit_s=limit_s)
-        self.callbacks = 0  # that ran, and when the run ended; what is cleaned up after it does not count
+        self.callbacks = 0  # the number of callbacks run, excluding the cleanup after the run
         self.ended_s = 0.0
-        self._draining = False  # the run is over: what is left of dead processes may clean up
+        self._draining = False  # the run is over, so dead processes may clean up
         self._dropped: list[asyncio.Handle] = []  # due callbacks of dead processes
-        self._frozen: dict[Process, None] = {}  # every process that ever had something to do while it was frozen
+        self._frozen: dict[Process, None] = {}  # every process that has had a callback due while frozen
 
     def call_later(  # type: ignore[override]
         self, delay: float, callback: Callable[..., Any], *args: Any, context: contextvars.Context | None = None
@@ -61,7 +61,7 @@ class ProcessLoop(SimLoop):
         return self.call_at(self._virtual_s + delay, callback, *args, context=context)
 
     def _run_ready(self, count: int) -> None:
-        """As the base class does it, process by process."""
+        """Like the base class, but respects each process's state."""
         ready = self._ready
         for _ in range(count):
             handle: Any = ready.popleft()
@@ -80,7 +80,8 @@ class ProcessLoop(SimLoop):
             handle._run()
 
     def enter(self, process: Process, callback: Callable[..., Any], *args: Any) -> None:
-        """Calls it as the process, at once or when it is thawed; never once it is dead. From outside only."""
+        """Calls the function in the process, now or when it is thawed, and never after it has died. Call from outside
+        any process."""
         if not process.alive:
             return
         if process.frozen:
@@ -95,7 +96,7 @@ class ProcessLoop(SimLoop):
         process.parked = []
 
     def kill(self, process: Process) -> None:
-        """It ends. Who waits for an answer of it is told that the connection broke."""
+        """Terminates the process. Callers that wait for its answer get a connection error."""
         process.alive = False
         self._dropped += process.parked
         process.parked = []
@@ -105,8 +106,9 @@ class ProcessLoop(SimLoop):
     async def ask(
         self, process: Process, work: Callable[[], Coroutine[Any, Any, T]], *, timeout_s: float, cancel: bool = True
     ) -> T:
-        """Runs the coroutine as the process and returns its result, from outside. Raises ConnectionError when the
-        process ends first, TimeoutError after that time; `cancel` then says whether the work is called off."""
+        """Runs the coroutine in the process, and returns its result. Call from outside any process. Raises
+        ConnectionError if the process terminates first, and TimeoutError on a timeout, which cancels the work if
+        `cancel` is set."""
         if not process.alive:
             raise ConnectionRefusedError
         answer: asyncio.Future[T] = self.create_future()
@@ -138,7 +140,7 @@ class ProcessLoop(SimLoop):
             process.waiters.pop(answer, None)
 
     def run_to_end(self, main: Coroutine[Any, Any, T], *, at_end: Callable[[], None]) -> T:
-        """Runs it, calls `at_end`, then lets every other task end by cancellation, and closes."""
+        """Runs the coroutine, calls `at_end`, cancels all other tasks, and closes the loop."""
         asyncio.set_event_loop(self)
         try:
             return self.run_until_complete(main)
@@ -203,5 +205,5 @@ class DriftingClock(SimClock):
     def now_ms(self) -> int:
         return self.EPOCH_MS + self.monotonic_ms() + self.skew_ms
 
-    def monotonic_ms(self) -> int:  # asked for in every step of everybody: spelt out
+    def monotonic_ms(self) -> int:  # inlined, because it is called in every step
         return round((self._local_s + (self._sim._virtual_s - self._since_s) * self._rate) * 1000)

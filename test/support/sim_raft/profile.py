@@ -37,11 +37,15 @@ FAULTS: Final[dict[str, float]] = {
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """`faults`: weights by name. `pause_s`: the mean time between two of them. `think_s`: the mean time that a client
-    lets pass between two operations, `bursts` how often it makes several at once. `grow`: begins with one member, to
-    which the others are added. Rates of the network are chances for each message, all the time; the fault "lossy" makes
-    them worse for a while. `cut_in_write`: the power of the first member goes in this operation of its disk, and soon
-    after it came back once more. `tables`: writes also change on-disk tables, and reads query them."""
+    """The settings of one run.
+
+    - `faults`: weights by name. `pause_s`: the mean time between faults.
+    - `think_s`: the mean time between a client's operations. `bursts`: how often it makes several at once.
+    - `grow`: the cluster starts with one member, and the others are added.
+    - The network's rates are probabilities per message. The fault "lossy" raises them for a while.
+    - `cut_in_write`: the first member loses power in this disk operation, and again soon after it restarts.
+    - `tables`: writes also change on-disk tables, and reads query them.
+    """
 
     members: int = 3
     grow: bool = False
@@ -68,7 +72,7 @@ class Profile:
     tables: bool = False
 
 
-# To sweep `cut_in_write` over: everything that a disk is asked to do happens within a second.
+# A profile for sweeping `cut_in_write`: every kind of disk operation occurs within a second.
 EVERY_WRITE: Final = Profile(
     safety_s=1.2,
     faults=(("transfer", 1.0),),
@@ -84,7 +88,7 @@ EVERY_WRITE: Final = Profile(
 
 
 def draw(rng: random.Random) -> Profile:
-    """Each run gets about half of the faults, so that what each of them hides from the others shows too (swarm testing;
+    """Each run gets about half of the fault types, because one fault can mask the effects of another (swarm testing;
     Groce et al., 2012)."""
     chosen = {name: weight for name, weight in FAULTS.items() if rng.random() < 0.5}
     return Profile(

@@ -32,7 +32,7 @@ class Put:
 @dataclass(frozen=True, slots=True)
 class Registers:
     values: Map[str, Value]
-    answers: Map[str, tuple[int, bool]]  # by request id: where it was applied, what it was told
+    answers: Map[str, tuple[int, bool]]  # by request id: the index at which it was applied, and its result
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Applied:
 
 
 DONE = ApplyResult(accepted=True, changed="updated")
-REFUSED = ApplyResult(accepted=True, changed="unchanged")  # a swap whose expectation failed is an answer, no error
+REFUSED = ApplyResult(accepted=True, changed="unchanged")  # a failed comparison is a result, not an error
 
 
 class RegisterMachine:

@@ -35,8 +35,8 @@ from cloudless.testing.sim_raft.world import MACHINE, World
 
 
 class _QuorumLost(Exception):
-    """Faults destroyed a majority of disks (a change of members that was given up on was made after one was lost):
-    nobody can write again, and only safety was shown."""
+    """Faults destroyed a majority of the disks, because an abandoned membership change was committed after a disk was
+    lost. No more writes are possible, so the run shows only safety."""
 
 
 LIVENESS_S: Final = 60.0  # virtual; timeouts that grew on a slow disk have to shrink again
@@ -45,7 +45,7 @@ CHECK_STEPS_MAX: Final = 300_000
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """`violation`: the property that did not hold, and how; else empty. Equal seeds have equal digests."""
+    """`violation` describes the violated property, or is empty. Equal seeds have equal digests."""
 
     seed: int
     digest: int
@@ -58,7 +58,7 @@ class Outcome:
 def run_seed(
     seed: int, *, profile: Profile | None = None, trace: Callable[[str], None] | None = None, with_tables: bool = False
 ) -> Outcome:
-    """Never raises for what the simulated members do wrong."""
+    """Reports the members' violations in the outcome instead of raising them."""
     rng = random.Random(seed)
     drawn = replace(draw(rng), tables=with_tables)
     loop = ProcessLoop(limit_s=600.0)
@@ -68,7 +68,7 @@ def run_seed(
             loop.run_to_end(_run(loop, rng, profile or drawn, oracle), at_end=oracle.close)
         except (Violation, _QuorumLost):
             pass
-        except Exception as error:  # of the simulation, or of a member within a client's reach
+        except Exception as error:  # from the simulation, or from a member during a client's call
             if oracle.violation is None:
                 oracle.violation = Violation("no errors", repr(error))
                 oracle.violation.__cause__ = error
@@ -86,8 +86,8 @@ def run_seed(
 
 
 def run_clean(seed: int, *, with_tables: bool = False) -> Outcome:
-    """As `run_seed`, for many in one process: garbage is collected in between, never within."""
-    gc.disable()  # for good: switched on at its end, it would first look through all that the run still holds
+    """Like `run_seed`, for many runs in one process. Garbage is collected only between runs."""
+    gc.disable()  # never enabled again, because the next collection would scan everything that the run still holds
     outcome = run_seed(seed, with_tables=with_tables)
     gc.collect()
     return outcome
@@ -130,7 +130,7 @@ async def _run(loop: ProcessLoop, rng: random.Random, profile: Profile, oracle: 
 
 
 async def _tables_agree(world: World, state: Registers) -> None:
-    """Every member's tables are those that the leader's state leads to."""
+    """Checks that every member's tables match the leader's state."""
     query = functools.partial(tables.difference, state=state)
     for member in world.live():
         assert member.process is not None
@@ -142,7 +142,7 @@ async def _tables_agree(world: World, state: Registers) -> None:
 
 
 def _look(world: World, tasks: list[asyncio.Task[None]]) -> None:
-    """Raises what was found meanwhile."""
+    """Raises any violation recorded so far."""
     if world.oracle.violation is not None:
         raise world.oracle.violation
     for error in world.errors:
@@ -154,7 +154,7 @@ def _look(world: World, tasks: list[asyncio.Task[None]]) -> None:
 
 
 async def _converges(world: World, client: Client) -> None:
-    """A leader is elected, writes are taken, and all members that belong to it come to the same state."""
+    """Checks that a leader is elected, that writes succeed, and that all its members reach the same state."""
     limit_s = world.loop.time() + LIVENESS_S
     began_s = world.loop.time()
     while not await client.write("append", "list1", attempts=1):
@@ -201,7 +201,7 @@ def _equal(world: World) -> bool:
 
 
 def _complete(world: World, history: History, state: Registers) -> None:
-    """Acknowledged writes are there, once; refused ones are not. `state` is the leader's."""
+    """Checks that the leader's `state` has each acknowledged write once, and no rejected write."""
     oracle = world.oracle
     for request_id, put in history.acknowledged.items():
         if request_id not in state.answers:
@@ -243,8 +243,8 @@ def _drop(*_: Any) -> Any:
 
 @contextmanager
 def _quiet() -> Iterator[None]:
-    """No log lines, and no collections of garbage at odd moments: both would cost more than the simulation. Nothing is
-    frozen either, as the store does with a large state: what is frozen is never collected."""
+    """Disables logging and automatic garbage collection, which would cost more than the simulation. Also disables the
+    store's `gc.freeze`, because frozen objects are never collected."""
     before = structlog.get_config()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL), processors=[_drop])
     paused, collecting = gc_tuning.paused, gc.isenabled()

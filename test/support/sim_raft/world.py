@@ -38,7 +38,7 @@ MACHINE: Final = RegisterMachine()
 
 
 class World:
-    """Everything of one run. `running` ends the clients and the faults."""
+    """The state of one run. Clearing `running` stops the clients and the faults."""
 
     def __init__(self, loop: ProcessLoop, rng: random.Random, profile: Profile, oracle: Oracle) -> None:
         self.loop = loop
@@ -75,15 +75,15 @@ class World:
         )
 
     def tick(self) -> int:
-        """The next position in the order of what clients see."""
+        """The next position in the order of client events."""
         self.events += 1
         return self.events
 
     # Members
 
     def begin(self) -> None:
-        """The first members: either one that begins a cluster of its own, or all of them, whose logs begin with the
-        entry that says so, as they would after having been added."""
+        """Creates the first members: either one that bootstraps a cluster, or all of them, with logs that start with
+        the same membership entry."""
         first = [self.new_member() for _ in range(1 if self.profile.grow else self.profile.members)]
         if self.profile.grow:
             first[0].options = RaftOptions(address=first[0].name, bootstrap=True, cluster_id=CLUSTER)
@@ -102,7 +102,7 @@ class World:
             member.start()
 
     def new_member(self) -> SimMember:
-        """Of an id that was never used, with an empty disk, not started."""
+        """Creates a stopped member with a new id and an empty disk."""
         self.names += 1
         name = f"m{self.names}"
         member = self.members[name] = SimMember(self, name, random.Random(self._rng.getrandbits(64)))
@@ -112,7 +112,7 @@ class World:
         return [member for member in self.members.values() if member.store is not None]
 
     def survives_without(self, name: str = "") -> bool:
-        """Whether every member that is left could do with the disks that are left, by its own configuration."""
+        """Whether the remaining disks form a quorum in every remaining member's configuration."""
         known = False
         for member in self.members.values():
             seen = self.oracle.members.get(member.name)
@@ -126,7 +126,7 @@ class World:
         return known
 
     def leader(self) -> SimMember | None:
-        """The one that leads in the newest term, as far as it knows itself."""
+        """The member with the highest term among those that believe they lead."""
         leading = [member for member in self.live() if member.engine is not None and member.engine.leading]
         return max(leading, key=lambda member: member.engine.term, default=None)  # type: ignore[union-attr]
 
@@ -140,12 +140,13 @@ class World:
 
     @functools.cached_property
     def errors(self) -> list[BaseException]:
-        """Of callbacks and tasks, which nobody handled: errors of the run."""
+        """Unhandled errors of callbacks and tasks, which fail the run."""
         return []
 
 
 class SimMember:
-    """A machine and the process on it. `store` is None while that is down or starting; `gone`: for good."""
+    """A machine and its process. `store` is None while the process is down or starting. `gone`: it is lost
+    permanently."""
 
     def __init__(self, world: World, name: str, rng: random.Random) -> None:
         self.name = name
@@ -173,7 +174,7 @@ class SimMember:
         return self.process is not None
 
     def start(self) -> None:
-        """From outside. Nothing happens where it runs already."""
+        """Does nothing if it is already running. Call from outside any process."""
         if self.gone or self.process is not None:
             return
         world = self._world
@@ -224,7 +225,7 @@ class SimMember:
         self._ended(process, await store.wait_failed())
 
     def _ended(self, process: Process, error: CloudlessError) -> None:
-        """The process ends itself, as `main` does; something starts it again."""
+        """The process exits as `main` would, and is restarted."""
         oracle = self._world.oracle
         oracle.note(f"{process} ends: {error.reason}: {error}")
         if isinstance(error, Corrupt):
@@ -250,21 +251,21 @@ class SimMember:
             self.disk.restart()
 
     def power_off(self) -> None:
-        """What was not synced may be gone."""
+        """Unsynced data may be lost."""
         if self.process is not None:
             self._dead()
         self.disk.power_cut()
         self.cache_lies = False
 
     def wipe(self) -> None:
-        """The disk is lost, the id with it."""
+        """Loses the disk, and with it the member's id."""
         if self.process is not None:
             self._dead()
         self.gone = True
         self._world.oracle.forget(self.name)
 
     def _power_lost(self, process: Process) -> None:
-        """In the middle of a write; the disk raises right after this."""
+        """Called in the middle of a write, just before the disk raises PowerCut."""
         if self.process is process:
             self._world.oracle.counts["power cut in a write"] += 1
             self._dead()
@@ -288,7 +289,7 @@ class SimMember:
 
 
 class _Timers:
-    """What the network needs of an event loop; what is under way outlives its sender."""
+    """The event loop methods that the network needs. Messages in flight outlive their sender."""
 
     def __init__(self, loop: ProcessLoop) -> None:
         self._loop = loop
@@ -299,7 +300,7 @@ class _Timers:
 
 
 class _WatchedHost(StateHost):
-    """The store, as the engine sees it; the oracle sees what is applied, loaded and installed."""
+    """The store as the engine sees it. Reports applied entries and loaded or installed snapshots to the oracle."""
 
     def __init__(self, oracle: Oracle, process: Process, host: StateHost) -> None:
         self._oracle = oracle

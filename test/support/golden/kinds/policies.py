@@ -66,23 +66,24 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, PutPolicy(Metadata("base"), _BASE)  # 4: unchanged
     yield admin, PutPolicy(Metadata("own", "team", {"a": "b"}), _TEAM)  # 5
     yield admin, PutPolicy(Metadata("Bad name"), _TEAM)  # 6
-    yield alice, c.PutWorkload(web, service(replicas=2))  # 7: decided on none
-    yield alice, c.PutWorkload(web, service(replicas=2), admission=Admission(2))  # 8: decided on older ones
+    yield alice, c.PutWorkload(web, service(replicas=2))  # 7: not checked against any policy
+    yield alice, c.PutWorkload(web, service(replicas=2), admission=Admission(2))  # 8: checked against older policies
     yield alice, c.PutWorkload(web, service(replicas=2), admission=Admission(5, 0, _AUDIT))  # 9
     yield alice, c.ScaleWorkload("team", "web", 4, Admission(5, 1))  # 10: the workload changed
     yield alice, c.ScaleWorkload("team", "web", 4, Admission(5, 9))  # 11
-    yield alice, c.ScaleWorkload("team", "web", 1)  # 12: fewer are always let through
+    yield alice, c.ScaleWorkload("team", "web", 1)  # 12: scaling down is always allowed
     yield alice, c.RestartWorkload("team", "web")  # 13
     yield alice, c.RestartWorkload("team", "web", Admission(5, 12))  # 14
     yield alice, c.ControlRollout("team", "web", RolloutAction.UNDO, 1, Admission(5, 12))  # 15: changed
     yield alice, c.ControlRollout("team", "web", RolloutAction.UNDO, 1, Admission(5, 14))  # 16
     planned = c.PlannedReplica("web-1", 3, PlacementDecision(summary="no node fits"))
-    yield "system/reconciler", c.ApplyPlan("team", "web", replicas=(planned,))  # 17: decided on none
+    yield "system/reconciler", c.ApplyPlan("team", "web", replicas=(planned,))  # 17: not checked against any policy
     yield "system/reconciler", c.ApplyPlan("team", "web", replicas=(planned,), policies_revision=5)  # 18
     yield admin, DeletePolicy("team", "own", 2)  # 19: at another revision
     yield admin, DeletePolicy("team", "own")  # 20
     yield admin, DeletePolicy("team", "own")  # 21: gone
-    yield alice, c.PutWorkload(web, service(replicas=3), admission=Admission(5))  # 22: one is gone since
+    # 22: a policy was deleted since the check
+    yield alice, c.PutWorkload(web, service(replicas=3), admission=Admission(5))
     yield alice, c.PutWorkload(web, service(replicas=3), admission=Admission(20))  # 23
     inward = PolicyRule("inward", PolicyEffect.DENY, egress=EgressCondition(("10.0.0.0/8",), ("1-1023",)))
     yield admin, PutPolicy(Metadata("outside"), PolicySpec(rules=(inward,)))  # 24

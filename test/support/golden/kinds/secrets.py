@@ -35,19 +35,19 @@ def sealed(word: str, *, master_key: int = 0) -> SealedData:
 
 
 def commands() -> Iterator[tuple[str, c.Command]]:
-    """The comments say the index of each entry."""
+    """The comments give the index of each entry."""
     alice, admin = "user/alice", "user/admin"
     yield alice, PutSecret(secret(), sealed("one"))  # 1
     yield alice, PutSecret(secret(), sealed("one"))  # 2: unchanged
     yield alice, PutSecret(secret(labels={"a": "b"}), sealed("one"))  # 3: the same data, another label
-    yield alice, PutSecret(secret(), sealed("two"))  # 4: sealed for a version that is there
+    yield alice, PutSecret(secret(), sealed("two"))  # 4: sealed for a version that already exists
     yield alice, PutSecret(secret(version=2), sealed("two"))  # 5
     yield alice, PutSecret(secret("Bad name"), sealed("three"))  # 6
     yield alice, PutSecret(secret("empty"), SealedData())  # 7
     yield alice, PutSecret(secret("other"), sealed("other"))  # 8
     keys = (RewrappedKey("team", "other", 8, b"other, again"), RewrappedKey("team", "regcred", 5, b"two, again"))
-    yield admin, RotateMasterKey(1, keys[:1])  # 9: not all of them
-    yield admin, RotateMasterKey(2, keys)  # 10: not the next one
+    yield admin, RotateMasterKey(1, keys[:1])  # 9: does not cover all secrets
+    yield admin, RotateMasterKey(2, keys)  # 10: skips a key version
     yield admin, RotateMasterKey(1, keys)  # 11
     yield alice, PutSecret(secret(version=3), sealed("three"))  # 12: under the former master key
     yield alice, PutSecret(secret(version=3), sealed("three", master_key=1))  # 13
@@ -55,7 +55,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield alice, c.PutWorkload(Metadata("web", "team"), spec)  # 14
     yield alice, DeleteSecret("team", "regcred")  # 15
     yield alice, DeleteSecret("team", "regcred")  # 16: gone
-    yield alice, PutSecret(secret(version=4), sealed("four", master_key=1))  # 17: it begins anew
+    yield alice, PutSecret(secret(version=4), sealed("four", master_key=1))  # 17: versions restart at 1
     yield alice, PutSecret(secret(), sealed("four", master_key=1))  # 18
     volumes = (Volume("key", secret=SecretVolume("regcred")), Volume("conf", config=ConfigVolume({"a.ini": "a = 1\n"})))
     spec = dataclasses.replace(service(replicas=1), volumes=volumes)
