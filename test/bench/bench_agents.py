@@ -43,7 +43,7 @@ from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "agents.json"
 AT_ONCE = 64
-ENROL_AT_ONCE = 8  # the listener for strangers takes few at once
+ENROL_AT_ONCE = 8  # the enrolment listener admits few concurrent calls
 RSS_MIB_MAX = 2048  # of a small server with 4 GiB
 WRITES_PER_S = 100
 Row = dict[str, Any]
@@ -55,7 +55,7 @@ def rss_mib(pid: int) -> float:
 
 
 def busy_share() -> tuple[int, int]:
-    """Ticks of all cores so far: those in which they worked, and all."""
+    """The busy ticks and the total ticks of all cores so far."""
     fields = [int(word) for word in Path("/proc/stat").read_text().splitlines()[0].split()[1:9]]
     return sum(fields) - fields[3] - fields[4], sum(fields)
 
@@ -133,7 +133,7 @@ class Bench:
         self.changed = asyncio.Event()
 
     async def enrol(self, enroll: str, count: int) -> list[Credentials]:
-        """Credentials of so many new nodes, all with one key: making keys is not what is measured."""
+        """Credentials for this many new nodes. They share one key, because key generation is not being measured."""
         async with open_channel(self.address, self.admin) as channel:
             request = control_pb2.CreateTokenRequest(node_pattern="load-*", max_uses=count, region="eu", zone="rack")
             made = await control_pb2_grpc.TokenServiceStub(channel).CreateToken(request)
@@ -178,7 +178,7 @@ class Bench:
         await self.until(lambda: all(agent.network.subnet or agent.lost for agent in self.agents), 300)
 
     async def reconnect(self, number: int) -> None:
-        """One agent whose session broke, as `agent.session.client` does it. All of them begin at once."""
+        """Reconnects one agent as `agent.session.client` does. All agents start at the same time."""
         before, rng, failures = self.agents[number], random.Random(number), 1
         while True:
             agent = None
@@ -205,7 +205,7 @@ class Bench:
             return await stub.GetStatus(control_pb2.GetStatusRequest(), wait_for_ready=True)
 
     async def hold(self, coordinator: Coordinator, seconds: float) -> Row:
-        """With a replica on each node, through kill -9 of the coordinator."""
+        """Keeps a replica on each node while the coordinator is killed and restarted."""
         await self.replica_on_each(keep=True)
         began, unreachable = time.perf_counter(), await unreachable_so_far(self.metrics)
         await asyncio.sleep(seconds / 3)
@@ -313,7 +313,7 @@ class Bench:
         }
 
     async def replica_on_each(self, *, keep: bool = False) -> float:
-        """Seconds until one replica on each node is asked for, placed, told, reported and ready."""
+        """Seconds from requesting one replica per node until all are reported ready."""
         name = "kept" if keep else f"everywhere-{len(self.agents)}"
         message = control_pb2.CreateWorkloadRequest()
         message.metadata.name = name
@@ -405,7 +405,7 @@ async def measure(
 
 
 def held_against(row: Row) -> str:
-    """What is not as it should be; empty when nothing is."""
+    """The targets that were missed; empty if all were met."""
     found = []
     if row["false_loss"]:
         found.append(f"{row['false_loss']} times a node was called unreachable though its agent ran")
@@ -421,7 +421,7 @@ def held_against(row: Row) -> str:
 
 
 def verdict(rows: list[Row], asked: int) -> str:
-    """Whether so many agents were held, in one line."""
+    """One line that says whether the coordinator sustained this many agents."""
     row = next((row for row in rows if row["agents"] == asked), None)
     against = "it broke before" if row is None else held_against(row)
     bar = f"{asked:,} agents: no false loss, heartbeats answered within their interval, under {RSS_MIB_MAX:,} MiB"

@@ -1,5 +1,5 @@
-"""From `apply` to running: the whole way through coordinator, log, scheduler, session, agent and containerd, beside
-`ctr run -d` of the same image on the same containerd, in turns."""
+"""Measures the time from `apply` to a running container, through coordinator, log, scheduler, session, agent and
+containerd. It alternates with `ctr run -d` of the same image on the same containerd."""
 
 from __future__ import annotations
 

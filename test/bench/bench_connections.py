@@ -1,9 +1,8 @@
-"""What a virtual IP costs a connection, beside the ways that others lead one to a replica.
+"""Measures the connection cost of a virtual IP, compared with other ways to reach a replica.
 
-One client makes connections, one after the other, from a network namespace to a program in another one: to the
-replica's own address, through one rule of nftables that does nothing else, through a service among 1,000, and through
-HAProxy on the node, which stands for a proxy of the user space. The ways take turns. Needs root and nftables; without
-HAProxy its line is missing. The bar: no more than a tenth slower than the plain rule.
+One client opens connections sequentially from one network namespace to another. It alternates between the replica's own
+address, a single nftables rule, one of 1,000 services, and HAProxy as a user-space proxy. Needs root and nftables;
+HAProxy is optional. Target: at most 10 % slower than the single rule.
 """
 
 from __future__ import annotations
@@ -85,7 +84,7 @@ async def _remove(network: ReplicaNetworks) -> None:
 
 
 async def _prepare(network: ReplicaNetworks) -> Mapping[str, tuple[str, int]]:
-    """Where the client connects to, by what it goes through."""
+    """The client's target address for each path."""
     await network.start({})
     replica = str(await network.ensure("server", [], owner="shop/web"))
     await network.ensure("client", [], owner="shop/web")

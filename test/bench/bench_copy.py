@@ -24,8 +24,8 @@ MANIFEST = (
     "apiVersion: cloudless.dev/v1\nkind: Workload\nmetadata: {name: box}\n"
     "spec: {containers: [{name: main, process: [/bin/sleep, '100000']}]}\n"
 )
-GROWTH_MIB = 32.0  # at most, of coordinator and agent
-WHOLE_MIB = 96.0  # at most, of ctl and the copier in all
+GROWTH_MIB = 32.0  # the limit for the coordinator and the agent
+WHOLE_MIB = 96.0  # the limit on the total memory of ctl and the copier
 
 
 def held_mib(pid: int) -> float:
@@ -47,7 +47,7 @@ def copier_of(agent: int) -> int:
 
 
 class Peaks(threading.Thread):
-    """What processes hold at most while it runs."""
+    """Tracks the peak memory of processes."""
 
     def __init__(self, fabric: LocalFabric, ctl: int) -> None:
         super().__init__(daemon=True)

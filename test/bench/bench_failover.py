@@ -40,7 +40,7 @@ MEDIAN_S, P95_S, GRACEFUL_S = 0.8, 1.5, 0.2
 
 
 class Pulse:
-    """Writes one after the other, and remembers when each one began and was accepted."""
+    """Writes sequentially, and records when each write started and was accepted."""
 
     def __init__(self, write: Callable[[], None]) -> None:
         self.accepted: list[tuple[float, float]] = []
@@ -56,7 +56,7 @@ class Pulse:
             self.accepted.append((began, time.monotonic()))
 
     def next_after(self, moment: float) -> float:
-        """Seconds from `moment` to the first acceptance of a write that began later: no answer was under way."""
+        """Seconds from `moment` until the first accepted write that started after it."""
         while True:
             later = [accepted for began, accepted in list(self.accepted) if began > moment]
             if later:
@@ -131,7 +131,7 @@ class Ours:
         moment = time.monotonic()
         self.fabric.stop_coordinator(leader)
         self.pulse.next_after(time.monotonic())
-        longest = self._longest(moment)  # before the start of a process makes pauses of its own
+        longest = self._longest(moment)  # measured before the restart, which causes its own pauses
         self.fabric.start_coordinator(leader)
         return longest
 

@@ -271,8 +271,8 @@ def etcd_beside(directory: Path, seconds: float) -> list[Row]:
 
 
 def by_turns(directory: Path, seconds: float, turns: int) -> list[Row]:
-    """The median of each figure, and all `turns`. Each side is started anew for its turn: an etcd that does nothing
-    makes single writes beside it a tenth slower."""
+    """The median of each metric, and all `turns`. Each side is restarted for its turn, because even an idle etcd slows
+    serial writes by 10 %."""
     measured = [
         three_members(directory / f"three-{turn}", seconds) + etcd_beside(directory / f"etcd-{turn}", seconds)
         for turn in range(turns)
@@ -295,7 +295,7 @@ async def grpc_alone(address: str, credentials: Credentials, pid: int, seconds: 
 
 
 async def serve_nothing(directory: Path) -> None:
-    """The other process of `grpc_alone`: writes where it listens, answers until it is killed."""
+    """The server process of `grpc_alone`. It prints its address and serves until it is killed."""
     fabric = Fabric(directory / "ca")
     fabric.member(USER, "bench").save(directory / "user")
     answer = bytes(300)
@@ -369,7 +369,7 @@ def measure(directory: Path, seconds: float, turns: int) -> list[Row]:
 
 
 def judge(rows: list[Row]) -> None:
-    """What the requirements ask for, and how much of it is the machine's doing."""
+    """Compares the results with the requirements and with the machine's own limits."""
     first = PLAN[0][0]
     by_name = {(row["name"], row["in_flight"]): row for row in rows}
     for name in (first, THREE, ETCD):

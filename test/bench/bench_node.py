@@ -33,7 +33,7 @@ from cloudless.testing.fabric import running_fabric
 
 BOX = "cloudless.local/box:bench"
 NODE = "n1"
-AT_ONCE = 4  # operations of an agent
+AT_ONCE = 4  # an agent's limit on concurrent operations
 COMMAND = ("sleep", "100000")
 PERIOD_S = 10
 SETTLE_S = 10.0
@@ -55,7 +55,7 @@ class Shims:
         return sum(proportional_mib(process.pid) for process in self.processes)
 
     def cpu_s(self) -> float:
-        """Their own, and that of what they started and saw end: runc, and checks."""
+        """Their CPU time, including that of their terminated children: runc and the checks."""
         return sum(cpu_s(process.pid, children=True) for process in self.processes)
 
 
@@ -129,7 +129,7 @@ class Node:
         self._wait(lambda: not self.replicas(), "all replicas to be gone")
 
     def replicas(self) -> list[Any]:
-        """Of all pages."""
+        """The replicas from all pages."""
         found: list[Any] = []
         options = control_pb2.ListOptions(namespace="default", page_size=1000)
         while True:
@@ -145,7 +145,7 @@ class Node:
         return [r for r in self.replicas() if r.status.phase == types_pb2.REPLICA_PHASE_READY]
 
     def measured(self) -> int:
-        """How many containers the agent can say the present use of, which it asks containerd for."""
+        """The number of containers whose current usage the agent can fetch from containerd."""
         answer = self._stub.GetUsage(control_pb2.GetUsageRequest(options=DEFAULT, workload="many"), timeout=60)
         return sum(not usage.error for usage in answer.containers)
 
@@ -173,7 +173,8 @@ class Node:
         return {name: 100 * (after[name] - before[name]) / took_s for name in before}
 
     def kill_containerd(self) -> float:
-        """Kills containerd and starts it again; seconds from its start until the agent has all containers in hand."""
+        """Restarts containerd with SIGKILL. Returns the seconds from its start until the agent has adopted all
+        containers."""
         self._daemon.kill()
         began = time.perf_counter()
         self._daemon.start()
@@ -181,7 +182,7 @@ class Node:
         return time.perf_counter() - began
 
     def kill_agent(self, plan: AgentPlan) -> float:
-        """Kills the agent and starts it again; seconds until it has all containers in hand."""
+        """Restarts the agent with SIGKILL. Returns the seconds until it has adopted all containers."""
         self._local.kill(f"agent-{NODE}")
         began = time.perf_counter()
         self._local.start_agent(plan)

@@ -35,7 +35,7 @@ ENDS = [sys.executable, str(Path(__file__).with_name("overlay_ends.py"))]
 
 @dataclass
 class Way:
-    """`to`: the address of host b on it; `processes` carry it."""
+    """A network path. `to` is host b's address on it, and `processes` carry its traffic."""
 
     name: str
     to: str
@@ -49,7 +49,7 @@ class Bench:
         self.net, self.folder, self._stack = net, folder, stack
 
     def start(self, host: str, *argv: object, ready: bool = False) -> int:
-        """The id of a program; `ready`: once it has said so."""
+        """Starts a program and returns its pid. With `ready`, waits until it reports readiness."""
         output = subprocess.PIPE if ready else subprocess.DEVNULL
         command = [*self.net.enter(host), *map(str, argv)]
         process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=None if ready else output)

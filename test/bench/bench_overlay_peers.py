@@ -32,7 +32,7 @@ from cloudless.testing.network.fastpath import device_pair
 from cloudless.testing.network.mesh import packet
 
 HUB = "10.160.0.9"
-AT_ONCE = 32  # that a session is begun with: here, one program answers for all
+AT_ONCE = 32  # concurrent handshakes, limited because one program answers for all peers
 
 
 def subnet(number: int) -> str:
@@ -44,7 +44,7 @@ def peer(name: str, chain_pem: bytes, where: str, *ports: int) -> Peer:
 
 
 async def crowd(folder: Path, count: int) -> None:
-    """So many nodes, which know themselves and the hub. Prints port and key of each."""
+    """Runs this many nodes, each of which knows only the hub. Prints each node's port and key."""
     fabric, loop, said = Fabric(folder), asyncio.get_running_loop(), []
     hub = Peer("hub", (folder / "hub").read_text(), ("10.160.0.0/24",))
     for number in range(count):

@@ -1,12 +1,14 @@
-"""From a wish to a committed placement: reconcile loop, scheduler and log of one coordinator, on a real disk.
+"""Measures the time from a request to a committed placement, through one coordinator's reconcile loop, scheduler and
+log on a real disk.
 
-A decision: one more replica is asked for, and the time runs from that write's beginning until the plan that places it
-is committed and applied, both commits included: the plan is often made before the write's answer is there. Beside it,
-in turns: a write that asks for nothing, which is what the log costs. The fabric has as many nodes and is as full as the
-row says, as in `bench_scheduler`. The reconciler has settled before the first decision, and every node reports a new
-usage once a second. `bench_batch` measures many replicas at once.
+Each sample adds one replica, and lasts from the start of that write until the plan that places the replica is applied.
+It includes both commits, because the plan is often made before the write returns. The samples alternate with writes
+that need no placement, which show the cost of the log.
 
-    .venv/bin/python test/bench/bench_placement.py [--directory DIR] [--runs N]
+Each row has its own node count and fill level, as in `bench_scheduler`. The reconciler settles before the first sample,
+and every node reports its usage once a second. `bench_batch` measures many replicas at once.
+
+.venv/bin/python test/bench/bench_placement.py [--directory DIR] [--runs N]
 """
 
 from __future__ import annotations
@@ -46,13 +48,13 @@ from cloudless.core.rules import defaults
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "placement.json"
 RUNS = 200
-RATIO_MAX = 6.0  # of the medians, at 5,000 nodes, in every run
+RATIO_MAX = 6.0  # the limit on the ratio of the medians at 5,000 nodes, in every run
 ROWS = ((100, 0), (1_000, 50), (5_000, 0), (5_000, 50), (5_000, 95))
 HEARTBEAT_S = 1.0
 
 
 class Prepared(FabricMachine):
-    """Begins with a fabric that is there already."""
+    """Starts from an existing fabric state."""
 
     def __init__(self, state: State) -> None:
         super().__init__("bench")
@@ -72,7 +74,7 @@ def figures(values: list[float]) -> dict[str, float]:
 
 
 async def placed(store: Store[State], name: str, count: int) -> None:
-    """Until so many of its replicas have a node. Raises TimeoutError when they do not get one."""
+    """Waits until this many of the workload's replicas are placed. Raises TimeoutError."""
     with_watch = store.watch(store.snapshot.index)
     try:
 
@@ -92,7 +94,7 @@ async def placed(store: Store[State], name: str, count: int) -> None:
 
 @asynccontextmanager
 async def settled(directory: Path, state: State, usage: dict[str, NodeUsage]) -> AsyncIterator[Store[State]]:
-    """A coordinator's store and reconciler, once the workload `asked` has one replica and nothing else is to do."""
+    """A coordinator's store and reconciler, once the workload `asked` has one replica and the reconciler is idle."""
     gc_tuning.prefer_latency()
     store = await Store.open(directory, machine=Prepared(state), clock=SystemClock())
     reports = [Usages({name: replace(u, rtt_us=u.rtt_us + late) for name, u in usage.items()}) for late in (0, 1)]

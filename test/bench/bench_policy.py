@@ -1,7 +1,7 @@
-"""How long it takes to ask 1,000 policies about a workload, and to compile them: once for each revision of theirs.
+"""Measures the evaluation of 1,000 policies on a workload, and their compilation, which happens once per revision.
 
-Every policy has two rules, of every type in turn; one in ten has an expression, one in five is of a namespace other
-than the workload's or of other labels. The workload has two containers, and passes. The bar: P95 below 5 ms.
+Each policy has two rules, cycling through all types. One in ten has an expression, and one in five selects another
+namespace or other labels. The workload has two containers and is admitted. Target: P95 below 5 ms.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ def main() -> None:
     compiled_ms = (time.perf_counter() - began) * 1000
     times, cpu = [], []
     for number in range(RUNS + 5):
-        # Another spec each time, as when workloads come one after another: nothing of the last answer is there.
+        # A different spec each time, so that no cached result applies.
         spec = replace(SPEC, replicas=number % 50 + 1)
         began, began_cpu = time.perf_counter(), time.thread_time()
         decision = asked.evaluate(METADATA, spec, actor="user/alice", role="operator")

@@ -25,7 +25,7 @@ from pysyncobj.transport import Transport
 
 WRITES = 1000
 COMMAND = "x" * 200
-LAG = 3  # messages that an acknowledgement is behind
+LAG = 3  # how many messages an acknowledgement lags
 OUT = Path(__file__).parents[2] / "build" / "bench" / "pysyncobj.json"
 
 
@@ -122,7 +122,7 @@ def main() -> None:
         for member in chosen:
             member.doTick(0.0)
 
-    for _ in range(100):  # a stands and is elected by b
+    for _ in range(100):  # a campaigns and wins b's vote
         tick(a, b)
         while wires.deliver("a", "b") or wires.deliver("b", "a"):
             pass
@@ -154,7 +154,7 @@ def main() -> None:
             wires.deliver("b", "a")
         last_of_b = b.getStatus()["log_len"]
         if len(acknowledged) >= 100 and last_of_b < len(acknowledged):
-            break  # the log of the only other member that has them is shorter than what was promised
+            break  # the only other member with these entries has dropped some that it acknowledged
     promised = list(acknowledged)
 
     # The leader crashes here. What it still had to send is gone with it; c is reachable now.

@@ -172,7 +172,7 @@ def memory_and_restart(directory: Path) -> dict[str, Any]:
         again = cluster.start(follower.name)
         caught_up = again.do("wait", last)["at"] - began
         cluster.stop()
-        # And all of them: until the first write is accepted.
+        # Then restart all members, and wait for the first accepted write.
         began = time.time()
         for name in list(cluster.members):
             cluster.start(name)

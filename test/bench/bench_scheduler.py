@@ -1,10 +1,8 @@
-"""How long the scheduler takes to decide where a replica goes, and how many it places in a second, by the number of
-nodes and by how full they are; beside the plain scheduler that the tests hold it to, which looks at one node after
-another.
+"""Measures the scheduler's latency and throughput by node count and fill level, compared with the reference scheduler.
 
-Only the decision: no log, no network. A decision has one replica of a typical service as its object (with a spread
-over zones, a preferred region, a toleration) and includes bringing the columns up to the state: between two decisions
-a replica is committed and sixteen nodes send a heartbeat. 95 % full: of CPU, so that few nodes have room.
+Only the decision is timed, without log or network. It places one replica of a typical service, which has a zone spread,
+a preferred region and a toleration. It includes updating the columns: between two decisions, one replica is committed
+and sixteen nodes send a heartbeat. "95 % full" refers to CPU, so that few nodes have capacity.
 """
 
 from __future__ import annotations
@@ -55,7 +53,7 @@ SIZES = (100, 1_000, 5_000, 20_000, 100_000)
 FILLS = (0, 50, 95)
 RUNS = {100: 200, 1_000: 200, 5_000: 200, 20_000: 60, 100_000: 30}
 PLAIN_RUNS = {100: 20, 1_000: 9, 5_000: 3}  # with more nodes it takes seconds for each
-BATCH = 200  # of one plan
+BATCH = 200  # replicas per plan
 HEARTBEATS = 16
 FILLING = 100  # workloads that the nodes run already
 
@@ -177,7 +175,7 @@ def batch(state: State, usage: dict[str, NodeUsage], spec: WorkloadSpec, count: 
 
 
 def plans(state: State, usage: dict[str, NodeUsage], spec: WorkloadSpec, count: int) -> tuple[float, int]:
-    """Placements a second, planned as the reconciler plans them: in batches, of which each is committed; and how many
+    """Placements per second in committed batches, as the reconciler plans them, and the number of replicas that
     fitted."""
     record = record_of("many", spec)
     state = state.with_workload(record)

@@ -1,8 +1,8 @@
-"""How long it takes a node to know 1,000 services, and how many names it answers.
+"""Measures how long a node takes to program 1,000 services, and its DNS throughput.
 
-Each service has three replicas. The kernel gets all of them at once, as when an agent starts, and then one change.
-Names are answered from the catalogue: once as a function, and once over UDP, one question after the other. The bar: all
-of them programmed in a second, a change in half of one. Needs root and nftables.
+Each service has three replicas. The kernel gets all of them at once, as at an agent's start, and then one change. Names
+are resolved sequentially from the catalog, both by function call and over UDP. Target: 1 s for all services, and 0.5 s
+for a change. Needs root and nftables.
 """
 
 from __future__ import annotations

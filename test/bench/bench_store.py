@@ -98,7 +98,7 @@ async def drive(write: Callable[[int], Awaitable[object]], in_flight: int, secon
 
 
 class Nothing:
-    """A `StateHost` without a state: what is left is the engine alone."""
+    """A stateless `StateHost`, so that only the engine is measured."""
 
     applied_index = 0
     applied_term = 0
@@ -217,8 +217,8 @@ def large_state(replicas: int) -> State:
 
 
 async def beside_writes(directory: Path, body: bytes, in_flight: int = 64) -> dict[str, float]:
-    """Decoding a snapshot as a member does that gets it from another one, while this store takes writes. It is of an
-    older entry, so that it does not become the state."""
+    """Decodes a snapshot as a receiving member would, while this store takes writes. The snapshot is older than the
+    state, so it is not installed."""
     opened = await Store.open(directory / "beside", machine=FabricMachine("bench"), clock=SystemClock())
     latencies: list[float] = []
     done = False
@@ -263,7 +263,7 @@ def large(directory: Path, replicas: int) -> dict[str, float]:
 
 
 def compare(name: str, in_flight: int, measure: Callable[[], dict[str, float]], directory: Path) -> dict[str, object]:
-    """Measures between two halves of its limit, since a shared machine is not equally fast all the time."""
+    """Measures the raw limit before and after the subject, because a shared machine's speed varies."""
     frame = COMMAND_BYTES + record.HEADER_BYTES
     groups = raw(directory, in_flight, frame, 0.7)
     measured = measure()

@@ -49,7 +49,7 @@ STATES: dict[str, Callable[[], tracing.Sampler | None]] = {
 
 @dataclass
 class Turns:
-    """Of one state."""
+    """The turns of one tracing mode."""
 
     per_s: list[float] = field(default_factory=list)
     writes: int = 0
@@ -61,7 +61,7 @@ class Turns:
 
 
 def serve(flags: list[str]) -> int:
-    """The other process: a coordinator whose tracing follows what it reads."""
+    """The server process: a coordinator that switches its tracing as its input says."""
 
     def follow() -> None:
         for line in sys.stdin:
@@ -82,7 +82,7 @@ def start(directory: Path, endpoint: str) -> subprocess.Popen[str]:
             stdout=subprocess.PIPE,
             stderr=log,
             text=True,
-            # Most of what a turn has made is sent within it, in batches all the same: ten times as many as by default.
+            # Batches are sent ten times as often as by default, so that most spans are exported within their own turn.
             env={**os.environ, "OTEL_BSP_SCHEDULE_DELAY": "500"},
         )
     while not (directory / "listen.json").exists():
@@ -96,7 +96,7 @@ def switch(process: subprocess.Popen[str], state: str) -> None:
     assert process.stdin is not None
     assert process.stdout is not None
     print(state, file=process.stdin, flush=True)
-    while process.stdout.readline().strip() != SWITCHED:  # it says where the first admin's context is, too
+    while process.stdout.readline().strip() != SWITCHED:  # it also prints the path of the first admin's context
         assert process.poll() is None, "the coordinator has ended"
 
 
@@ -109,7 +109,7 @@ def write(number: int) -> bytes:
 
 
 async def connect(data: Path) -> UnaryLoad:
-    """With the workloads that are written again and again."""
+    """Connects, and creates the workloads that the benchmark rewrites."""
     address = json.loads((data / "listen.json").read_text())["api"]
     credentials = contexts.load(data / "admin.yaml").get().credentials()
     request = control_pb2.ApplyWorkloadsRequest()

@@ -109,7 +109,7 @@ class Source:
         return (after - before) * 8 / 1e6 / (ended - began)
 
     def udp(self, mbps: int) -> tuple[float, float]:
-        """The share that is lost, in percent, and how much was really sent: this program has its own limits."""
+        """The loss in percent, and the amount actually sent, which this program's own speed may limit."""
         there = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         there.connect((self._to, COUNT))
         data, per_s, sent = b"x" * DATAGRAM_BYTES, mbps * 1e6 / 8 / DATAGRAM_BYTES, 0

@@ -84,7 +84,7 @@ class Member:
         return figures(latencies, time.perf_counter() - began)
 
     async def fill(self, first: int, objects: int, value_bytes: int) -> dict[str, float]:
-        """So many objects of this size into the state."""
+        """Adds this many objects of this size to the state."""
         before = resident_mib()
         value = os.urandom(value_bytes)
         at_once = max(1, min(512, 32 * 2**20 // value_bytes))
@@ -131,7 +131,7 @@ class Member:
         if word == "add":
             await self.store.membership.add_learner(*arguments)
             return {}
-        if word == "wait":  # until so much is applied here
+        if word == "wait":  # wait until this index is applied here
             while self.store.snapshot.index < int(arguments[0]):
                 await asyncio.sleep(0.005)
             return {"at": time.time()}

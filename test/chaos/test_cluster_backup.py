@@ -33,7 +33,7 @@ pytestmark = [pytest.mark.xdist_group("cluster-backup"), pytest.mark.timeout(120
 BACKUPS = max(3, int(os.environ.get("CHAOS_ROUNDS", "3")))
 SEED = chaos_seed()
 PLAN = AgentPlan("n1", 1, runtimes=("process",))
-KEPT, LATE = "864201901", "864201902"  # seconds that nobody else sleeps for
+KEPT, LATE = "864201901", "864201902"  # unique sleep durations, which identify the processes
 
 MANIFEST = """
 apiVersion: cloudless.dev/v1
@@ -93,7 +93,7 @@ def take(fabric: LocalFabric, writers: Writers, path: Path) -> set[str]:
 
 
 def check_content(path: Path, before: set[str], folder: Path) -> BackupInfo:
-    """Its state has the hash that its header says, and all that was acknowledged before."""
+    """Checks that the backup's state matches the hash in its header, and has every write acknowledged before it."""
     info = backup.extract(path, folder)
     state, _, _ = states.decode((folder / backup.STATE).read_bytes())
     assert states.state_hash(state) == info.state_hash
@@ -103,7 +103,7 @@ def check_content(path: Path, before: set[str], folder: Path) -> BackupInfo:
 
 
 def hashes_at(log: Path, trust_domain: str, indexes: set[int]) -> dict[int, str]:
-    """The state's hash behind each of these entries, as a replay of a coordinator's whole log gives it."""
+    """The state hash after each of these entries, from a replay of a coordinator's whole log."""
     machine = FabricMachine(trust_domain)
     state, found = machine.empty(), {}
     for entry in Inspector(log, machine).entries():
@@ -115,7 +115,7 @@ def hashes_at(log: Path, trust_domain: str, indexes: set[int]) -> dict[int, str]
 
 
 def check_damaged_ones_are_refused(fabric: LocalFabric, good: Path, folder: Path) -> None:
-    """Cut, altered, lengthened: nothing is made of it, by `--check` or into a folder."""
+    """Checks that `--check` and a restore both reject a truncated, altered or extended backup."""
     rng, data = random.Random(SEED), good.read_bytes()
     place = rng.randrange(len(data))
     altered = bytearray(data)
@@ -218,7 +218,7 @@ def test_sole_survivor_of_three_recovers_with_all_data(fabric):
     finally:
         writers.stop()
     wait_for_one_state(fabric)
-    for name in ("c1", "c2", "c3"):  # a power cut, in which the disks of two burn
+    for name in ("c1", "c2", "c3"):  # a power cut that destroys two of the disks
         fabric.kill_coordinator(name)
     survivor = fabric.coordinator_data("c2")
     fabric.ctl("cluster", "recover", "--data-dir", str(survivor))
@@ -228,7 +228,8 @@ def test_sole_survivor_of_three_recovers_with_all_data(fabric):
     fabric.ctl("scale", "workload", "kept", "--replicas", "3", "--wait", "--timeout", "60s")
     assert pids < sleepers(KEPT), "nothing that ran was stopped"
 
-    # They did not burn: together they are a majority of what they know, and begin no second fabric.
+    # The two disks turn out to be intact. They form a majority of the old membership, but must not start a second
+    # fabric.
     for name in ("c1", "c3"):
         fabric.spawn_coordinator(name)
     assert {fabric.wait_ended(fabric.coordinator_process(name), timeout_s=60) for name in ("c1", "c3")} == {6}

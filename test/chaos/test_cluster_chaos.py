@@ -36,7 +36,7 @@ FROZEN_S = 10.0
 
 
 class Cluster:
-    """The fabric under test, and what must be so after every fault."""
+    """The fabric under test, and its invariants after every fault."""
 
     def __init__(self, fabric: LocalFabric, net: Underlay) -> None:
         self.fabric = fabric
@@ -100,7 +100,7 @@ def small_disks(directory: Path):
 
 
 def _scope(fixture_name, config):
-    # Few rounds share one fabric; many rounds fill it, and get one each.
+    # A few rounds share one fabric. Many rounds would fill it, so each then gets its own.
     return "module" if ROUNDS < 10 else "function"
 
 
@@ -253,7 +253,7 @@ def test_disks_are_full(cluster):
 
 
 def _fill(path: Path) -> None:
-    """Takes what the disk has left."""
+    """Fills the disk."""
     with path.open("wb", buffering=0) as file, contextlib.suppress(OSError):
         block = bytes(2**16)
         while True:

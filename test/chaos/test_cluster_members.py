@@ -40,7 +40,7 @@ NUMBERS = itertools.count(4)  # of coordinators: ids are used once
 
 
 class Operator:
-    """Somebody with a terminal: everything goes through `cloudlessctl cluster`."""
+    """An operator who uses only `cloudlessctl cluster`."""
 
     def __init__(self, fabric: LocalFabric) -> None:
         self.fabric = fabric
@@ -82,7 +82,7 @@ class Operator:
         self.writers.wait_for_more(10)
 
     def expect_removed(self, name: str) -> None:
-        """Its process has ended by itself, and says why; so does the next one."""
+        """Checks that the removed coordinator exits and logs the reason, also after a restart."""
         process = self.fabric.coordinator_process(name)
         assert self.fabric.wait_ended(process) == EXIT_REMOVED
         assert last_words(self.fabric, name)["reason"] in ("MemberRemoved", "CoordinatorRemoved")
@@ -141,12 +141,13 @@ def operator(fabric):
 def test_member_with_a_lost_disk_is_replaced(operator):
     fabric = operator.fabric
     for _ in range(ROUNDS):
-        lost = operator.rng.choice([name for name in operator.ids() if name != "c1"])  # whom the tokens name
+        # not the member that the tokens name
+        lost = operator.rng.choice([name for name in operator.ids() if name != "c1"])
         process = fabric.coordinator_process(lost)
         fabric.kill_coordinator(lost)
         shutil.rmtree(fabric.coordinator_data(lost))
         operator.writers.wait_for_more()
-        # Started again with its settings of the first time, a token among them: it must not begin as if nothing was.
+        # Restarted with its original settings and token, it must not start as a new member.
         fabric.spawn_coordinator(lost)
         assert fabric.wait_ended(process) == EXIT_DAMAGED
         said = last_words(fabric, lost)
@@ -185,7 +186,7 @@ def test_cluster_grows_to_five_members_and_shrinks_to_three(operator):
 
 
 def test_member_listener_refusal_is_recorded_as_an_event(fabric, tmp_path):
-    """A follower under another's id, a stranger with the right names, a node."""
+    """Tries a follower with another member's id, a foreign certificate with the right names, and a node."""
     leader = fabric.leader()
     status = fabric.status(leader)
     some, other = [view.coordinator.id for view in status.coordinators if view.coordinator.id != leader][:2]
@@ -208,7 +209,7 @@ def test_member_listener_refusal_is_recorded_as_an_event(fabric, tmp_path):
 
 
 def knock(address: str, credentials: Credentials, *, claiming: str, folder: Path) -> None:
-    """Shows a certificate at a member listener, says to be somebody, and waits to be hung up on."""
+    """Connects to a member listener with this certificate and claimed id, and waits to be disconnected."""
     chain, key = folder / "knock.pem", folder / "knock.key"
     chain.write_bytes(credentials.chain_pem)
     key.write_bytes(credentials.key_pem)

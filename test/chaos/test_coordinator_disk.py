@@ -29,7 +29,7 @@ def newest_segment(fabric):
 
 
 def records(segment):
-    """What is in it, without the room behind."""
+    """The file's records, without the preallocated space after them."""
     return segment.read_bytes().rstrip(b"\0")
 
 
@@ -60,7 +60,7 @@ def test_torn_tail_is_truncated_and_mid_log_corruption_prevents_start(fabric):
 
 
 def _fill(file):
-    """Takes what the disk has left."""
+    """Fills the disk."""
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT)
     try:
         while os.write(descriptor, bytes(4096)):
@@ -84,7 +84,7 @@ def test_full_disk_refuses_writes_until_space_is_freed(fabric):
         ballast = data / "ballast"
         _fill(ballast)
         refused = None
-        for _ in range(200):  # what is left of the last page may take some
+        for _ in range(200):  # a few writes may still fit in the last page
             refused = fabric.ctl("token", "create", "--node", "during", check=False)
             if refused.returncode:
                 break

@@ -136,7 +136,7 @@ def test_no_acknowledged_write_is_lost(tmp_path):
         assert after["id"] == replica["id"]
         assert after["status"]["containers"][0]["startedAtMs"] == replica["status"]["containers"][0]["startedAtMs"]
 
-        # what the coordinator holds is what a replay of its whole log from the files gives
+        # the coordinator's state equals a replay of its whole log from disk
         live = writers.status()
         fabric.stop("coordinator")
         inspector = fabric_inspector(fabric.directory / "coordinator" / "log", trust_domain=live.trust_domain)

@@ -35,11 +35,11 @@ ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
 SEED = chaos_seed()
 MEMBERS = 3
 AWAY_S = 3.0  # longer than an election takes, and shorter than clients wait
-GIVEN_UP_S = 12.0  # longer than a coordinator repeats a write
+GIVEN_UP_S = 12.0  # longer than a coordinator retries a write
 
 
 class Places:
-    """Which host of the network each coordinator is on. Ids are used once, hosts again."""
+    """Maps coordinators to hosts. Hosts are reused, but ids are not."""
 
     def __init__(self, net: Underlay) -> None:
         self.net = net
@@ -61,7 +61,7 @@ class Places:
 
 
 class Cluster:
-    """What can happen to the coordinators."""
+    """The faults that can be injected into the coordinators."""
 
     def __init__(self, fabric: LocalFabric, places: Places) -> None:
         self.fabric = fabric
@@ -77,7 +77,7 @@ class Cluster:
         self.fabric.wait_coordinator(leader)
 
     def frozen(self, clients: Clients) -> None:
-        """It wakes up as the leader that it no longer is, with what clients asked meanwhile before it."""
+        """Freezes the leader. It resumes after being deposed, with queued client requests."""
         pid = self.fabric.pid(self.fabric.coordinator_process(self.fabric.leader()))
         os.kill(pid, signal.SIGSTOP)
         try:
@@ -87,7 +87,7 @@ class Cluster:
             os.kill(pid, signal.SIGCONT)
 
     def cut_off(self, clients: Clients) -> None:
-        """From the others; clients still reach it."""
+        """Cuts the leader off from its peers, but not from clients."""
         leader = self.fabric.leader()
         for other in self._others(leader):
             self._cut(leader, other)
@@ -107,7 +107,8 @@ class Cluster:
         time.sleep(AWAY_S)
 
     def apart(self, clients: Clients) -> None:
-        """Nobody leads, for so long that coordinators say so: what they took in before may be done later or never."""
+        """Leaves the cluster leaderless until coordinators report it. Writes that they accepted earlier may or may not
+        be applied."""
         for leader in self.fabric.coordinators():
             for other in self._others(leader):
                 self._cut(leader, other)
@@ -122,7 +123,7 @@ class Cluster:
             clients.wait_for_more(10)
 
     def replaced(self, clients: Clients) -> None:
-        """A new coordinator comes, and the leader goes for good."""
+        """Adds a new coordinator, and removes the leader permanently."""
         name, leader = f"c{next(self._ids)}", self.fabric.leader()
         self.fabric.add_coordinator(name)
         self.fabric.wait_voters([*self.fabric.coordinators()], timeout_s=60)

@@ -172,7 +172,7 @@ def until(fabric: LocalFabric, wanted: str) -> None:
 
 
 def served(fabric: LocalFabric, load: Load, version: str) -> None:
-    """Nothing but this version is served, and nothing failed on the way there."""
+    """Checks that only this version is served, and that no request failed during the update."""
     fabric.wait_for(lambda: not any(r.stopping for r in workload_replicas(fabric)), what="the old replicas to go")
     time.sleep(0.3)  # for responses that are in flight
     load.answers.clear()

@@ -41,8 +41,8 @@ PLANS = [AgentPlan(name=name, index=at, settings={"owner-share": "0.15"}) for at
 REPLICAS = 4
 LOSS_P50_S, LOSS_P95_S, JOIN_P95_S = 3.0, 6.0, 1.0
 POLL_S = 0.02 if ROUNDS >= 10 else None  # fast polling is costly, and needed only for the percentiles
-# `hasty` is replaced as soon as its device is known to be away; `patient` waits for it. Both are killed again and
-# again, and shall not wait for longer each time.
+# `hasty` is replaced as soon as its device is unreachable, and `patient` waits for it. Both are killed repeatedly, so
+# their restart delay must not grow.
 MANIFEST = """\
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -90,7 +90,7 @@ class Devices:
         return time.monotonic() - began
 
     def settled(self) -> None:
-        """Every device is ready, and each workload has as many replicas as it shall, all ready, none in surplus."""
+        """Waits until every device is ready, and each workload has exactly its desired replicas, all ready."""
         self.until(lambda: all(self.state(name) == "Ready" for name in NODES), "all devices to be ready")
         for workload in ("hasty", "patient"):
             self.until(
@@ -99,7 +99,7 @@ class Devices:
             )
 
     def restarted(self, workload: str, before: dict[str, tuple[str, int, int]], name: str) -> None:
-        """What the device ran was started anew, and the device has said so: until then the old word stands."""
+        """Waits until the device reports that it restarted its replicas. Until then, their status is stale."""
         mine = {replica_id: row[1] for replica_id, row in before.items() if row[0] == name}
 
         def told() -> bool:
@@ -120,10 +120,10 @@ class Devices:
         )
 
     def kill_containers(self, name: str) -> None:
-        """All of them. One that containerd is just starting gets the time to be there: killed in the middle it leaves
-        containerd, which the devices share here and no power cut restarts, with half of a container for ever."""
+        """Kills all containers of the device, but lets those that are starting finish first. The devices share one
+        containerd, which a simulated power cut does not restart, so it would keep a half-created container forever."""
         self._kill_once(name, starting=False)
-        quiet = 0  # looks in a row that found nothing: what containerd was asked for last may still come
+        quiet = 0  # consecutive polls that found nothing; containerd may still be starting a container
         while quiet < 3:
             time.sleep(0.3)
             quiet = 0 if self.shims(name) else quiet + 1
@@ -150,7 +150,7 @@ class Devices:
         self.kill_containers(name)
 
     def power_off(self, name: str) -> None:
-        """Nobody is told anything."""
+        """Cuts the power without notifying any peer."""
         self.net.unplug(name)
         self.kill(name)
 
@@ -213,7 +213,7 @@ def identities(replicas: list[Any]) -> dict[str, tuple[str, int, int]]:
 
 
 def told(what: str, seconds: list[float], *, p50_s: float = 0.0, p95_s: float) -> None:
-    """Prints the figures, and holds them to their bars where there are enough of them."""
+    """Prints the measurements, and checks them against their targets if there are enough samples."""
     ordered = sorted(seconds)
     p50, p95 = statistics.median(ordered), ordered[min(len(ordered) - 1, int(len(ordered) * 0.95))]
     print(f"\n{what}: {len(ordered)} times, P50 {p50:.2f} s, P95 {p95:.2f} s, longest {ordered[-1]:.2f} s")
@@ -289,7 +289,7 @@ def test_node_keeps_its_identity_after_an_address_change(devices: Devices) -> No
         everything = identities([*devices.ready("hasty"), *devices.ready("patient")])
         key = devices.node(victim).public_key_sha256
         devices.net.readdress(victim)
-        time.sleep(4.0)  # longer than it takes to miss a device
+        time.sleep(4.0)  # longer than it takes to detect a lost device
         took = devices.until(lambda victim=victim: devices.state(victim) == "Ready", "the device to be ready")
         devices.settled()
         assert devices.node(victim).public_key_sha256 == key

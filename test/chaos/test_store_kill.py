@@ -88,7 +88,7 @@ def segment_of(data: Path) -> Path:
 
 
 def end_of_records(path: Path) -> int:
-    """The file is longer: the log makes room behind them."""
+    """The offset after the last record. The file is longer, because the log preallocates space."""
     return read_segment(OsFilesystem(), path, newest=True).end
 
 

@@ -31,7 +31,7 @@ class Device(programs.ShellDevice):
         runtime = await self.open()
         await runtime.purge()
         assert self.leftovers() == []
-        # of every hierarchy, and not below: other tests' cgroups come and go there
+        # the top level of each hierarchy only, because other tests create cgroups below it
         mounted = Path("/sys/fs/cgroup")
         assert [*mounted.glob(self._prefix), *mounted.glob(f"*/{self._prefix}")] == []
 

@@ -320,7 +320,7 @@ async def test_a_watch_gets_every_change_once_and_in_order_over_snapshots(cluste
     for i in range(70):
         await cluster.put(store, f"n{i}", i)
         if i % 10 == 9:
-            await cluster.converge()  # who falls behind a snapshot gets that instead of the changes
+            await cluster.converge()  # a member that lags behind a snapshot gets the snapshot instead of the changes
     for watch in watches:
         batches = [await asyncio.wait_for(anext(watch), 60) for _ in range(70)]
         assert [batch.changes[0].key for batch in batches] == [f"n{i}" for i in range(70)]
@@ -360,7 +360,7 @@ async def test_snapshots_compact_the_log_without_loss(cluster: Cluster):
     store = await cluster.start(snapshot_entries=25, segment_bytes=1500)
     for i in range(2000):
         await cluster.put(store, f"n{i % 9}", i)
-        await asyncio.sleep(0.0001)  # a snapshot takes time, which writes that never wait leave it none of
+        await asyncio.sleep(0.0001)  # writes that never yield would leave a snapshot no time to finish
         if i > 200 and all(each.status().first_index > 100 for each in cluster.stores.values()):
             break
     assert i < 1999 or not cluster.kind.local, store.status()
@@ -396,7 +396,7 @@ async def test_a_member_that_was_away_catches_up(cluster: Cluster):
     await cluster.converge()
 
 
-# Ends
+# Shutdown and crashes
 
 
 @on()

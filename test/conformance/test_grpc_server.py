@@ -44,7 +44,7 @@ class Fabric(grpc.GenericRpcHandler):  # type: ignore[misc]
         assert await self.channel.unary_unary("/test.T/Echo")(b"here") == b"here"
 
     async def settled(self, count: Callable[[], int]) -> int:
-        """What it counts, once that has stayed the same while the connection did other things."""
+        """Returns the count once it stays unchanged while the connection handles other calls."""
         before, same = -1, 0
         while same < 50:
             await self.round_trip()
@@ -168,9 +168,10 @@ async def test_client_gets_the_status_while_still_sending(fabric: Fabric) -> Non
 
     fabric.methods["Enough"] = grpc.stream_stream_rpc_method_handler(enough)
 
-    def pour() -> None:  # gRPC's client for threads: the other one may take the write that fails for the reason
+    # the threaded client, because the asyncio client may report the failed write instead of the status
+    def pour() -> None:
         with grpc.insecure_channel(f"127.0.0.1:{fabric.port}") as channel:
-            for _ in range(200):  # more than any window in all: what nobody reads may not use it up
+            for _ in range(200):  # more in total than any window, which unread data must not exhaust
                 call = channel.stream_stream("/test.T/Enough")(itertools.repeat(bytes(MIB // 8)))
                 with pytest.raises(grpc.RpcError) as caught:
                     next(call)
@@ -183,7 +184,7 @@ async def test_client_gets_the_status_while_still_sending(fabric: Fabric) -> Non
     ("fabric", "doing"),
     [("grpc", "reads"), ("grpc", "waits"), ("http2", "reads"), ("http2", "waits"), ("http2", "writes")],
     indirect=["fabric"],
-)  # gRPC's own may never tell one that writes
+)  # grpcio's server may never notify a client that is writing
 async def test_a_cancelled_call_ends_its_handler_at_once(fabric: Fabric, doing: str) -> None:
     ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -196,7 +197,7 @@ async def test_a_cancelled_call_ends_its_handler_at_once(fabric: Fabric, doing: 
                 await context.read()
             await asyncio.Event().wait()
         finally:
-            await asyncio.sleep(0)  # it may see to its things
+            await asyncio.sleep(0)  # it may clean up
             ended.set_result(None)
 
     fabric.methods["Long"] = grpc.stream_stream_rpc_method_handler(handler)
@@ -328,7 +329,7 @@ async def test_messages_that_are_too_large_either_way(fabric: Fabric) -> None:
         await context.write(b"first")
         with contextlib.suppress(Exception):
             await context.write(bytes(int(request)))
-        context.set_code(grpc.StatusCode.UNAVAILABLE)  # the client learns the reason whatever the handler makes of it
+        context.set_code(grpc.StatusCode.UNAVAILABLE)  # the client gets the real reason, whatever code the handler sets
 
     fabric.methods["Large"] = grpc.unary_unary_rpc_method_handler(large)
     fabric.methods["Larges"] = grpc.unary_stream_rpc_method_handler(larges)
@@ -368,7 +369,7 @@ async def test_concurrent_calls_above_the_stream_limit(fabric: Fabric) -> None:
     fabric.methods["Wait"] = grpc.unary_unary_rpc_method_handler(handler)
     call = fabric.channel.unary_unary("/test.T/Wait")
     await fabric.round_trip()  # the client knows how many it may begin
-    total = 2500 if fabric.kind == "http2" else 1000  # gRPC's own refuses some where there are more
+    total = 2500 if fabric.kind == "http2" else 1000  # grpcio's server refuses some calls beyond this
     calls = [asyncio.ensure_future(call(b"%d" % number)) for number in range(total)]
     while begun < min(total, 1024):
         await asyncio.sleep(0)
@@ -402,7 +403,7 @@ async def test_stop_lets_calls_finish_within_the_grace_period(fabric: Fabric) ->
     async def handler(request: bytes, context: Any) -> bytes:
         begun.set()
         await go.wait()
-        return bytes(20 * MIB)  # takes its time to leave
+        return bytes(20 * MIB)  # takes a while to send
 
     fabric.methods["Wait"] = grpc.unary_unary_rpc_method_handler(handler)
     call = asyncio.ensure_future(fabric.channel.unary_unary("/test.T/Wait")(b""))

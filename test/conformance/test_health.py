@@ -60,14 +60,14 @@ async def test_exec_check_reports_exit_code_and_output_tail(device, runtime):
 async def test_an_exec_check_that_takes_too_long_is_killed(device, runtime):
     replica = await Checked(runtime, device.container("main", RunForever())).start()
     before, now = -1, await pids(runtime, replica)
-    while now != before:  # the program may say that it is ready before it has started all of itself
+    while now != before:  # the program may report readiness before all its processes have started
         await asyncio.sleep(0.2)
         before, now = now, await pids(runtime, replica)
     began = time.monotonic()
     assert await replica.check(exec_probe(device, Spin(), timeout_ms=300)) == (False, "no response within 300 ms")
     assert time.monotonic() - began < 30
     deadline = time.monotonic() + 60
-    while await pids(runtime, replica) > before:  # it is dead; the kernel takes its time to count it so
+    while await pids(runtime, replica) > before:  # the kernel takes a moment to stop counting a dead process
         assert time.monotonic() < deadline
         await asyncio.sleep(0.01)
 

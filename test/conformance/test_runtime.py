@@ -1,5 +1,7 @@
-"""The contract of `agent/runtime_api.py`, for every runtime. A container's behaviour is a program of
-`cloudless.testing.containers.runtime_provider`; what is real about it is the provider's matter."""
+"""The contract of `agent/runtime_api.py`, for every runtime.
+
+Each container runs a program of `cloudless.testing.containers.runtime_provider`, which the provider implements.
+"""
 
 import asyncio
 import contextlib
@@ -564,8 +566,8 @@ async def test_the_cpu_quota_holds_within_a_tenth(device, runtime):
     favour(device.cgroup)
 
     async def measure():
-        """Share of the quota that was used in a while; less than 0.9 only where the machine itself is busy."""
-        at = time.monotonic()  # before the first figure, and behind the last: a late answer makes no share too large
+        """The share of the quota used over a period. It is below 0.9 only on a busy machine."""
+        at = time.monotonic()  # the interval encloses both samples, so a slow response cannot inflate the share
         before = await runtime.stats(sandbox.replica_id, "main")
         await asyncio.sleep(1.5)
         after, then = await runtime.stats(sandbox.replica_id, "main"), time.monotonic()
@@ -770,6 +772,6 @@ async def test_a_container_whose_image_is_not_signed_as_demanded_waits(device, r
     other = dataclasses.replace(sandbox, signatures=(dataclasses.replace(demand, reference="another:1"),))
     assert (await runtime.start_container(other, never, attempt=0)).state is ContainerState.RUNNING
     await runtime.stop_container(sandbox.replica_id, "main", grace_ms=0)
-    # what ran there before the demand came goes on
+    # replicas that were running before the requirement was added keep running
     assert await runtime.prepare_image(sandbox, never, tell=lambda reason, message: None) == ""
     assert (await runtime.start_container(sandbox, never, attempt=1)).state is ContainerState.RUNNING

@@ -18,7 +18,7 @@ import pytest
 
 SECONDS = float(os.environ.get("FUZZ_SECONDS") or 0)
 SEED = os.environ.get("FUZZ_SEED", "")
-# the clock's time that a second of CPU may take on a machine that is busy with other things
+# the wall time that one CPU second may take on a busy machine
 _PATIENCE = 20
 
 

@@ -1,4 +1,4 @@
-"""What comes from outside the agent's process, byte by byte: messages of coordinators, and the journal's files."""
+"""Fuzzes the agent's external input: coordinator messages and journal files."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def _parsed(data: bytes) -> pb.ConnectResponse:
 
 
 class Script:
-    """A stream that says what the fuzzer wrote, then ends."""
+    """A stream that yields the fuzzer's messages and then ends."""
 
     def __init__(self, script: list[pb.ConnectResponse]) -> None:
         self.script = script

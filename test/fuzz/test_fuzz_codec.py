@@ -97,7 +97,7 @@ def check(data, cls, message_type):
         return
     if found is None:
         return
-    # Not a number differs from itself; its bytes do not.
+    # NaN differs from itself, but its bytes do not.
     assert found == wanted or by_field_bytes(found, message_type) == by_field_bytes(wanted, message_type)
     assert convert.encode(wanted, message_type) == by_field_bytes(found, message_type)
 

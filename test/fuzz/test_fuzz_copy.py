@@ -1,5 +1,5 @@
-"""Archives of a copy from anywhere: whatever the bytes and however they are cut, nothing is written outside the folder,
-no half file stays, memory is bounded, and what cannot be read is refused by name."""
+"""Fuzzes the archives of `cp`. For any bytes and chunking, nothing is written outside the directory, no partial file
+remains, memory is bounded, and unreadable input gets a named error."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_arbitrary_bytes_are_unpacked_or_refused(data, sizes) -> None:
 @FUZZ
 @given(st.sampled_from([b"x", b"g", b"L", b"K"]), st.binary(max_size=2000), st.booleans())
 def test_extra_headers(kind, content, valid) -> None:
-    """Those that come before an entry, with any content; their checksum is right, so that they are read."""
+    """Extended headers with arbitrary content and a valid checksum, so that they are parsed."""
     info = tarfile.TarInfo("x")
     info.type, info.size = kind, len(content) if valid else 1 << 32
     head = info.tobuf(tarfile.USTAR_FORMAT)

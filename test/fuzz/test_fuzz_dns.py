@@ -51,7 +51,7 @@ def test_a_question_is_answered_or_refused(message: bytes) -> None:
 
 @st.composite
 def damaged(draw: st.DrawFn) -> bytes:
-    """An answer of which a few bytes are others, or the end is missing."""
+    """A response with a few bytes changed, or truncated."""
     query = dns.read_query(ask("h.a.svc.cloudless"))
     message = bytearray(dns.answer(query, [dns.a("1.2.3.4", ttl_s=60)] * 3, additional=[dns.soa(("a",), ttl_s=5)]))
     for position, value in draw(st.lists(st.tuples(st.integers(0, len(message) - 1), st.integers(0, 255)), max_size=4)):

@@ -1,4 +1,4 @@
-"""What the fast path reads, which is C: datagrams of anybody, frames of peers, packets and headers of the kernel."""
+"""Fuzzes the input of the fast path's C code: datagrams, peers' frames, and the kernel's packets and headers."""
 
 import struct
 
@@ -37,7 +37,7 @@ def pseudo_header(ip):
 
 
 def length_of(ip):
-    """What the header says."""
+    """The length that the header states."""
     return struct.unpack_from("!H", ip, 4)[0] + 40 if ip[0] >> 4 == 6 else struct.unpack_from("!H", ip, 2)[0]
 
 
@@ -61,7 +61,7 @@ payloads = st.binary(max_size=300)
 good = payloads.map(lambda data: packet(ONE, TWO, data)) | payloads.map(lambda data: packet_ipv6(ONE, TWO, data))
 bad = st.one_of(
     payloads.map(lambda data: packet(TWO, ONE, data)),  # not the peer's
-    payloads.map(lambda data: packet(ONE, "10.160.2.9", data)),  # for nobody here
+    payloads.map(lambda data: packet(ONE, "10.160.2.9", data)),  # for no local replica
     payloads.map(lambda data: packet(ONE, TWO, data)[:-1]),
     payloads.map(lambda data: packet_ipv6(TWO, ONE, data)),
     payloads.map(lambda data: packet_ipv6(ONE, TWO, data)[:-1]),
@@ -84,7 +84,8 @@ frames = st.one_of(
 )
 
 
-# Up to the end of a packet. A frame that lacks its length stands there alone: with more behind it, that would be one.
+# These run to the end of the packet. A frame without a length comes last, because following bytes would be read as its
+# length.
 ends = st.one_of(
     st.just((b"", None)),
     good.map(lambda data: (b"\x30" + data, data)),
@@ -95,7 +96,7 @@ ends = st.one_of(
 
 @given(st.lists(frames, min_size=1, max_size=6), ends)
 def test_a_packet_is_delivered_whole_or_left_to_python_whole(sides, made, last):
-    """A frame comes with the packet that is in it: None for padding, empty for what is none of the fast path's."""
+    """Each frame is paired with its packet: None for padding, and empty if the fast path does not handle it."""
     one, two = sides
     content = b"".join(data for data, _ in [*made, last])
     inside = [ip for _, ip in [*made, last] if ip is not None]

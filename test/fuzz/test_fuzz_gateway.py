@@ -1,4 +1,4 @@
-"""Requests to the HTTP gateway: whatever their path, parameters and body, they are understood or refused by name."""
+"""Fuzzes the HTTP gateway: any path, parameters and body are either parsed or rejected with a named error."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_request_is_understood_or_refused(kind, parameters, body):
         reason = error.reason
     assert reason in ("", "BadJson", "BadValue", "UnknownField", "Contradiction")
     again = kind()
-    fill(again, (), to_json(message).encode())  # what was understood until then as well
+    fill(again, (), to_json(message).encode())  # also the fields parsed before the error
     assert again == message or "NaN" in to_json(message)
 
 

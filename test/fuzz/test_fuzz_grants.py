@@ -51,7 +51,7 @@ def test_flipped_bit_never_changes_the_accepted_assignments(at: int, bit: int) -
     except Exception:  # the parser's own exception differs between protobuf's implementations
         return
     said = read(message)
-    if said is not None:  # the bit was in what nobody reads, as an unknown field
+    if said is not None:  # the flipped bit was in ignored data, such as an unknown field
         assert (said.assignments, said.lease) == ((WANTED,), world()[1].granted(good).lease)
 
 
@@ -79,7 +79,7 @@ def test_any_bytes_are_refused(lease: bytes, signature: bytes, certificates: lis
 def test_signed_nonsense_is_read_or_refused(
     issued: int, expires: int, revision: int, digest: bytes, node: str, payload: bytes
 ) -> None:
-    """Even a coordinator that signs nonsense."""
+    """Holds even if a coordinator signs invalid data."""
     coordinator = world()[0]
     lease = pb.AssignmentLease(
         trust_domain="fabric.example",

@@ -1,4 +1,4 @@
-"""What a client of a coordinator may send, which C reads: any bytes, in any pieces, whatever is answered meanwhile."""
+"""Fuzzes the coordinator's HTTP/2 parser in C with any bytes in any chunks, interleaved with responses."""
 
 import asyncio
 import contextlib

@@ -39,7 +39,7 @@ def outcome(path):
         assert all(image.names for image in images)
     else:
         assert refusal.reason in ("BadArchive", "BadReference")
-        str(refusal).encode()  # can be sent to whoever asked
+        str(refusal).encode()  # it can be encoded for the response
 
 
 def tar_of(files):
@@ -70,7 +70,7 @@ def test_a_good_archive_with_flipped_bytes_and_right_checksums(tmp_path, changes
     for position, value in changes:
         data[position] = value
         block = position // 512 * 512
-        if repair:  # so that what stands behind the checksum is reached
+        if repair:  # fix the checksum, so that the parser gets past it
             data[block + 148 : block + 156] = b" " * 8
             data[block + 148 : block + 156] = b"%06o\0 " % sum(data[block : block + 512])
     path = tmp_path / "a.tar"
@@ -131,7 +131,7 @@ LAYER = tar_of({"app.wasm": b"\0asm" + b"x" * 700, "README": b"x"})
     st.booleans(),
 )
 def test_a_mutated_layer_with_a_module(tmp_path, packed, edits, after):
-    """Altered before it is packed, or `after`."""
+    """The layer is mutated before it is packed, or afterwards if `after` is set."""
     data = gzip.compress(LAYER, 1, mtime=0) if packed and after else LAYER
     for position, removed, inserted in edits:
         data = data[:position] + inserted + data[position + removed :]

@@ -69,7 +69,7 @@ def check(data: bytes | str) -> None:
     if not parsed.problems:
         for read in parsed.manifests:
             assert validation.validate(*defaults.apply(read.metadata, read.spec)) == ()
-            # What passes can be sent.
+            # An accepted workload can be encoded.
             convert.to_proto(read.spec, spec_pb2.WorkloadSpec).SerializeToString()
             convert.to_proto(read.metadata, spec_pb2.Metadata).SerializeToString()
 

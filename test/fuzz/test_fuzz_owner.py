@@ -1,4 +1,4 @@
-"""Whatever stands in the owner's files: terms, or a refusal that says what is wrong."""
+"""Fuzzes the owner's files: any content gives valid terms or an error that names the problem."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Policies and expressions on arbitrary and mutated input: an answer or problems, nothing else, and in bounded time."""
+"""Fuzzes policies and expressions: any input gives a result or a list of problems, in bounded time."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cloudless.testing.strategies import instances, workloads
 SETTINGS = settings(
     max_examples=100, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
 )
-SECONDS_MAX = 2.0  # of one expression, on a machine that is busy with other things; 0.4 s of CPU were measured
+SECONDS_MAX = 2.0  # the limit for one expression on a busy machine; 0.4 s of CPU were measured
 SEED = b"""apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: base, namespace: shop}
@@ -34,7 +34,7 @@ spec:
     - {name: three, effect: audit, resources: {maxLimits: {cpu: 250m, memory: 1Gi}, requireLimits: [cpu]}}
     - {name: four, effect: deny, securityContext: {runAsNonRoot: true, seLinux: {types: [x]}}}
 """
-# The largest that validation lets in, as far as expressions are concerned.
+# The largest workload that validation accepts, in the fields that expressions read.
 LARGE = WorkloadSpec(
     containers=tuple(
         Container(f"c{n}", "docker.io/library/x:1", env=tuple(EnvVar(f"A{i}", "v" * 20) for i in range(250)))

@@ -48,7 +48,7 @@ REQUESTS = st.lists(PARTS, max_size=12).map(b"".join) | st.binary(max_size=40).m
 
 class Answers:
     def write(self, data: bytes) -> None:
-        """What is said on the way does not matter here."""
+        """Discards the output."""
 
 
 def heard(data: bytes, *, admitted: bool) -> protocol.Request | None:

@@ -1,4 +1,4 @@
-"""The codec between members: whatever the bytes, a message that holds what it promises or a ValueError in words."""
+"""Fuzzes the codec between members: any bytes give a well-formed message or a descriptive ValueError."""
 
 from unittest import mock
 

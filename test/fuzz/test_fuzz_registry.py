@@ -1,4 +1,4 @@
-"""What registries, and the people who name images, may send: read to the end, or refused in words."""
+"""Fuzzes registry responses and image references: each is parsed completely or rejected with a message."""
 
 import json
 import re
@@ -41,7 +41,7 @@ def test_references(text):
         return
     assert reference.parse(str(parsed)) == parsed  # the full name means the same
     assert parsed.wanted
-    # nothing of it can leave its place in a URL
+    # no part can escape its position in a URL
     assert re.fullmatch(r"[a-z0-9._/-]+", parsed.repository)
     assert not {"..", ".", ""} & set(parsed.repository.split("/"))
     assert not set(parsed.host) & set("/@?#% \\")
@@ -75,7 +75,7 @@ keys = st.sampled_from(
 anything = st.recursive(
     scalars, lambda inner: st.lists(inner, max_size=4) | st.dictionaries(keys, inner, max_size=5), max_leaves=25
 )
-# nearly right ones reach further
+# nearly valid input reaches deeper code
 descriptors = st.fixed_dictionaries(
     {"digest": st.just(DIGEST), "size": st.integers(-1, 9)},
     optional={
@@ -104,7 +104,7 @@ def test_indexes_and_manifests(document):
     except (BadDocument, FailedPrecondition) as error:
         refusal = error
     if refusal is not None:
-        assert str(refusal).encode()  # can be sent to whoever asked
+        assert str(refusal).encode()  # it can be encoded for the response
         assert getattr(refusal, "reason", "PlatformMissing") == "PlatformMissing"
 
 
@@ -128,20 +128,20 @@ fetched = st.one_of(
     st.builds(pb.FetchBlobResponse, data_end=st.booleans()),
     st.just(pb.FetchBlobResponse()),
 )
-# begun in the way that is expected, they reach further
+# a valid prefix reaches deeper code
 transfers = st.lists(fetched, max_size=5) | st.lists(fetched, max_size=5).map(
     lambda rest: [pb.FetchBlobResponse(source=pb.BlobSource(node_id=f"n{len(rest)}")), *rest]
 )
 
 
 class Scripted:
-    """A stream on which this comes, whatever is sent."""
+    """A stream that returns these messages, whatever is sent."""
 
     def __init__(self, messages):
         self._messages = messages
 
     async def send(self, message):
-        """Taken."""
+        """Discards the message."""
 
     async def receive(self):
         message = self._messages.pop(0) if self._messages else None
@@ -150,7 +150,7 @@ class Scripted:
         return message
 
     async def close(self):
-        """Nothing to end."""
+        """Does nothing."""
 
 
 @FUZZ

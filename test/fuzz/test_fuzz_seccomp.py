@@ -53,7 +53,7 @@ def outcome(text):
     if profile is None:
         assert refusal.reason == "BadProfile"
         assert len(refusal.message) < 1000
-        refusal.message.encode()  # can be sent to whoever asked
+        refusal.message.encode()  # it can be encoded for the response
         return
     for architecture in ARCHITECTURES:
         found = seccomp.compiled(profile, architecture=architecture, capabilities=("CAP_SYS_ADMIN",), kernel=(6, 1))

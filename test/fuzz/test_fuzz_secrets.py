@@ -1,5 +1,4 @@
-"""What people and devices may send as secrets: read, or refused in words that quote nothing; and sealed bytes that were
-altered, which never open."""
+"""Fuzzes secrets: input is accepted or rejected without being quoted, and altered ciphertext never decrypts."""
 
 import base64
 import hashlib
@@ -61,7 +60,7 @@ def test_bytes_that_nobody_sealed_never_open(sealed, data_key):
     assert refused
 
 
-# Words that a problem could quote, and that stand nowhere else.
+# Unique words, which reveal any error message that quotes its input.
 VALUES = st.text(alphabet="qzQZ7", min_size=6, max_size=12)
 
 

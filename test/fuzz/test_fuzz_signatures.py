@@ -1,4 +1,4 @@
-"""Signatures of images are outside bytes: refused or read within limits, and never worth anything by accident."""
+"""Fuzzes image signatures: they are parsed within limits or rejected, and never verify by accident."""
 
 import contextlib
 import json

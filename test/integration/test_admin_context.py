@@ -21,14 +21,14 @@ DAY_MS = 24 * 3_600_000
 
 
 class LongAway(SystemClock):
-    """Of a fabric whose first admin made nothing of it for a month."""
+    """The clock of a fabric whose first admin was inactive for a month."""
 
     def now_ms(self) -> int:
         return super().now_ms() - 40 * DAY_MS
 
 
 async def ctl(folder: Path, *arguments: str, stdin: str = "") -> Outcome:
-    """As on a machine where nobody has a context yet."""
+    """Runs cloudlessctl on a machine that has no context yet."""
     program = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "cloudless.ctl.main", *arguments),
         env={"CLOUDLESS_CONFIG": str(folder / "config.yaml"), "PATH": "/bin"},

@@ -1,4 +1,4 @@
-"""A real agent with real processes under a real coordinator: killed, it loses nothing and starts nothing twice."""
+"""A real agent with real processes and a real coordinator. After a kill, it loses no replica and starts none twice."""
 
 from __future__ import annotations
 
@@ -45,7 +45,8 @@ def replica(fabric: LocalFabric) -> dict:
 
 
 def shells(fabric: LocalFabric) -> list[int]:
-    """The processes of the workload, by their words; without the copies that a shell is before it becomes `sleep`."""
+    """The workload's processes, found by command line. Excludes the shell's forks that have not yet executed
+    `sleep`."""
     parents: dict[int, int] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
@@ -69,7 +70,7 @@ def test_a_killed_agent_adopts_and_the_log_is_whole(fabric: LocalFabric) -> None
     assert len(pids) == 1
     for _ in range(2):
         fabric.kill("agent-n1")
-        time.sleep(0.5)  # output that is written while nobody watches
+        time.sleep(0.5)  # output is written while no agent runs
         fabric.wait_for(lambda: not fabric.ready_nodes(), what="the node to be unready", timeout_s=60)
         fabric.start_agent(PLAN)
         fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the node", timeout_s=60, process="agent-n1")

@@ -128,7 +128,8 @@ async def running(config: AgentConfig) -> AsyncIterator[None]:
 
 
 async def test_device_offline_past_certificate_expiry_is_readmitted(tmp_path: Path) -> None:
-    """It asks by itself; somebody who may says yes, with a token for just this name; nothing is done on the device."""
+    """The device retries automatically, and an admin approves it with a token for exactly its name. Nothing is done on
+    the device."""
     async with running_coordinator(tmp_path, identity__node_certificate_ttl_ms=4_000) as fabric:
         token = tmp_path / "join.jwt"
         token.write_text(await fabric.token(node_pattern="n*"))
@@ -153,7 +154,7 @@ async def test_device_offline_past_certificate_expiry_is_readmitted(tmp_path: Pa
         await asyncio.sleep(max(0, ended_ms - SystemClock().now_ms()) / 1000)
         async with running(config):
             await eventually(asked, what="the device to ask")
-            await fabric.token(node_pattern="n2")  # of another one
+            await fabric.token(node_pattern="n2")  # for another node
             await asyncio.sleep(1.5)
             assert state() is not NodeState.READY
             assert asked() == 1, "it is told once"
@@ -176,8 +177,8 @@ async def test_lost_approval_response_is_resent(fabric: RunningCoordinator, conf
 
 
 async def test_renewal_on_an_abandoned_connection_fails_normally(tmp_path: Path) -> None:
-    """A session that moves to another coordinator closes it below the call. gRPC makes a cancellation of that, which
-    would end the renewer, and with it the agent."""
+    """A session that moves to another coordinator closes the connection during the call. gRPC reports a cancellation,
+    which would terminate the renewer and with it the agent."""
     called = asyncio.Event()
     credentials = Fabric(tmp_path).member(NODE, "n1")
 
@@ -212,7 +213,7 @@ async def test_caller_without_the_key_learns_nothing(fabric: RunningCoordinator,
 async def test_device_with_an_expired_certificate_runs_without_a_reachable_coordinator(
     config: AgentConfig, tmp_path: Path
 ) -> None:
-    """Its token is still there, as on devices without the installer: it is tried again beside the work."""
+    """Its token file still exists, as on devices set up without the installer, and is retried in the background."""
     async with running_coordinator(tmp_path / "other", clock=SystemClock()) as gone:
         config.join_token_file.write_text(await gone.token(node_pattern="n1"))
         credentials, addresses = await _obtain(config)

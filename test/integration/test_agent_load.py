@@ -44,7 +44,7 @@ async def test_load_agent_accepts_signed_assignments_and_renewals(tmp_path):
             await coordinator.store.propose(put, actor="user/admin")
             await until(lambda state: [r.status.phase.name for r in state.replicas.values()] == ["READY"] * 2)
             assert len(agent.assigned) == 2
-            assert agent.signed_sets >= 2  # the empty one of the beginning, and those with something in them
+            assert agent.signed_sets >= 2  # the initial empty set, and those with replicas
             async with asyncio.timeout(60):
                 while not agent.renewals:
                     heard.clear()

@@ -57,7 +57,7 @@ def _every_rpc() -> list[str]:
 
 
 async def _call(channel: grpc.aio.Channel, method: str, request: bytes = b"") -> CloudlessError | None:
-    """Calls by name with raw bytes, as a stranger would; what it failed with."""
+    """Calls a method by name with raw bytes, as an unauthenticated client would, and returns the error."""
     try:
         await channel.unary_unary(method)(request, timeout=60)
     except grpc.aio.AioRpcError as error:
@@ -108,7 +108,7 @@ async def test_without_tls_nothing_answers(c: RunningCoordinator) -> None:
 
 
 async def _handshake_refused(c: RunningCoordinator, credentials: Credentials) -> str:
-    """Every RPC is refused; why, as the client can tell."""
+    """Asserts that every RPC is refused, and returns the reason that the client sees."""
     async with c.channel(credentials) as channel:
         for method in _every_rpc():
             assert _status(await _call(channel, method))[0] == "UNAVAILABLE", method
@@ -126,7 +126,7 @@ async def test_foreign_certificate_is_refused(c: RunningCoordinator, tmp_path: P
 
 
 class _Ago:
-    """Two days ago."""
+    """A clock that is two days behind."""
 
     def now_ms(self) -> int:
         return SystemClock().now_ms() - 48 * 3_600_000
@@ -224,7 +224,7 @@ async def test_only_administrators_open_ports_of_the_nodes(c: RunningCoordinator
                     await put(request)
                 assert error_from_rpc(refused.value).reason == "RoleRequired"
             else:
-                request.metadata.labels["by"] = who  # what is open already hinders no other change
+                request.metadata.labels["by"] = who  # access that is already granted blocks no other change
                 await put(request)
 
 

@@ -82,7 +82,7 @@ async def test_a_restart_changes_nothing(tmp_path: Path) -> None:
     ],
 )
 async def test_a_start_that_crashed_is_completed_by_the_next(tmp_path: Path, left: str) -> None:
-    """What each step leaves behind, and the steps after it undone."""
+    """Simulates a crash after each step by undoing the later steps."""
     steps = ["nothing", "half an authority", "authority", "token key", "log", "admin in the log", "context"]
     reached = steps.index(left) if left in steps else len(steps)
     data = coordinator_config(tmp_path).data_dir
@@ -140,7 +140,7 @@ async def test_the_admin_context_is_merged_into_an_existing_file(tmp_path: Path)
 
 
 async def test_admin_context_does_not_replace_that_of_another_fabric(tmp_path: Path) -> None:
-    """Fabrics have one name unless somebody says otherwise."""
+    """Fabrics share the default name unless they are given another."""
     mine = tmp_path / "mine.yaml"
     async with running_coordinator(tmp_path / "first", admin_context=mine) as first:
         (before,) = contexts.load(mine).contexts
@@ -168,7 +168,7 @@ async def test_lost_ca_is_never_replaced_silently(tmp_path: Path) -> None:
 
 
 async def test_lost_token_key_is_never_replaced_silently(tmp_path: Path) -> None:
-    """All secrets are sealed with what follows from it."""
+    """All secrets are encrypted with a key derived from it."""
     async with running_coordinator(tmp_path) as c:
         _remove(c.config.data_dir / "tokens.key")
     with pytest.raises(Corrupt) as caught:
@@ -259,7 +259,7 @@ class Process:
         self._process.send_signal(number)
 
     async def end(self) -> tuple[int, str, list[dict[str, Any]]]:
-        """Exit code, stdout, and the log."""
+        """Waits for the exit, and returns the status, stdout and the log."""
         assert self._process is not None
         async with asyncio.timeout(60):
             out, err = await self._process.communicate()

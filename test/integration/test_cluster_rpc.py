@@ -136,7 +136,7 @@ async def test_single_engine_refuses_membership_changes(single: RunningCoordinat
         assert (type(unknown), unknown.reason) == (NotFound, "CoordinatorUnknown")
         bad = await failure_of(api.AddCoordinator(control_pb2.AddCoordinatorRequest(id="no name")))
         assert type(bad) is InvalidArgument
-        # A record of one that never was a member, or of an engine before this one.
+        # A record of a coordinator that never was a member, or that belonged to a previous engine.
         await single.store.propose(AnnounceCoordinator("c2", "1.0", SCHEMA), actor="coordinator/c2")
         await api.RemoveCoordinator(control_pb2.RemoveCoordinatorRequest(id="c2"))
     assert single.state.coordinators["c2"].removed
@@ -208,7 +208,7 @@ async def test_a_restored_fabric_goes_on_under_the_same_identity(tmp_path: Path)
             "c1": True, "c2": True, "c9": False,
         }  # fmt: skip
         assert [name for _, name in new.state.workloads] == ["web"]
-        for person in (admin, new.admin):  # the certificates of before are as good as they were, and there is a new one
+        for person in (admin, new.admin):  # earlier certificates remain valid, and so is the new one
             async with Api(new, person) as api:
                 status = await api.GetStatus(control_pb2.GetStatusRequest())
         assert (status.role, [view.coordinator.id for view in status.coordinators]) == ("leader", ["c9"])
@@ -260,7 +260,7 @@ async def test_a_fabric_of_three_is_restored_while_two_of_the_lost_ones_still_ru
             with pytest.raises(FailedPrecondition) as caught:
                 await restored.start("c1")
             assert caught.value.reason == "OldCoordinatorsRun"
-            (new / "c1" / backup.FORCE_FILE).touch()  # nobody can stop them
+            (new / "c1" / backup.FORCE_FILE).touch()  # the old coordinators cannot be stopped
             c1 = await restored.start("c1")
             await eventually(
                 lambda: sorted(name for name, record in c1.state.coordinators.items() if not record.removed) == ["c1"],

@@ -28,7 +28,7 @@ PORTS = {"coordinator": 8443, "coordinator-2": 8453, "coordinator-3": 8463}  # o
 
 class Cluster:
     def __init__(self, docker, context):
-        """`context`: where the machine's own cloudlessctl keeps who it is."""
+        """`context`: the contexts file of the host's cloudlessctl."""
         self.docker = docker
         self.context = context
 
@@ -55,7 +55,7 @@ class Cluster:
         return {view["node"]["id"]: view["node"] for view in self.get("nodes") if view["node"]["state"] == "Ready"}
 
     def pages(self):
-        """The nodes on which a page is ready, once for each; what a lost node said last does not count."""
+        """The node of each ready replica of the page. Stale reports of a lost node do not count."""
         there = self.ready()
         found = [replica for replica in self.get("replicas") if replica["status"]["phase"] == "Ready"]
         return sorted(replica["nodeId"] for replica in found if replica["nodeId"] in there)
@@ -81,7 +81,7 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def hello(cluster, tmp_path_factory):
-    """The page of the documentation, of an image that is there."""
+    """The documentation's example page, with a locally available image."""
     archive = tmp_path_factory.mktemp("web") / "web.tar"
     build_web_image(archive, WEB)
     wait_for(lambda: len(cluster.ready()) == 3, "three ready nodes")
@@ -118,7 +118,7 @@ def test_three_devices_join_and_no_token_is_in_logs_or_inspect(cluster):
 
 
 def test_the_images_have_the_c_extensions(cluster):
-    """All works without them, several times slower: no other test would tell."""
+    """Everything works without them, but several times slower, so no other test would notice."""
     found = cluster.docker(
         "exec", "fabric_coordinator_1", "find", "/opt/cloudless", "-path", "*-packages/cloudless/*.so"
     )
@@ -142,7 +142,7 @@ def test_replicas_spread_over_the_devices_and_leave_a_lost_one(cluster, hello):
 
 
 def test_exec_and_cp_reach_a_non_root_container(cluster, hello, tmp_path):
-    """The kernel shows such a process to who may trace it alone."""
+    """The kernel exposes such a process only to callers that may trace it."""
     container = {
         "name": "main",
         "image": WEB,

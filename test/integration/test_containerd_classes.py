@@ -55,7 +55,7 @@ async def try_classes(place, archive):
 
 
 async def look(runtime, replica):
-    """What the container's program and one beside it are allowed."""
+    """The privileges of the container's process and of an exec."""
     session = await runtime.exec(ExecRequest(replica, "main", ("/bin/sh", "-c", SHOW.partition(";")[0])))
     try:
         by_exec = b"".join([data async for _, data in session.output()]).decode()
@@ -84,7 +84,7 @@ def found(tmp_path_factory):
     require_containerd()
     assert shutil.which("crun"), "crun is not installed; .ci/run says which packages the tests need"
     directory = tmp_path_factory.mktemp("classes")
-    # the empty folder below the mount is the host's as well: crun writes into it, hence something in its place
+    # crun would write into the host's directory under the mount, so another mount covers it
     instead = f"umount {UNIFIED} && mount -t tmpfs none {UNIFIED}"
     script = f'if mountpoint -q {UNIFIED}; then {instead}; fi; exec "$@"'
     done = subprocess.run(

@@ -100,7 +100,7 @@ async def test_an_image_that_ctr_imported_is_found_under_every_spelling(place, r
 
 
 async def test_the_newest_image_counts_however_its_name_is_spelled(runtime, tmp_path):
-    """What a pull brings has its full name, what `docker save` writes a short one."""
+    """A pulled image has its full name, while `docker save` writes a short one."""
     spellings = ("docker.io/library/spelled:latest", "spelled:latest", "spelled")
     for number, name in enumerate((*spellings, *reversed(spellings))):
         build_image(tmp_path / "a.tar", "any:1", cmd=["echo", f"{number}"])

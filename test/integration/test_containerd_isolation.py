@@ -157,7 +157,7 @@ async def test_the_cpu_quota_holds_within_a_tenth(runtime, place):
     favour(place.config.cgroup_prefix)
 
     async def share():
-        began = time.monotonic()  # before the first figure, so that a late answer makes no share too large
+        began = time.monotonic()  # taken before the first sample, so that a slow response cannot inflate the share
         before = await runtime.stats("r1", "main")
         await asyncio.sleep(1.2)
         after, ended = await runtime.stats("r1", "main"), time.monotonic()
@@ -417,7 +417,7 @@ async def test_user_namespace_maps_root_to_an_unprivileged_host_user(place, runt
     code, output = await execute(runtime, "r1", script)
     assert (code != 0, output.split()[:2]) == (True, ["0", "0"])
     assert await copied(runtime, "r1", "/data/copied") == first
-    # the next agent knows them, and another attempt has the same
+    # a restarted agent reuses the same ids for the next attempt
     await runtime.close()
     await runtime.start()
     await runtime.stop_container("r1", "main", grace_ms=0)
@@ -426,7 +426,7 @@ async def test_user_namespace_maps_root_to_an_unprivileged_host_user(place, runt
 
 
 async def printed(runtime, replica, last="ready"):
-    """What its container has printed once that was this line."""
+    """Returns the container's output once it includes this line."""
     async with asyncio.timeout(60):
         while not (text := runtime.log_path(replica, "main").read_text()).endswith(f"{last}\n"):
             await asyncio.sleep(0.01)
@@ -444,7 +444,7 @@ async def execute(runtime, replica, script):
 
 
 async def copied(runtime, replica, path):
-    """The owner, as the host has it, of a file that is copied into the container."""
+    """The host uid of a file that is copied into the container."""
     access = await runtime.files(replica, "main")
     plan = Plan(
         root=access.root, mounted_at=access.mounted_at, working_dir="/", path=path, upload=True, contents=False,

@@ -85,7 +85,7 @@ async def look(runtime, replica="r1"):
 
 
 async def answering(runtime):
-    """The list, as soon as containerd answers again."""
+    """Lists the containers as soon as containerd responds again."""
     async with asyncio.timeout(60):
         while True:
             try:
@@ -264,7 +264,7 @@ async def test_a_new_agent_adopts_everything_from_containerd_alone(place, runtim
 
 
 async def test_an_agent_killed_in_the_middle_of_a_start_repeats_it(place, runtime):
-    """Between the record and the task, and between the task's creation and its start."""
+    """The kill comes between the record and the task, or between the task's creation and its start."""
     sandbox = make()
     await runtime.ensure_sandbox(sandbox)
     tasks = runtime._tasks
@@ -286,7 +286,7 @@ async def test_an_agent_killed_in_the_middle_of_a_start_repeats_it(place, runtim
         second = connect(place)
         await second.start()
         found = await look(second)
-        if cut == "Start":  # its task is there and tells that it never ran
+        if cut == "Start":  # its task exists and shows that it never ran
             assert found.state is ContainerState.CREATED
         else:
             assert found.exit_code == labels.LOST_EXIT_CODE
@@ -298,7 +298,7 @@ async def test_an_agent_killed_in_the_middle_of_a_start_repeats_it(place, runtim
 
 
 async def abandon(_container_id):
-    """What an agent that is dead does about a start that failed."""
+    """Does nothing, because a dead agent cannot clean up after a failed start."""
 
 
 async def test_agent_killed_while_starting_a_check_blocks_no_later_check(place, runtime, monkeypatch):
@@ -346,7 +346,7 @@ async def test_agent_recreates_tasks_and_networks_after_a_power_cut(machine, pla
         for name in (*place.links(), place.config.bridge):
             if link := kernel.link(name):
                 kernel.delete_link(link.index)
-    # Behind the links: the kernel removes those of a namespace that is gone, at a time of its own.
+    # After the links, because the kernel removes a deleted namespace's links asynchronously.
     namespaces.remove(place.data_dir / "netns" / "r1")
     (place.data_dir / "netns" / "r1").touch()
     machine.daemon.start()
@@ -377,7 +377,7 @@ async def test_start_recreates_the_network_after_a_power_cut(place, runtime):
 
 
 async def test_program_started_during_a_containerd_kill_is_terminated(machine, runtime, monkeypatch):
-    """Nobody can tell whether it began, nor end it, until containerd is back."""
+    """Until containerd is back, the agent can neither tell whether the program started nor kill it."""
     await launch(runtime, make(script="exec sleep 1000"))
     call = runtime._client.call
 

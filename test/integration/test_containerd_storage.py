@@ -206,7 +206,7 @@ async def test_mount_of_an_undefined_volume_is_refused_before_start(runtime):
 
 
 async def test_mounted_files_are_read_only_and_secrets_stay_in_memory(machine, place, runtime):
-    """A replica keeps the secret that it began with, past its containers and the agent; a reboot takes that away."""
+    """A replica keeps its initial secret across container and agent restarts, but not across a reboot."""
     script = "cat /conf/app.ini /run/db/version; ! touch /run/db/x 2> /dev/null && ! touch /conf/app.ini 2> /dev/null"
     container = Container(
         name="main",
@@ -255,8 +255,8 @@ async def test_mounted_files_are_read_only_and_secrets_stay_in_memory(machine, p
 
 
 async def test_secrets_in_the_environment_are_in_memory_alone(machine, place, runtime, tmp_path, monkeypatch):
-    """The program has them, whatever is run beside it has them, also after the agent was restarted; containerd, which
-    writes down what a container is, has not."""
+    """The program and its execs see the values, also after an agent restart. containerd's stored spec does not have
+    them."""
     variables = (
         EnvVar("PLAIN", "seen"),
         EnvVar("PASSWORD", value_from=ValueSource(SecretKeyReference("main-db", "password"))),

@@ -40,7 +40,7 @@ def test_member_keeps_running_and_records_peers_once_space_is_freed(tmp_path: Pa
         keeping = asyncio.create_task(
             membership.keep(config, directory, presence, SimClock(loop), credentials=lambda: None, jitter=lambda: 0.5)  # type: ignore[arg-type, return-value]
         )
-        await asyncio.sleep(10)  # its folder is not there: nothing can be written
+        await asyncio.sleep(10)  # its directory is missing, so writes fail
         assert not keeping.done()
         join.directory(config).mkdir(parents=True)
         await asyncio.sleep(120)

@@ -42,7 +42,7 @@ def fabric(inside_fabric: LocalFabric) -> Iterator[LocalFabric]:
 
 @pytest.fixture
 def work(fabric: LocalFabric) -> Path:
-    """The replica's own folder, as the node sees it; the program sees it as /tmp."""
+    """The replica's directory on the node, which the program sees as /tmp."""
     replica = next(each["id"] for each in items(fabric, "replicas") if each["workload"] == "box")
     return next((fabric.directory / "agents/n1").glob(f"**/{replica}/work"))
 
@@ -73,7 +73,7 @@ def test_directory_tree_round_trips(fabric: LocalFabric, work: Path, tree: Path,
     assert listing(work / "there") == listing(tree)
     own = ReplicaDirectory(work.parent.parent, work.parent.name).user if os.geteuid() == 0 else os.geteuid()
     assert (work / "there/program").stat().st_uid == own, "as the program's own user"
-    here(fabric, "cp", str(tree), "box:/tmp/there")  # a folder by now: goes into it
+    here(fabric, "cp", str(tree), "box:/tmp/there")  # the target is now a directory, so the copy goes into it
     assert listing(work / "there/tree") == listing(tree)
     here(fabric, "cp", "box:/tmp/there/tree", str(tmp_path / "back"))
     assert listing(tmp_path / "back") == listing(tree)
@@ -127,7 +127,7 @@ def test_invalid_copies_are_reported(
 
 
 def test_symlinks_cannot_escape(fabric: LocalFabric, work: Path, tmp_path: Path) -> None:
-    """What the program in the replica prepares reaches neither the node's files nor this machine's."""
+    """Links that the replica's program creates give no access to the files of the node or of this machine."""
     hostile = work / "hostile"
     hostile.mkdir()
     hostile.chmod(0o777)
@@ -169,7 +169,7 @@ def test_copy_without_write_permission_is_refused(fabric: LocalFabric, work: Pat
 
 
 class Memory(threading.Thread):
-    """The most that processes hold while it runs, over what they held at first."""
+    """Tracks the peak growth of the processes' memory."""
 
     def __init__(self, pids: dict[str, int]) -> None:
         super().__init__(daemon=True)

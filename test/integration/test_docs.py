@@ -78,7 +78,7 @@ def run(checkout, blocks):
     try:
         output, _ = shell.communicate(timeout=500)
     finally:
-        # an agent that a block started, if a later one did not come to end it
+        # kill an agent that one block started, if the block that stops it did not run
         with contextlib.suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)
         shell.wait()

@@ -52,7 +52,7 @@ async def c(tmp_path: Path) -> AsyncIterator[RunningCoordinator]:
 
 @contextlib.asynccontextmanager
 async def seen_from(source: str, address: str) -> AsyncIterator[str]:
-    """An address that leads to `address`, which sees who calls there at `source`."""
+    """An address that forwards to `address`, so that calls appear to come from `source`."""
     host, _, port = address.rpartition(":")
     carrying: set[asyncio.Task[None]] = set()
 
@@ -123,7 +123,7 @@ async def test_one_address_cannot_exhaust_the_shared_limit(c: RunningCoordinator
         told = [(line["event"], line["source"]) for line in lines if line["log_level"] == "warning"]
         assert told == [("security.calls_limited", ELSEWHERE)], "once, not for each call"
         await enroll(jwt, "n1")
-        with pytest.raises(Unavailable) as refused:  # which an agent tries again
+        with pytest.raises(Unavailable) as refused:  # an agent retries this error
             await enroll(jwt, "n2", endpoints=[elsewhere])
         assert refused.value.reason == "TooManyCalls"
         await strangers.go()

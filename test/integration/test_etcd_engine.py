@@ -119,7 +119,7 @@ async def test_leader_close_hands_over_at_once_and_invalidates_its_term(stores):
 
 
 async def test_metrics_report_the_leader_and_write_latency(stores):
-    """What the alerts and the dashboards ask for, whatever the engine."""
+    """The metrics that alerts and dashboards need, on every engine."""
 
     def shown(name, **labels):
         return REGISTRY.get_sample_value(f"cloudless_raft_{name}", labels)
@@ -154,7 +154,7 @@ async def test_leader_plans_are_fenced_in_etcd(stores, etcd, request):
     client = EtcdClient(EtcdConfig(endpoints=(etcd.endpoint,)))
     proposed = None
     try:
-        store._engine._replica.on_leader_gone = lambda revision: None  # the news is late
+        store._engine._replica.on_leader_gone = lambda revision: None  # the notification is late
         await client.delete(f"/{request.node.name}/leader".encode())
         proposed = await asyncio.gather(put(store, "stale", term=term), return_exceptions=True)
     finally:
@@ -368,7 +368,7 @@ def test_damaged_groups_are_reported_only_as_corruption(cut):
 
 
 async def test_an_empty_prefix_is_refused(tmp_path, etcd):
-    """All that others keep in this etcd would be taken for the log."""
+    """Other applications' keys in this etcd would be mistaken for the log."""
     config = StoreConfig(engine="etcd", etcd=EtcdConfig(endpoints=(etcd.endpoint,), prefix=""))
     with pytest.raises(InvalidArgument) as bad:
         await Store.open(tmp_path, machine=MACHINE, clock=SystemClock(), config=config, member="c1", engine=open_etcd)

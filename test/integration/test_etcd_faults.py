@@ -25,7 +25,7 @@ from cloudless.testing.fixtures.etcd import running_etcd
 pytestmark = pytest.mark.xdist_group("etcd")
 MACHINE = FabricMachine("etcd.test")
 LEASE_MS = 1000
-SOON_S = 10.0  # what must happen, happens long before
+SOON_S = 10.0  # a generous timeout
 
 
 @pytest.fixture(scope="module")
@@ -42,8 +42,8 @@ class FailingClient(EtcdClient):
         self.watching = asyncio.Event()  # cleared: every watch is broken, also one that is open
         self.watching.set()
         self.cut: CloudlessError = Unavailable("cut")  # what a broken watch raises
-        self.created = False  # the next watch breaks behind its first answer, which says that it is there
-        self.appends = itertools.repeat("ok")  # what becomes of each one: see `txn`
+        self.created = False  # the next watch breaks after the response that confirms its creation
+        self.appends = itertools.repeat("ok")  # the outcome of each append; see `txn`
         self.reads = True  # False: no read is answered
         self.stuck = asyncio.Event()  # a call was made that is never answered
 
@@ -163,7 +163,7 @@ async def test_unverifiable_write_refused_for_space_is_retried_idempotently(stor
 
 
 async def test_a_write_refused_for_space_whose_place_was_snapshotted_is_of_unknown_outcome(stores, etcd, request):
-    """Neither the entry nor another one is left to look at: nobody may say that it was not accepted."""
+    """The log position can no longer be inspected, so the write must not be reported as rejected."""
     store, client = await stores("c1")
     engine = store._engine
 
@@ -305,7 +305,7 @@ async def test_a_watch_at_a_member_without_a_leader_ends(tmp_path):
 
 
 async def test_concurrent_failures_switch_the_endpoint_once(etcd):
-    """Each of them moving on would bring every second one back to where nobody answers."""
+    """If each failure switched the endpoint, every second switch would return to the dead one."""
     client = EtcdClient(EtcdConfig(endpoints=("127.0.0.1:1", etcd.endpoint)))
     try:
         failed = await asyncio.gather(*(client.range(b"/p") for _ in range(4)), return_exceptions=True)
@@ -349,7 +349,7 @@ async def test_an_older_snapshot_never_replaces_a_newer_one(stores, monkeypatch)
 
 
 async def test_snapshot_tolerates_compaction_by_another_member(stores, etcd, monkeypatch):
-    """Compacting concerns all of etcd; and others may be faster."""
+    """Compaction affects all of etcd, and another member may compact first."""
     compacted = asyncio.Event()
     monkeypatch.setattr(compaction, "HISTORY_S", 0.0)
     store, client = await stores("c1")
@@ -400,7 +400,7 @@ async def test_a_snapshot_pointer_that_changed_meanwhile_is_not_overwritten(stor
             changed.append(await plain([], [put_key(prefix + b"snapshot", b"{}")]))
         return await plain(compare, success, failure)
 
-    client.watching.clear()  # it cannot read what stands there now
+    client.watching.clear()  # it cannot read the current contents
     client.txn = txn
     with pytest.raises(Unavailable) as refused:
         await store._engine.save_snapshot(stored(store))

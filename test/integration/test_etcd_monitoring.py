@@ -15,7 +15,7 @@ from cloudless.testing.fixtures.prometheus import running_prometheus
 
 pytestmark = pytest.mark.xdist_group("etcd")
 DEPLOYMENTS = Path(__file__).parents[2] / "deployments"
-# What Raft alone has: its own disk, and messages between coordinators.
+# Metrics that only Raft has: its own disk, and messages between coordinators.
 OF_RAFT = {"Fsync latency", "Writes forwarded to the leader", "Replication lag", "Traffic between coordinators"}
 
 
@@ -58,7 +58,7 @@ async def test_metrics_show_the_leader_and_its_absence(tmp_path):
                     return {each["metric"]["alertname"] for each in prometheus.query("ALERTS")}
 
                 await until(lambda: prometheus.query('sum(cloudless_raft_state{state="leader"}) == 1'))
-                await c.put_workload("web")  # a rate needs something that happens between two looks
+                await c.put_workload("web")  # a rate needs activity between two scrapes
                 await until(lambda: empty() <= OF_RAFT)
                 assert "CloudlessNoLeader" not in await asyncio.to_thread(alerts)
                 etcd.send(signal.SIGSTOP)

@@ -54,7 +54,7 @@ async def put(store, *names):
 
 
 async def restart(etcd, data=None):
-    """Killed, and started again: with these data where some are given."""
+    """Kills and restarts etcd, with this data if it is given."""
     await asyncio.to_thread(etcd.kill)
     if data is not None:
         shutil.rmtree(etcd.directory / "data")
@@ -81,7 +81,7 @@ async def test_after_etcd_rollback_revisions_continue_above_those_agents_saw(tmp
         await one.close()
         await two.close()
 
-        stranger = await stores("c3", etcd.endpoint)  # was not there, and notices nothing
+        stranger = await stores("c3", etcd.endpoint)  # a new member has no history, so it detects nothing
         assert stranger.snapshot.index < seen
         again = await stores("c1", etcd.endpoint)
         assert again.snapshot.index == seen + REVISION_GAP
@@ -105,7 +105,7 @@ async def test_empty_etcd_is_not_mistaken_for_a_new_fabric(stores, request):
     prefix = f"/{request.node.name}/".encode()
     try:
         await client.delete(prefix, after_prefix(prefix))
-        for member, begun in (("c1", False), ("c2", True)):  # by its own note; by what its folder says
+        for member, begun in (("c1", False), ("c2", True)):  # detected from its own marker, and from its data directory
             with pytest.raises(Corrupt) as missing:
                 await stores(member, shared_etcd(), begun=begun)
             assert missing.value.reason == "LogMissing"

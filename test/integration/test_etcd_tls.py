@@ -21,7 +21,7 @@ DAY = datetime.timedelta(days=1)
 
 
 class Authority:
-    """Signs for what runs on this machine, into a folder."""
+    """A CA for local processes, which writes certificates to a directory."""
 
     def __init__(self, directory):
         self.directory = directory
@@ -30,7 +30,7 @@ class Authority:
         self._write("ca", self.name, self.key, until=DAY, ca=True)
 
     def issue(self, file, name, *, until=DAY):
-        """FILE.pem and FILE.key; `until`: from now."""
+        """Writes FILE.pem and FILE.key. `until` is relative to now."""
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         self._write(file, subject, ec.generate_private_key(ec.SECP256R1()), until=until)
 
@@ -78,7 +78,7 @@ async def test_a_renewed_certificate_is_taken_up_without_a_restart(tmp_path):
         try:
             await answered()
             await watching
-            # That of the connection expires, and etcd is started again: with another authority, to be quick.
+            # The connection's certificate expires and etcd restarts. A new CA simulates this quickly.
             other = Authority(tmp_path)
             other.issue("server", "etcd")
             await asyncio.to_thread(etcd.kill)
@@ -119,7 +119,7 @@ async def test_watch_leaves_a_member_that_fails_another_call(tmp_path):
 
 
 async def test_connecting_watch_ends_when_its_endpoint_is_abandoned():
-    """Otherwise this coordinator would follow nobody any more."""
+    """Otherwise this coordinator would stop following the log."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
         endpoint = f"127.0.0.1:{silent.getsockname()[1]}"
         client = EtcdClient(EtcdConfig(endpoints=(endpoint, endpoint)))

@@ -69,7 +69,7 @@ async def test_a_coordinator_works_while_authentication_begins_and_etcd_forgets_
     )
 
     async def written(name):
-        """By the leader as such."""
+        """Writes with the leader's fencing."""
 
         async def write():
             term = store.status().term if store.leading else -1
@@ -84,9 +84,9 @@ async def test_a_coordinator_works_while_authentication_begins_and_etcd_forgets_
         await written("before")
         await asyncio.to_thread(etcdctl, etcd, "auth", "enable")
         await written("with-a-token")
-        await asyncio.to_thread(etcdctl, etcd, ROOT, "role", "add", "another")  # which makes every token an old one
+        await asyncio.to_thread(etcdctl, etcd, ROOT, "role", "add", "another")  # this invalidates every token
         await written("with-a-new-token")
-        await asyncio.to_thread(etcd.kill)  # which knows the tokens by heart alone
+        await asyncio.to_thread(etcd.kill)  # etcd keeps its tokens only in memory
         await asyncio.to_thread(etcd.start)
         await written("after-a-restart")
     finally:
@@ -121,7 +121,7 @@ def test_user_without_a_password_is_rejected(tmp_path):
 
 
 async def test_denied_compaction_does_not_switch_the_etcd_endpoint():
-    """As newer releases do with authentication on; Debian's is an older one."""
+    """Newer etcd releases deny compaction when authentication is on. Debian's older release does not."""
 
     class Newer(rpc_pb2_grpc.KVServicer):
         async def Compact(self, request, context):

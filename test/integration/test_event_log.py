@@ -32,7 +32,7 @@ def small(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 async def happen(running: RunningCoordinator, count: int, *, first: int = 0) -> None:
-    """One event each."""
+    """Causes one event for each item."""
     for number in range(first, first + count):
         user = User(f"u{number}", (RoleBinding(Role.VIEWER, "default"),))
         await running.store.propose(PutUser(user), actor="user/test")
@@ -61,7 +61,7 @@ class Stub:
         return self._stub.WatchEvents(request)
 
     async def after(self, index: int, sequence: int | None = None, *, count: int) -> list[tuple[int, int, str]]:
-        """The next `count` events behind a place."""
+        """The next `count` events after a position."""
         call = self.watch(index, sequence)
         found = [(await asyncio.wait_for(call.read(), 60)).event for _ in range(count)]
         call.cancel()

@@ -64,7 +64,7 @@ def test_coordinators_form_a_cluster_fail_over_and_shut_down(fabric: LocalFabric
     fabric.wait_coordinator(dead)
     fabric.wait_voters(["c1", "c2", "c3"])
 
-    # it stops in good order, and hands over
+    # it stops gracefully, and transfers leadership
     leader = fabric.leader()
     fabric.stop_coordinator(leader)
     said = [line["event"] for line in _log(fabric, leader)]
@@ -74,7 +74,7 @@ def test_coordinators_form_a_cluster_fail_over_and_shut_down(fabric: LocalFabric
     fabric.start_coordinator(leader)
     fabric.wait_coordinator(leader)
 
-    # one is removed: it ends by itself, says why, and does so again
+    # a removed member exits and logs the reason, also after a restart
     gone = next(name for name in ("c2", "c3") if name != fabric.leader())
     fabric.call("ClusterService", "RemoveCoordinator", control_pb2.RemoveCoordinatorRequest(id=gone))
     for again in (False, True):
@@ -90,7 +90,7 @@ def test_coordinators_form_a_cluster_fail_over_and_shut_down(fabric: LocalFabric
         fabric.stop(process)
     _workload(fabric, "after-the-removal")
 
-    # its token is spent, and its id is used for ever
+    # its token is spent, and its id can never be reused
     shutil.rmtree(fabric.coordinator_data(gone))
     with pytest.raises(FailedPrecondition, match=r"CoordinatorIdUsed|was removed"):
         fabric.start_coordinator(gone)

@@ -21,7 +21,7 @@ FULL = "ulimit -f 0; trap '' XFSZ; exec \"$@\""
 
 
 def start(data: Path, *, until: str, full: bool) -> tuple[int, Sequence[str]]:
-    """An agent's life: ended in good order once it said `until`. Its exit code, and the lines of its log."""
+    """Runs an agent until it logs `until`, and stops it gracefully. Returns its exit status and log lines."""
     program = [sys.executable, "-m", "cloudless.agent.main", "--data-dir", str(data), "--coordinators", "127.0.0.1:1"]
     settings = ["--runtime-names", "process", "--metrics-listen", "", "--log-format", "json"]
     argv = ["/bin/sh", "-c", FULL if full else 'exec "$@"', "sh", *program, *settings]

@@ -130,7 +130,7 @@ async def test_watch_streams_lines_and_ends_on_client_disconnect(coordinator):
 async def test_terminated_stream_reports_the_reason_in_its_last_line(coordinator):
     ann = await coordinator.user("ann", (Role.VIEWER, "default"))
     async with coordinator.http(ann) as http, http.get("/v1/events:watch") as answer:
-        assert answer.status == 200  # before there is anything to say
+        assert answer.status == 200  # the headers arrive before the first message
         async with coordinator.http() as admin:
             await answer_of(admin.delete("/v1/users/ann"))
         *_, last = (await answer.text()).splitlines()
@@ -170,7 +170,7 @@ async def test_http_roles_match_grpc_roles(coordinator):
 
 
 async def test_unauthorized_caller_is_refused_before_the_body_is_read(coordinator):
-    """As often as somebody likes, with any certificate that the fabric has ever given: it must cost nothing."""
+    """Any holder of a certificate from this fabric can repeat the request, so rejecting it must be cheap."""
     vera = await coordinator.user("vera", (Role.VIEWER, "default"))
     gone = await coordinator.user("gone", (Role.ADMIN, "*"))
     async with coordinator.http() as http:
@@ -211,7 +211,7 @@ async def test_malformed_request_is_logged_without_a_traceback(coordinator, capl
         assert (await reader.readline()).split()[1] == b"400"
         writer.close()
     assert [line["log_level"] for line in lines if line["event"] == "http.malformed"] == ["debug"]
-    assert caplog.records == []  # a library's own, which go to stderr as they are
+    assert caplog.records == []  # a library's log records would go to stderr unformatted
 
 
 async def test_request_without_a_fabric_certificate_gets_no_response(coordinator, tmp_path):

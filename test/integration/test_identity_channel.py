@@ -64,7 +64,7 @@ def kind(request):
 
 @pytest.fixture
 def serving(kind):
-    """A server for as long as a context lasts; without a certificate in the clear."""
+    """Runs a server for the duration of the block, in plaintext if there is no certificate."""
 
     @contextlib.asynccontextmanager
     async def serving(certificate=None, handler=WHO_AM_I):
@@ -99,7 +99,8 @@ async def test_members_authenticate_with_their_identity(fabric, address):
 
 
 async def test_session_channel_sets_no_tcp_user_timeout(fabric, address):
-    """On a link that loses packets it would, while they arrive. Options that are given twice count as gRPC likes."""
+    """On a lossy link, the timeout would close a connection that still works. gRPC does not define which of two
+    duplicate options wins."""
     names = [name for name, _ in module.channel_options("home.example", SESSION_OPTIONS)]
     assert len(names) == len(set(names))
     async with open_channel(address, fabric.member("node", "n1"), options=SESSION_OPTIONS) as channel:
@@ -143,7 +144,7 @@ async def test_each_refusal_is_explained(fabric, address, tmp_path):
         with pytest.raises(kind) as caught:
             await call(address, credentials)
         assert caught.value.reason == reason
-        # As a context holds them: times not known beforehand.
+        # As loaded from a context, whose validity times are not known in advance.
         unknown = dataclasses.replace(credentials, expires_at_ms=0, not_before_ms=0)
         with pytest.raises(kind) as caught:
             await call(address, unknown)
@@ -160,7 +161,7 @@ async def test_client_without_a_certificate_is_refused(fabric, address):
 
 
 async def test_unauthenticated_connections_log_only_at_debug_level(fabric, address, caplog, capfd):
-    """Whoever finds the port can make a log as long as they like."""
+    """Otherwise anyone who finds the port could flood the log."""
     host, port = address.split(":")
     for said in (b"", b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x00", bytes(100)):
         reader, writer = await asyncio.open_connection(host, port)
@@ -234,7 +235,7 @@ async def test_the_listener_shows_a_replaced_certificate_to_new_connections(fabr
         assert await _shown_serial(address, node) == read_certificate(first.chain_pem).serial
         certificate.replace(second)
         assert await _shown_serial(address, node) == read_certificate(second.chain_pem).serial
-        await standing.unary_unary(METHOD)(b"", timeout=60)  # a connection that stands goes on
+        await standing.unary_unary(METHOD)(b"", timeout=60)  # an established connection keeps working
 
 
 async def _shown_serial(address, credentials):

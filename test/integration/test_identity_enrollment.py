@@ -22,7 +22,7 @@ from cloudless.testing.identity import Fabric
 
 
 class Enroller(control_pb2_grpc.EnrollmentServiceServicer):
-    """The least that answers as a coordinator does."""
+    """A minimal enrolment server."""
 
     def __init__(self, fabric, signer):
         self.fabric = fabric
@@ -163,11 +163,11 @@ async def test_the_coordinators_refusal_comes_through(fabric, servicer, address)
     with pytest.raises(TokenRefused) as caught:
         await enroll(token(servicer, fabric, [address, address], ttl_ms=-1000), "n1")
     assert caught.value.reason == "TokenExpired"
-    assert len(servicer.requests) == 1  # its word is final
+    assert len(servicer.requests) == 1  # its refusal is final
 
 
 async def test_certificate_for_another_identity_is_rejected(fabric, servicer, address):
-    for answer_as in ("n1", "n2"):  # of another key; of another key and name
+    for answer_as in ("n1", "n2"):  # a certificate for another key, then for another key and name
         servicer.answer_as = answer_as
         with pytest.raises(Unauthenticated) as caught:
             await enroll(token(servicer, fabric, [address]), "n1")

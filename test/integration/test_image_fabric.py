@@ -25,7 +25,7 @@ def registry(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def private(tmp_path_factory):
-    """One that requires credentials for."""
+    """A registry that requires credentials."""
     place = tmp_path_factory.mktemp("private")
     return DebianRegistry(place, auth=registries.basic_auth(place / "auth"))
 
@@ -253,7 +253,7 @@ def test_a_workload_has_its_images_pulled_with_its_own_credentials(fabric, priva
         assert made.stdout == "secret/regcred created\n"
         fabric.ctl("wait", "workload/mine", "--for", "ready", "--timeout", "90s")
         assert log_of(fabric, "mine") == "mine"
-        # Nobody else on the node is anybody to the registry by that.
+        # This gives no other workload on the node access to the registry.
         fabric.ctl("apply", "-f", "-", stdin=manifest("stranger", other))
         reason_of(fabric, "stranger", "requires credentials for")
 
@@ -277,7 +277,7 @@ def test_a_workload_has_its_images_pulled_with_its_own_credentials(fabric, priva
 
 
 def places_of(directory, password):
-    """Files that have it in clear, or as registries are told it."""
+    """The files that contain the password, in plaintext or encoded for HTTP basic authentication."""
     shown = registries.basic_header()["Authorization"].removeprefix("Basic ")
     found, read = [], set()
     for path in directory.rglob("*"):
@@ -304,7 +304,7 @@ def test_nodes_pull_list_and_prune(fabric, registry):
     assert away.returncode == 1
     assert "cannot be reached" in away.stderr
     assert name in fabric.ctl("image", "list", "-o", "name").stdout.split()
-    assert "nothing to remove" in fabric.ctl("image", "prune", "--node", "n1").stdout  # all was used today
+    assert "nothing to remove" in fabric.ctl("image", "prune", "--node", "n1").stdout  # every image was used today
     pruned = fabric.ctl("image", "prune", "--node", "n1", "--unused-for", "0s").stdout
     assert f"removed {name} (" in pruned
     left = fabric.ctl("image", "list", "-o", "name").stdout.split()

@@ -48,12 +48,12 @@ def registry(tmp_path_factory):
 
 @pytest.fixture(autouse=True)
 def hurried(monkeypatch):
-    """Pauses between attempts are under test elsewhere (test/unit/agent/images/test_registry.py)."""
+    """Shortens the retry delays, which test/unit/agent/images/test_registry.py covers."""
     monkeypatch.setattr(client, "_DELAY_S", 0.1)
 
 
 class Node:
-    """One agent's runtime, with words of what it was told."""
+    """One agent's runtime, and the progress messages that it received."""
 
     def __init__(self, place):
         self.place = place
@@ -87,7 +87,7 @@ class Node:
         return await self.runtime.prepare_image(sandbox_of(container, keys), container, tell=self.tell)
 
     async def output(self, image, *, policy=None, keys=()):
-        """What the image's program prints, its image brought as for a replica."""
+        """Pulls the image as for a replica, runs it, and returns its output."""
         text = await self.run(image, policy=policy, keys=keys)
         await self.runtime.remove_sandbox("r1")
         return text
@@ -113,7 +113,7 @@ class Node:
 
 
 def sandbox_of(container, keys=()):
-    """`keys`: of those who may have signed its image; none: nobody has to."""
+    """`keys`: the accepted signing keys. Without any, no signature is required."""
     demands = (SignatureDemand(container.image, tuple(keys), "policy signed, rule ours"),) if keys else ()
     return Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)), demands)
 
@@ -257,7 +257,7 @@ async def test_a_layer_and_a_manifest_that_were_altered_are_refused(node, regist
     assert await node.runtime.images() == []
     assert image.layers[1] not in "\n".join(node.place.ctr("content", "list", "-q"))
 
-    registry.damage(other.digest)  # the bit turns back
+    registry.damage(other.digest)  # restores the bit
     registry.damage(image.layers[1])
     assert await node.output(name) == "altered layer"
     assert await node.output(lying) == "altered manifest"
@@ -311,7 +311,7 @@ async def test_cached_images_start_while_the_registry_is_down(node, tmp_path):
         assert await node.output(moving) == "moving"
         assert await node.prepare(moving) == ""
 
-    # gone: what is here starts, also where its policy is to ask
+    # without the registry, a local image starts even if its policy is to pull
     assert await node.prepare(pinned) == ""
     note = await node.prepare(moving)
     assert "started from this node's cache" in note
@@ -319,12 +319,12 @@ async def test_cached_images_start_while_the_registry_is_down(node, tmp_path):
     assert await node.output(moving) == "moving"
     assert "cache" in await node.prepare(pinned, ImagePullPolicy.ALWAYS)
 
-    # what is not here waits, and says why
+    # a missing image waits, and reports why
     refused = await refusal(node.prepare(unknown))
     assert refused.reason == "RegistryUnavailable"
     assert registry.address in refused.message
     node.told.clear()
-    again = asyncio.ensure_future(refusal(node.prepare(unknown)))  # not at once again
+    again = asyncio.ensure_future(refusal(node.prepare(unknown)))  # the retry is delayed
     async with asyncio.timeout(60):
         while not node.told:
             await asyncio.sleep(0.01)
@@ -459,7 +459,7 @@ async def test_unused_images_are_pruned_least_recently_used_first(node, registry
     await node.runtime.remove_sandbox("r1")
     await node.runtime.prune_images(frozenset(), unused_for_ms=0)
     node.place.ctr("images", "remove", "--sync", names["pinned"])
-    assert node.place.ctr("content", "list", "-q") == []  # and with an image goes all that only it referred to
+    assert node.place.ctr("content", "list", "-q") == []  # removing an image also removes the content that only it used
     assert node.place.ctr("snapshots", "--snapshotter", node.place.snapshotter, "list")[1:] == []
 
 
@@ -490,7 +490,7 @@ async def test_tls_is_checked(node, tmp_path):
         refused = await refusal(node.prepare(name))
         assert refused.reason == "RegistryUnavailable"
         assert "registries.ca_file" in refused.remedy
-        await node.open(insecure=(f"http://{registry.address}",))  # not what it speaks
+        await node.open(insecure=(f"http://{registry.address}",))  # the wrong protocol
         assert (await refusal(node.prepare(name))).reason in ("RegistryUnavailable", "BadManifest")
         await node.open(ca_file=registry.authority)
         assert await node.output(name) == "tls"
@@ -550,7 +550,7 @@ async def test_corrupt_partial_download_is_fetched_again(node, registry):
         await node.until_received(image.layers[-1], megabytes=5)
         pulling.cancel()
         await asyncio.gather(pulling, return_exceptions=True)
-        registry.damage(image.layers[-1])  # the bit turns back
+        registry.damage(image.layers[-1])  # restores the bit
         proxy.stall_after = 0
         assert await node.output(through) == "again"
     finally:
@@ -558,7 +558,7 @@ async def test_corrupt_partial_download_is_fetched_again(node, registry):
 
 
 def sign(registry, signers, image, *, repository, digest="", name=""):
-    """Puts what `cosign sign` would leave for the image there. `digest`, `name`: what is said instead of the truth."""
+    """Stores the signature that `cosign sign` would. `digest` and `name` override the signed values."""
     said = [s.statement(name or f"{registry.address}/{repository}", digest or image.digest) for s in signers]
     registry.push(repository, signature_tag(image.digest), signatures_image(said))
 
@@ -576,7 +576,7 @@ async def test_only_signed_images_start(node, tmp_path):
         assert refused.reason == "SignatureMissing"
         assert "policy signed, rule ours" in refused.message
         assert f"cosign sign --key KEY {registry.address}/team/app@{signed.digest}" in refused.message
-        assert node.place.ctr("content", "list", "-q") == []  # nothing of it came
+        assert node.place.ctr("content", "list", "-q") == []  # nothing was downloaded
 
         sign(registry, [theirs], signed, repository="team/app")
         assert (await refusal(node.prepare(name, keys=keys))).reason == "SignatureInvalid"
@@ -589,7 +589,7 @@ async def test_only_signed_images_start(node, tmp_path):
         sign(registry, [ours], signed, repository="team/app", name=f"{registry.address}/team/admin")
         assert "team/admin" in (await refusal(node.prepare(name, keys=keys))).message
 
-        # what runs goes on when a policy comes; a replica that is new has to be signed
+        # running replicas are unaffected by a new policy, but new ones must be signed
         assert await node.run(name) == "signed"
         assert await node.run(name, keys=keys, attempt=1) == "signedsigned"
         await node.runtime.remove_sandbox("r1")
@@ -598,7 +598,7 @@ async def test_only_signed_images_start(node, tmp_path):
         sign(registry, [theirs, ours], signed, repository="team/app")
         assert await node.output(name, keys=keys) == "signed"
 
-    await node.open(insecure=(f"http://{registry.address}",))  # a new life of the agent; the registry is gone
+    await node.open(insecure=(f"http://{registry.address}",))  # the agent restarts, and the registry is gone
     assert await node.output(name, keys=keys) == "signed"
     assert (await refusal(node.prepare(name, keys=[theirs.public_pem]))).reason == "RegistryUnavailable"
     assert (await refusal(node.prepare(name, ImagePullPolicy.NEVER, [theirs.public_pem]))).reason == "SignatureInvalid"

@@ -57,7 +57,7 @@ def registry(tmp_path_factory):
 
 @pytest.fixture
 def proxy(registry):
-    """Stands still in the middle of the layer that `slow` gives an image."""
+    """A proxy that stalls in the middle of the layer that `slow` adds to an image."""
     proxy = CuttingProxy(("127.0.0.1", registry.port), stall_after=4 * MIB)
     yield proxy
     proxy.close()
@@ -86,7 +86,7 @@ class Node:
                 await asyncio.sleep(0.02)
 
     def kept(self):
-        """What containerd has of images, whole or not."""
+        """The image content in containerd, complete or partial."""
         snapshots = self.place.ctr("snapshots", "--snapshotter", self.place.snapshotter, "list")[1:]
         begun = self.place.ctr("content", "active")[1:]
         return [*self.place.ctr("content", "list", "-q"), *(line.split()[0] for line in (*begun, *snapshots))]
@@ -166,7 +166,7 @@ async def test_shared_layer_removed_with_another_image_is_fetched_again(node, re
 
 
 async def test_a_pull_may_take_days(node, registry, proxy, monkeypatch):
-    """With all its attempts, over a slow link or on a laptop that sleeps at night."""
+    """Counting all attempts, a pull can take that long on a slow link or on a laptop that sleeps at night."""
     expiry = client._expiry
     monkeypatch.setattr(client, "_expiry", lambda hours: expiry(hours - 3 * 24))  # it began three days ago
     image = slow(4)

@@ -110,7 +110,7 @@ def test_copy_round_trips_without_tar_in_the_image(
     assert stat.S_IMODE((tmp_path / "back/program").stat().st_mode) == 0o755
     here(fabric, "cp", "box:etc/passwd", str(tmp_path / "passwd"))
     assert (tmp_path / "passwd").read_text().startswith("root:x:0:0")
-    # /etc/hosts is mounted into it: it cannot be replaced, so its content is
+    # /etc/hosts is a mount and cannot be replaced, so its content is overwritten
     (tmp_path / "hosts").write_text("127.0.0.1 written\n")
     here(fabric, "cp", str(tmp_path / "hosts"), "box:/etc/hosts")
     assert inside("box", "cat /etc/hosts") == "127.0.0.1 written\n"

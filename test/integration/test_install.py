@@ -43,7 +43,7 @@ kind: Workload
 metadata: {{name: plain}}
 spec: {{replicas: 1, containers: [{{name: main, process: [/usr/bin/sleep, "77002"]}}]}}
 """
-# The packages of this checkout ($1: its Python), and everything else as it is on a new machine, which has no network.
+# Installs this checkout's packages ($1: its Python) on a machine that is otherwise new and has no network.
 PREPARE = r"""
 set -eu
 mkdir -p /etc/cloudless /etc/systemd/system.conf.d /var/lib/containerd
@@ -74,7 +74,7 @@ cd /srv/cloudless
 cp -RL cloudless constraints deployments pyproject.toml setup.py README.md LICENSE /tmp/broken
 echo 'import sys; print("a broken version", file=sys.stderr); sys.exit(5)' >/tmp/broken/cloudless/agent/main.py
 """
-# What an installation touches, but for logs and what containerd keeps: an empty folder for each namespace it ever had.
+# The paths that an installation touches, except for logs and for containerd's empty namespace directories.
 LOOK = """
 find /etc /home /opt /srv /usr/local/bin -xdev
 find /root /run /usr/lib /var -xdev -path '*/containerd/*' -prune -o -name '*cloudless*' -print
@@ -130,7 +130,7 @@ def look(machine: Machine) -> set[str]:
 
 
 def install(machine: Machine) -> None:
-    """A coordinator, and a node by the line that it prints."""
+    """Installs a coordinator, and then a node with the command that the coordinator prints."""
     refused = machine.run(INSTALL, "--role", "agent", check=False)
     assert refused.returncode == 1
     assert "run the command that `cloudlessctl join` prints" in refused.stderr
@@ -228,7 +228,7 @@ def coordinators(machine: Machine) -> dict[str, str]:
 
 
 def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) -> None:
-    """As docs/cluster.md says it, with the service's own user."""
+    """Follows docs/cluster.md, as the service's own user."""
     machine.environment |= RESOLVED
     wheel = machine.run("sh", "-c", WHEEL).stdout.strip()
     as_coordinator = (INSTALL, "--from", wheel, "--role", "coordinator", "--name")

@@ -50,15 +50,16 @@ WAIT = ("/bin/sleep", "1000")
 
 @dataclasses.dataclass
 class Found:
-    """What was measured: outcomes by container and attempt."""
+    """The measured outcomes, by container and attempt."""
 
     outcomes: dict[str, dict[str, str]] = dataclasses.field(default_factory=dict)
     by_exec: dict[str, dict[str, str]] = dataclasses.field(default_factory=dict)
     limits: dict[str, tuple[bool, str]] = dataclasses.field(default_factory=dict)  # OOM-killed, outcome
     host: tuple[str, ...] = ()
-    speeds: dict[str, float] = dataclasses.field(default_factory=dict)  # bits a second
+    speeds: dict[str, float] = dataclasses.field(default_factory=dict)  # bits per second
     shared: dict[tuple[str, str], dict[str, str]] = dataclasses.field(default_factory=dict)
-    measured_storage: dict[str, str] = dataclasses.field(default_factory=dict)  # what was said of each replica
+    # the runtime's message about each replica
+    measured_storage: dict[str, str] = dataclasses.field(default_factory=dict)
 
 
 LIMITED = (
@@ -90,10 +91,10 @@ LIMIT_BPS = 20_000_000
 
 
 class Tries:
-    """Containers that try, on one runtime."""
+    """Runs attempts in containers on one runtime."""
 
     def __init__(self, runtime, place, host):
-        """`host`: the process outside, and the port that listens there."""
+        """`host`: a process on the host, and a port that listens there."""
         self.runtime = runtime
         self.place = place
         self.subnet = place.config.subnet
@@ -113,7 +114,7 @@ class Tries:
         )
 
     def sandbox(self, name, command, *, context=None, size=None, **changes):
-        """`size`: of a volume at /data."""
+        """`size`: the size of a volume at /data."""
         mounts = () if size is None else (VolumeMount("data", "/data"),)
         container = self.container(command, mounts=mounts, **changes)
         volumes = () if size is None else (Volume("data", EphemeralVolume(size)),)
@@ -135,7 +136,7 @@ class Tries:
                 await asyncio.sleep(0.02)
 
     async def make(self, name, attempts, **changes):
-        """The outcomes of attempts as the container's own program."""
+        """Runs attempts as the container's main process, and returns their outcomes."""
         sandbox = self.sandbox(name, python_image.command(*attempts), **changes)
         await self.start(sandbox)
         view, text = await self.ended(name)
@@ -143,12 +144,12 @@ class Tries:
         return view, json.loads(text) if text else {}
 
     async def make_by_exec(self, name, attempts):
-        """The same in a process beside the container's own."""
+        """Like `make`, but in an exec."""
         session = await self.runtime.exec(ExecRequest(name, "main", python_image.command(*attempts)))
         try:
             output = b"".join([data async for _, data in session.output()])
             outcomes = json.loads(output)
-            # the program says by its exit code whether a part of it was killed
+            # the exit status shows whether a child of the program was killed
             assert await session.wait() == any(each.startswith("signal ") for each in outcomes.values()), output
         finally:
             await session.close()
@@ -156,7 +157,7 @@ class Tries:
 
 
 def words_for(container):
-    """What is tried in a container, once for each row that is about it."""
+    """The attempts to make in a container: one for each row that uses it."""
     refused = [row.attempt for row in expected.ROWS if row.refused_in == container]
     allowed = [row.words for row in expected.ROWS if row.allowed_in == container]
     return list(dict.fromkeys([*refused, *allowed]))
@@ -186,7 +187,7 @@ def measured(tmp_path_factory):
 
 
 def shared_memory():
-    """A segment of the host's that containers shall not see."""
+    """A shared memory segment on the host, which containers must not see."""
     segment = libc.shmget(HOST_KEY, ctypes.c_size_t(4096), 0o1600)
     assert segment >= 0
     return segment
@@ -247,17 +248,17 @@ async def try_everything(tries):
         *(by_exec(name, expected.CONTEXTS[name], words_for(name)) for name in ("default", "own users")),
         shared(),
     )
-    # by itself: it takes the loop devices from the others
+    # runs alone, because it takes the loop devices from the other containers
     with mock.patch.object(storage, "why_no_limits", return_value="switched off"):
         await asyncio.gather(*(measured_storage(tries, found, *case) for case in MEASURED))
-    # by themselves: these are measured
+    # these run alone, because they measure speed
     for name, limits in (("slow", ResourceAmounts(egress_bps=LIMIT_BPS)), ("fast", ResourceAmounts())):
         found.speeds[name] = await speed(tries, name, limits)
     return found
 
 
 async def measured_storage(tries, found, name, attempts, size):
-    """Nothing refuses what is written, and what the runtime says of it afterwards ends the replica."""
+    """Without loop devices the writes succeed. The runtime then reports the excess, which terminates the replica."""
     limits = ResourceAmounts(storage_bytes=size)
     sandbox = tries.sandbox(name, python_image.command(*attempts), limits=limits, size=size)
     await tries.start(sandbox)
@@ -266,7 +267,7 @@ async def measured_storage(tries, found, name, attempts, size):
 
 
 async def speed(tries, name, limits):
-    """Bits a second that a container sends to this machine."""
+    """The rate in bits per second at which a container sends to this machine."""
     began, received = 0.0, 0
     ended = asyncio.get_running_loop().create_future()
 

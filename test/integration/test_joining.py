@@ -98,7 +98,7 @@ async def test_join_transfers_the_whole_identity(first: RunningCoordinator, tmp_
     "left", ["key", "admitted", "half an authority", "authority", "another authority", "token key", "mark"]
 )
 async def test_each_join_step_is_idempotent(first: RunningCoordinator, tmp_path: Path, left: str) -> None:
-    """What a crash behind each step leaves behind."""
+    """Simulates a crash after each step."""
     config = _config(tmp_path, await _token(first, tmp_path))
     assert await _join(first, config)
     data, member = config.data_dir, join.directory(config)
@@ -215,7 +215,7 @@ async def test_data_directory_keeps_its_id(first: RunningCoordinator, tmp_path: 
             pass
     assert caught.value.reason == "WrongCoordinatorId"
     assert "set id to c1" in caught.value.remedy
-    # One from before ids were kept takes the configured one.
+    # A data directory that predates stored ids adopts the configured id.
     shutil.rmtree(join.directory(first.config))
     async with running_coordinator(tmp_path / "first", store__engine="single"):
         assert (join.directory(first.config) / "id").read_text() == "c1\n"

@@ -65,7 +65,7 @@ def replicas(fabric: LocalFabric, workload: str = "count") -> list[dict[str, Any
 
 
 class Running:
-    """A `cloudlessctl` that goes on, and the lines that it prints."""
+    """A long-running `cloudlessctl`, and its output lines."""
 
     def __init__(self, fabric: LocalFabric, *arguments: str) -> None:
         self.process = subprocess.Popen(
@@ -169,7 +169,7 @@ def test_attach_shows_only_new_output(fabric: LocalFabric) -> None:
 
 
 def test_a_hundred_follow_at_once(fabric: LocalFabric) -> None:
-    """All through one connection: every one sees the same lines, and a quarter of a minute is enough for all."""
+    """All use one connection, see the same lines, and finish within 15 s."""
     replica = replicas(fabric)[0]
     credentials = contexts.load(fabric.context_file).get().credentials()
     began = time.monotonic()

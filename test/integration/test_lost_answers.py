@@ -88,7 +88,7 @@ async def test_retried_undo_and_run_of_a_deleted_workload(channel: grpc.aio.Chan
 
 
 async def test_retried_deletion_succeeds(c: RunningCoordinator, channel: grpc.aio.Channel) -> None:
-    """As cloudlessctl does it by itself when the coordinator that did it has gone before it said so."""
+    """cloudlessctl retries like this if the coordinator applied the deletion but failed before it responded."""
     services = discovery_pb2_grpc.DiscoveryServiceStub(channel)
     policies = policy_pb2_grpc.PolicyServiceStub(channel)
     nodes = control_pb2_grpc.NodeServiceStub(channel)
@@ -163,7 +163,7 @@ async def test_concurrent_updates_all_apply(channel: grpc.aio.Channel) -> None:
 async def test_batch_with_unknown_outcome_is_retried_as_a_whole(
     c: RunningCoordinator, channel: grpc.aio.Channel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An answer that says so of one workload would be final: nobody could repeat it under the same id."""
+    """A per-workload "unknown" result would be final, so the client could not retry it with the same id."""
     workloads = control_pb2_grpc.WorkloadServiceStub(channel)
     batch = control_pb2.ApplyWorkloadsRequest()
     for name in ("one", "two", "three"):

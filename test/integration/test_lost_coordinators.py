@@ -42,7 +42,7 @@ async def _refusal_of_start(cluster: Cluster, name: str) -> CloudlessError:
 
 
 async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
-    """What a coordinator that runs ends with, by itself."""
+    """Waits for a running coordinator to exit, and returns its error."""
     with pytest.raises(CloudlessError) as caught:
         async with asyncio.timeout(60):
             await cluster.members[name].coordinator.wait(asyncio.Event())
@@ -57,7 +57,7 @@ async def test_quorum_recovery_keeps_the_survivors_whole_log(cluster: Cluster) -
     before = cluster.members["c2"].store.snapshot
     for name in ("c1", "c2", "c3"):
         await cluster.kill(name)
-    alone = await cluster.start("c2")  # without a leader it does not know what of its log is committed
+    alone = await cluster.start("c2")  # without a leader, it does not know how much of its log is committed
     assert not alone.state.workloads
     data_dir = alone.config.data_dir
     with pytest.raises(FailedPrecondition) as caught:
@@ -78,7 +78,7 @@ async def test_quorum_recovery_keeps_the_survivors_whole_log(cluster: Cluster) -
     (left,) = data_dir.glob(f"{quorum_recovery.LEFT}*")
     assert (left / "log" / "wal").is_dir(), "what was there is kept"
 
-    # The lost ones come back after all, and are a majority of what they know.
+    # The lost members return, and form a majority of the old membership.
     cluster.members.pop("c2")
     await cluster.start("c1")
     await cluster.start("c3")

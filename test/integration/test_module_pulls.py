@@ -30,7 +30,7 @@ from cloudless.testing.images.signing import ImageSigner, signature_tag, signatu
 
 pytestmark = pytest.mark.xdist_group("module-pulls")
 
-# Ends with the code that is written into it; `padding` makes it as long as one likes.
+# Exits with the status compiled into it. `padding` sets its size.
 PROGRAM = """(module (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
   (memory (export "memory") 200) (data (i32.const 0) "{padding}")
   (func (export "_start") (call $exit (i32.const {code}))))"""
@@ -59,7 +59,7 @@ class Device:
         self.told = []
 
     async def open(self, *plain, **settings):
-        """A new life of the agent; `plain` are registries without TLS."""
+        """Restarts the agent. `plain` lists the registries without TLS."""
         if self.runtime is not None:
             await self.runtime.close()
         config = dataclasses.replace(RegistriesConfig(), insecure=tuple(f"http://{host}" for host in plain), **settings)
@@ -70,7 +70,7 @@ class Device:
         self.told.append((reason, message))
 
     async def run(self, module, *, policy=None, keys=(), attempt=0):
-        """The module's exit code, after it was brought as for a replica."""
+        """Pulls the module as for a replica, runs it, and returns its exit status."""
         container = Container(name="main", module=module, image_pull_policy=policy)
         demands = (SignatureDemand(module, tuple(keys), "policy signed, rule ours"),) if keys else ()
         sandbox = Sandbox("r1", "default", "mod", 1, WorkloadSpec(containers=(container,)), demands)
@@ -116,7 +116,8 @@ async def test_a_module_is_pulled_runs_and_is_there_without_its_registry(device,
         assert await device.once(moving) == 4
         registry.push("team/hello", "latest", make_module(program(5)))
         assert await device.once(moving, policy=ImagePullPolicy.IF_NOT_PRESENT) == 4
-        assert await device.once(moving.removesuffix(":latest")) == 5  # Always, for a name that may move
+        # the policy is Always, because the tag is mutable
+        assert await device.once(moving.removesuffix(":latest")) == 5
         assert (await refusal(device.once(f"{registry.address}/team/none:1"))).reason == "ImageNotFound"
     await device.open(registry.address)
     assert await device.once(name) == 3
@@ -136,7 +137,7 @@ async def test_newest_of_an_imported_and_a_pulled_module_wins_under_any_spelling
     short, file = name.removesuffix(":latest"), tmp_path / "imported.wasm"
     file.write_bytes(program(1))
     await device.runtime.import_image(file, reference=short)
-    assert await device.once(short) == 2  # Always, for a name that may move
+    assert await device.once(short) == 2  # the policy is Always, because the tag is mutable
     file.write_bytes(program(3))
     await device.runtime.import_image(file, reference=name)
     assert await device.once(short, policy=ImagePullPolicy.NEVER) == 3
@@ -174,7 +175,7 @@ async def test_images_with_a_module_and_non_module_images(device, registry):
     image = make_image([layer], architecture="wasm")
     name = registry.push_index("team/image", "1", {"linux/amd64": make_image([layer]), "wasi/wasm": image})
     assert await device.once(name) == 7
-    for stated in (True, False):  # whatever stands before it in the index
+    for stated in (True, False):  # whatever precedes it in the index
         other = make_image([], architecture="wasm")
         several = {"linux/amd64": make_image([layer]), "wasip1/wasm": other, "wasi/wasm": image}
         name = registry.push_index("team/several", "1", several, stated=stated)
@@ -188,7 +189,7 @@ async def test_images_with_a_module_and_non_module_images(device, registry):
     for tag, (content, why) in wrong.items():
         refused = await refusal(device.once(registry.push("team/wrong", tag, content)))
         assert (refused.reason, why in refused.message) == ("BadManifest", True), refused
-    # what is a module, and cannot run here, says so in its log
+    # a module that cannot run here logs the reason
     library = registry.push("team/wrong", "library", make_module(bytes(wasmtime.wat2wasm("(module)"))))
     assert await device.run(library) == 65
     assert "exports no _start" in device.runtime.log_path("r1", "main").read_text()
@@ -228,7 +229,7 @@ async def test_pull_resumes_and_corrupt_bytes_are_refused(device, registry):
         async with asyncio.timeout(60):
             while not (partial.exists() and partial.stat().st_size >= 3 * 2**20):
                 await asyncio.sleep(0.02)
-        await device.open(proxy.address)  # the agent ends and comes again
+        await device.open(proxy.address)  # the agent restarts
         await asyncio.gather(pulling, return_exceptions=True)
         before, proxy.stall_after = proxy.passed, 0
         assert await device.once(through) == 8

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric
 DEPLOYMENTS = Path(__file__).parents[2] / "deployments"
 INGRESS = "cloudless_ingress_"  # this fabric has no ingress node; test_ingress_certificates.py checks these names
 ANSWERED = "max_over_time(up[5m]) == 1"  # a single scrape may take too long on a busy machine
-# Panels that show nothing while all is well, or of what this fabric lacks.
+# Panels that are empty on a healthy fabric, or that need a feature that this fabric lacks.
 EMPTY = {
     "Replication lag": "one coordinator has nobody to wait for",
     "Battery": "no device has one",
@@ -59,8 +59,8 @@ def fabric(container_fabric):
 
 @pytest.fixture(scope="module")
 def prometheus(fabric, tmp_path_factory):
-    """With the configurations that are there for everybody, in a hurry; and something to see, twice: what begins with
-    its first event shows an increase only with the second."""
+    """Runs Prometheus with the shipped configuration and short intervals. Generates activity twice, because a series
+    that starts with its first event shows an increase only at the second."""
     directory = tmp_path_factory.mktemp("prometheus")
     config, remote = (
         yaml.safe_load((DEPLOYMENTS / "prometheus" / name).read_text())
@@ -80,7 +80,7 @@ def prometheus(fabric, tmp_path_factory):
     manifest = directory / "watched.yaml"
     manifest.write_text(MANIFEST)
     with running_prometheus(directory / "prometheus.yml", directory) as prometheus:
-        # On one machine the kernel knows the way from replica to replica: nodes talk when they are told to.
+        # On one machine the kernel routes between replicas directly, so the test must generate overlay traffic.
         fabric.ctl("network", "ping", "n1", "n2", "--count", "1")
         fabric.ctl("apply", "-f", str(manifest), "--wait", "--timeout", "60s")
         fabric.get("replicas")

@@ -39,8 +39,8 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-networks"
 
 BRIDGE = "tbr0"
 OWN, FABRIC = IPv4Network("10.160.1.0/24"), IPv4Network("10.160.0.0/11")
-FAR = "10.160.2.9"  # a replica of another node, or who pretends to be it
-HERE, THERE = "192.0.2.1", "192.0.2.2"  # this machine, and the neighbour through which all else leads
+FAR = "10.160.2.9"  # a replica on another node, or a spoofer of its address
+HERE, THERE = "192.0.2.1", "192.0.2.2"  # this machine, and its gateway
 HERE6, THERE6 = "2001:db8::1", "2001:db8::2"
 IPV6 = Embedding("test")
 TCP, UDP = ([PortBinding("p", 5000, 9000, kind)] for kind in (Protocol.TCP, Protocol.UDP))
@@ -59,7 +59,7 @@ class Machine:
         self.networks = ReplicaNetworks(bridge=BRIDGE, subnets=subnets, directory=self.netns)
 
     def connect(self):
-        """Runs on it."""
+        """Runs on this machine."""
         inside = f"nsenter --net={self.neighbour}"
         sh(
             "ip link set lo up",
@@ -75,7 +75,7 @@ class Machine:
         )
 
     def socket(self, replica, port=0, *, address="0.0.0.0"):
-        """Of datagrams, in the replica's network; "": the neighbour's."""
+        """A UDP socket in the replica's network, or in the neighbour's if the name is empty."""
 
         def make():
             made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
@@ -119,7 +119,7 @@ async def until(test):
 
 
 def hears(listening):
-    """What has come, after all that was sent before."""
+    """The datagrams received, once all earlier ones have arrived."""
     listening.settimeout(0.3)
     try:
         return listening.recv(100)
@@ -247,7 +247,7 @@ def test_replica_traffic_passes_a_legacy_iptables_drop_policy(on_machine):
 
 
 def test_continuous_client_reaches_a_later_replica(on_machine):
-    """Of a UDP host port that nobody has served for a while."""
+    """The client keeps sending to a UDP host port that no replica has served for a while."""
 
     async def body(machine):
         client = machine.socket("")
@@ -321,7 +321,7 @@ def fabric(tmp_path_factory):
 
 @pytest.mark.parametrize("fast", [True, False])
 def test_full_size_packets_cross_a_low_mtu_link(on_machine, fabric, fast):
-    """Many at a time, which the kernel refuses to cut where one of them alone would go in parts."""
+    """The kernel refuses to segment a batch whose individual packets would need fragmentation."""
 
     async def body(machine):
         sh("ip link set lo mtu 1300")

@@ -234,7 +234,7 @@ async def test_replicas_reach_each_other_by_ipv6_and_other_namespaces_do_not(dua
         assert ask("localhost", unused_tcp_port).startswith("web"), "whichever family comes first"
         with pytest.raises(ConnectionRefusedError):
             ask_from(dual, "stranger", dual.ipv6(web), 80)
-        for _ in range(2):  # also once the host has advised to go there directly
+        for _ in range(2):  # also after the host has sent an ICMP redirect
             assert ask_from(dual, "friend", dual.ipv6(web), 80) == f"web to {dual.ipv6(friend)}"
 
 
@@ -277,7 +277,7 @@ async def test_egress_rules_apply_to_ipv6(dual):
 
 
 async def test_replicas_of_one_workload_share_a_host_port(network, unused_tcp_port):
-    """Each new connection goes to the next that serves; those that are there stay where they are."""
+    """New connections rotate among the serving replicas. Existing connections are not moved."""
     binding = [PortBinding("http", 8080, unused_tcp_port, Protocol.TCP)]
     for name in ("old", "new"):
         await network.ensure(name, binding, owner="d/web")
@@ -309,7 +309,7 @@ async def test_replicas_of_one_workload_share_a_host_port(network, unused_tcp_po
 
 @contextmanager
 def echoing(network, replica, port):
-    """Says the replica's name on each connection, and then what it hears."""
+    """Sends the replica's name on each connection, and then echoes the input."""
 
     class Handler(socketserver.BaseRequestHandler):
         def handle(self):
@@ -345,7 +345,7 @@ async def test_a_udp_host_port(network, unused_udp_port):
 
 
 async def test_udp_host_port_client_moves_to_the_next_replica(network, unused_udp_port):
-    """It has one socket and never pauses: the kernel would follow its first decision for ever."""
+    """The client uses one socket and never pauses, so the kernel would keep its first NAT decision forever."""
     binding = [PortBinding("dns", 5353, unused_udp_port, Protocol.UDP)]
     await network.ensure("old", binding, owner="d/dns")
     await network.ensure("new", binding, owner="d/dns")
@@ -402,8 +402,8 @@ def connect_from(network, replica, port):
 
 
 async def test_unresponsive_endpoint_is_skipped_and_pending_connections_move(network, monkeypatch):
-    """A replica that its node takes for ready, and that this node does not reach."""
-    monkeypatch.setattr(silence, "_PAUSE_FACTOR", 0.0)  # it looks often, however long a look takes on a busy machine
+    """The replica is ready according to its own node, but unreachable from this one."""
+    monkeypatch.setattr(silence, "_PAUSE_FACTOR", 0.0)  # check often, however long a check takes on a busy machine
     monkeypatch.setattr(silence, "_FAST_PAUSE_FACTOR", 0.0)
     monkeypatch.setattr(silence, "_POLL_S", 1.0)
     names = ("mute", "well", "client")
@@ -466,7 +466,7 @@ async def test_a_service_is_split_by_its_weights(network):
 
 
 async def test_an_address_that_no_service_has_is_refused_at_once(network):
-    """Also where it is routed to the bridge, and what keeps namespaces apart looks at it as well."""
+    """This also holds if the address is routed to the bridge and passes through namespace isolation."""
     await network.ensure("client", [], owner="shop/web")
     virtual = IPv4Network("10.199.0.0/24")
     subprocess.run(["ip", "route", "add", str(virtual), "dev", network.bridge], check=True)
@@ -556,7 +556,7 @@ async def test_replica_egress_is_limited_to_the_workload_rules(network):
 
 @pytest_asyncio.fixture
 async def world(clean, tmp_path):
-    """Another bridge of this machine stands for what is outside."""
+    """Another bridge on this machine represents the outside world."""
     world = ReplicaNetworks(bridge=clean("b"), subnet=spare_subnet(), directory=tmp_path / "world")
     await world.start({})
     try:
@@ -605,7 +605,7 @@ async def test_egress_to_a_name_opens_after_the_replica_resolves_it(network, wor
         assert ask_from(network, "held", site, 80).startswith("site")
         with pytest.raises(ConnectionRefusedError):
             ask_from(network, "held", site, 81)
-        # An agent that begins anew goes on with what the kernel knows.
+        # A restarted agent adopts the kernel's state.
         again = Isolation(network.bridge)
         again.restore(network.isolation._residents)
         again.learn(RemoteFabric(inside=("192.0.2.0/24",)))
@@ -678,7 +678,7 @@ async def test_restarted_agent_keeps_known_networks_and_removes_others(network, 
 
 
 async def test_close_leaves_no_table_update_in_flight(clean, tmp_path, monkeypatch):
-    """One that came later would be left on the machine when everything is removed meanwhile."""
+    """A late update would remain on the machine after everything else is removed."""
     real, began, may_end, ended = run_nft, threading.Event(), threading.Event(), threading.Event()
 
     def slow(script):
@@ -828,7 +828,7 @@ async def test_subnet_change_keeps_connectivity_and_removes_the_old_subnet_last(
     subnets = Subnets(mtu=1280)
     restarted = ReplicaNetworks(bridge=network.bridge, subnets=subnets, directory=tmp_path / "netns")
     await restarted.start({"one": (address, [])})
-    subnets.give([new], [fabric, new])  # one that was set by hand is beside the fabric's network
+    subnets.give([new], [fabric, new])  # a manually set subnet lies outside the fabric's network
     await restarted.ready()
     other = await restarted.ensure("two", [])
     assert other in new

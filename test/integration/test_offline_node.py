@@ -1,4 +1,5 @@
-"""A node without a coordinator, as real processes: what it starts again after a reboot, and what it stops in time."""
+"""A node without a coordinator, as real processes: which replicas it restarts after a reboot, and which it stops when
+their leases expire."""
 
 from __future__ import annotations
 
@@ -64,7 +65,7 @@ class Device:
         self.fabric.kill("agent-n1")
         for name in self.marks:
             for pid in self.pids(name):
-                with contextlib.suppress(ProcessLookupError):  # a shell's copy that became `sleep` and ended
+                with contextlib.suppress(ProcessLookupError):  # a fork of the shell that became `sleep` and exited
                     os.kill(pid, signal.SIGKILL)
         self.wait_runs(timeout_s=60)
         self.fabric.start_agent(PLAN)
@@ -106,11 +107,11 @@ def test_offline_node_obeys_its_leases_and_rejects_a_forged_journal(fabric: Loca
     assert LEASE_S * 0.5 < time.monotonic() - began_s < LEASE_S * 1.5
     assert '"event": "lease.expired"' in log_of(fabric)
 
-    # Another reboot: what has lost its lease is not started.
+    # After another reboot, a replica whose lease has expired is not started.
     device.reboot()
     device.wait_runs("day", timeout_s=60)
 
-    # A journal that somebody altered: nothing of it is started.
+    # No replica of a tampered journal is started.
     fabric.kill("agent-n1")
     path = journal / "assignments"
     line, _, payload = path.read_bytes().partition(b"\n")

@@ -92,8 +92,8 @@ resolver.send(ask("pair.default.svc.cloudless"))
 (address,) = read_answer(resolver.recv(4096)).records
 print(urllib.request.urlopen(f"http://{address}/", timeout=20).read().decode())
 """
-# A connection that says a line for each line that it gets: the answer to what it sent. It reads while it sends: the
-# other side answers at once, and buffers between two that only send are full at some point.
+# Sends each input line and prints the reply. It reads while it sends, because the peer replies at once and the buffers
+# would otherwise fill up.
 ASK = """
 import socket, sys, threading
 kind = socket.SOCK_STREAM if sys.argv[1] == "tcp" else socket.SOCK_DGRAM
@@ -222,7 +222,7 @@ def test_replicas_on_different_nodes_reach_each_other(fabric, pair):
 
 
 def test_overlay_traffic_is_encrypted_on_the_underlay(fabric, pair):
-    """Between the nodes there is QUIC alone. The same words are there where the replicas' own packets pass."""
+    """Only QUIC passes between the nodes. As a control, the plaintext is visible on the replicas' own links."""
     one, two = pair
     ends = {socket.inet_aton(fabric.net.address(name)) for name in ("n1", "n2")}
     with Tap(fabric.net.line("n1")) as between, Tap("eth0", namespace=one.namespace) as within:
@@ -303,7 +303,7 @@ def wait_for_way(fabric):
 
 
 def doctor(fabric, *node):
-    """How it ended, and what is not well: levels and words by check."""
+    """The exit status, and the level and text of each failed check."""
     done = fabric.ctl("network", "doctor", *node, "-o", "json", check=False)
     found = [each for each in json.loads(done.stdout) if each["level"] != "ok"]
     return done.returncode, {each["check"]: (each["level"], each["text"]) for each in found}
@@ -354,7 +354,8 @@ def test_a_connection_survives_another_address_and_a_killed_agent(fabric, pair):
 
 
 def test_connection_survives_a_partition_and_a_lossy_link(fabric, pair):
-    """Nodes that do not reach each other go through the coordinator; one whose cable is out is waited for."""
+    """Nodes without a direct path use the coordinator as a relay. A connection to an unplugged node waits for its
+    return."""
     one, two = pair
     with Conversation("tcp", one, two, times=500) as tcp:
         try:
@@ -386,12 +387,13 @@ def test_connection_survives_a_partition_and_a_lossy_link(fabric, pair):
 
 
 def test_connections_and_dns_work_without_coordinators(fabric, pair):
-    """For `OFFLINE_S` (120 in `make chaos`). An agent is killed meanwhile, and finds its peers by what it has kept."""
+    """Lasts `OFFLINE_S` (120 in `make chaos`). An agent is killed meanwhile, and finds its peers from its saved
+    state."""
     one, two = pair
     offline_s = float(os.environ.get("OFFLINE_S", "5"))
 
     def asks_by_name():
-        """Which replica answers whoever asks the node for the service's address, and goes there."""
+        """Resolves the service's name on the node, connects, and returns the replica that answers."""
         with one.runs(ASK_BY_NAME, f"{one.address.rpartition('.')[0]}.1") as asking:
             return asking.communicate()[0].strip()
 

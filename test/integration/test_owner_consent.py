@@ -68,7 +68,7 @@ def owner(fabric: LocalFabric, *arguments: str, node: str = "one") -> str:
 
 
 def told(fabric: LocalFabric, node: str = "one") -> Any:
-    """What the coordinator knows of the device (DeviceInfo)."""
+    """The coordinator's DeviceInfo for the device."""
     return fabric.call("NodeService", "GetNode", pb.GetNodeRequest(id=node)).node.node.device
 
 
@@ -126,7 +126,7 @@ def test_workloads_the_owner_rejects_are_rescheduled(fabric: LocalFabric, suppli
     apply(fabric, "web")
     assert runs_on(fabric, "web", "one")
     resume(fabric, "two")
-    # on a battery below the floor, which is 20 since the first test
+    # on a battery below the minimum, which the first test set to 20
     (supplies / "BAT0" / "capacity").write_text("19\n")
     fabric.wait_for(lambda: runs_on(fabric, "web", "two"), what="the replica on mains", timeout_s=60)
     assert told(fabric).owner.not_accepting_reason == "BatteryLow"

@@ -1,4 +1,4 @@
-"""Explanations, plans and simulations of a real coordinator with agents that obey, held to what then happens."""
+"""Compares a real coordinator's explanations, plans and simulations with the actual outcome, using compliant agents."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class Fabric:
         )
 
     async def ctl(self, *arguments: str, stdin: str = "", code: int = 0) -> str:
-        """What it prints; on stderr where it is to fail."""
+        """Returns stdout, or stderr if the command is expected to fail."""
         process = await asyncio.create_subprocess_exec(
             str(Path(sys.executable).parent / "cloudlessctl"),
             *arguments,
@@ -117,7 +117,7 @@ async def test_unschedulable_workload_is_explained_and_the_suggested_change_work
     assert reasons == set(NODES)
     remedies = {remedy["path"]: remedy for remedy in answer["remedies"]}
     assert remedies
-    # Each that is a change of the manifest is done, and then it is where it was said to be.
+    # Apply each suggested manifest change, and check that the replica is placed where predicted.
     for path, more, cpu in (
         ("spec.placement.required", "", "3"),
         ("spec.containers[0].resources.requests.cpu", "placement: {regions: [home], required: true}", "2"),
@@ -155,7 +155,7 @@ async def test_plan_matches_the_subsequent_apply(fabric: Fabric) -> None:
     assert shown.count("stops") == 2
     again = await fabric.ctl("plan", "-f", "-", stdin=manifest)
     assert "no replica would start, stop or move" in again
-    # The same file as `apply` takes: what runs nothing is no hindrance.
+    # It accepts the same file as `apply`, and ignores resources that run nothing.
     both = json.loads(await fabric.ctl("plan", "-f", "-", "-o", "json", stdin=f"{manifest}---\n{BESIDE}"))
     assert [w["name"] for w in both["workloads"]] == ["web"]
     assert "no replica would start, stop or move" in await fabric.ctl("plan", "-f", "-", stdin=BESIDE)

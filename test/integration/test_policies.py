@@ -244,7 +244,8 @@ async def test_denied_workload_keeps_running_without_new_replicas(
 
     async def explained(text: str) -> None:
         async with asyncio.timeout(60):
-            with contextlib.closing(c.store.watch()) as changes:  # begun first: no change falls between look and wait
+            # watch first, so that no change falls between the check and the wait
+            with contextlib.closing(c.store.watch()) as changes:
                 while True:
                     found = (await workloads.GetWorkload(control_pb2.GetWorkloadRequest(name="web"))).workload
                     if text in found.status.message:
@@ -330,7 +331,8 @@ async def test_a_namespace_narrows_what_the_fabric_allows_and_never_widens_it(
 async def test_policies_can_be_dry_run(c: RunningCoordinator, policies: Any) -> None:
     spec = spec_pb2.WorkloadSpec(replicas=9)
     spec.containers.add(name="main", image=IMAGE)
-    spec.containers[0].security_context.privileged = True  # what validation refuses today is judged all the same
+    # policies also evaluate specs that current validation rejects
+    spec.containers[0].security_context.privileged = True
     request = policy_pb2.TestPoliciesRequest()
     request.workloads.add(metadata=spec_pb2.Metadata(name="web"), spec=spec)
     (verdict,) = (await policies.TestPolicies(request)).verdicts

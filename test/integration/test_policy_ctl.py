@@ -67,7 +67,7 @@ async def test_policies_from_manifest_to_refusal(ctl: Run) -> None:
     out, _ = await ctl("policy", "list")
     assert "deny-privileged" in out
     assert out.splitlines()[0].split() == ["NAME", "SCOPE", "PRIORITY", "RULES", "EFFECTS", "AGE"]
-    # All policies hold for the workloads beside them, wherever they stand.
+    # Policies apply to all workloads in the same file, regardless of order.
     out, _ = await ctl("apply", "-f", "-", stdin=WITH_POLICY)
     assert out.splitlines() == ["policy/mine created", "workload/good created"]
     out, _ = await ctl("apply", "-f", "-", stdin=WITH_POLICY)

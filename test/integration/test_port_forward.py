@@ -26,7 +26,7 @@ from cloudless.testing.ctl import here, items
 pytestmark = [pytest.mark.xdist_group("inside"), pytest.mark.timeout(300)]
 
 PORT = 18_080
-# Says how much it got and its digest once the other side has ended; `flood` sends 64 MiB instead; `reset` breaks.
+# Replies with the size and digest of its input at EOF. `flood` sends 64 MiB instead, and `reset` resets the connection.
 SERVER = """
 import hashlib, os, socket, struct, threading
 listener = socket.create_server((os.environ["CLOUDLESS_ADDRESS"], PORT), backlog=200)
@@ -74,7 +74,7 @@ def fabric(inside_fabric: LocalFabric) -> Iterator[LocalFabric]:
 
 @pytest.fixture
 def work(fabric: LocalFabric) -> Path:
-    """The replica's own folder, as the node sees it; the program sees it as /tmp."""
+    """The replica's directory on the node, which the program sees as /tmp."""
     replica = next(each["id"] for each in items(fabric, "replicas") if each["workload"] == "web")
     return next((fabric.directory / "agents/n1").glob(f"**/{replica}/work"))
 
@@ -231,8 +231,8 @@ def test_invalid_forward_requests_are_refused(
 
 
 def test_a_coordinator_fails_and_new_connections_work(fabric: LocalFabric, forwarding: Forwarding) -> None:
-    """Whichever of ours and the node's coordinators it was: what went through it is cut with a line that says so, and
-    the same listener serves again through another one."""
+    """Whether the client's or the node's coordinator fails, open connections are closed with a message. The same
+    listener then serves new ones through another coordinator."""
     first = contextlib.ExitStack()
     with first:
         connection = first.enter_context(forwarding.connect())
@@ -270,8 +270,7 @@ def listening(pid: int) -> list[str]:
 
 
 def test_node_accepts_no_inbound_connections(fabric: LocalFabric) -> None:
-    """All of this works although it listens for programs of its own device only: for who reads its metrics, and for
-    processes that ask its proxy."""
+    """The node listens only for local programs: metrics scrapers, and processes that use its proxy."""
     proxy = json.loads((fabric.directory / "agents/n1/proxy").read_text())["port"]
     (metrics,) = next(each["targets"] for each in fabric.scrape_targets() if each["labels"]["instance"] == "n1")
     ports = (proxy, int(metrics.rpartition(":")[2]))

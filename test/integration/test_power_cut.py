@@ -32,8 +32,8 @@ def disks_can_be_made():
 
 
 class Disk:
-    """An ext4 of its own. What was written last is lost in a power cut, as ext4 does it: names are on the disk before
-    the bytes of the files are."""
+    """A private ext4 file system. A power cut loses the latest writes as on real ext4, where names reach the disk
+    before file contents."""
 
     def __init__(self, directory):
         self._image = directory / "disk.img"
@@ -60,7 +60,7 @@ class Disk:
         self.boot()
 
     def cut(self):
-        """What is on the disk now is what `boot` brings back."""
+        """Captures the disk's current contents, which `boot` restores."""
         with (self._folder / "another").open("wb") as file:
             os.fsync(file.fileno())  # names go to the disk together
         self.cut_at_once()
@@ -101,7 +101,7 @@ def test_module_survives_a_power_cut(disk, tmp_path):
 
 
 def test_acknowledged_log_entries_survive_a_power_cut(disk):
-    """Its records go into a hole of the file: their blocks have to be on the disk with them."""
+    """Records are written into a hole in the file, so their block allocations must be synced too."""
     written = [LogEntry(index, 1, b"%d" % index * 300) for index in range(1, 601)]
 
     def opened(folder):

@@ -217,7 +217,7 @@ async def test_a_killed_supervisor_takes_its_container_with_it(device):
 
 
 async def test_after_a_reboot_nothing_runs_and_unrelated_processes_are_untouched(device):
-    """The pids in the files belong to others now: here, to a process of ours with the very pid and start time."""
+    """The stored pids now belong to other processes. Here, a test process has the same pid and start time."""
     runtime = await device.open()
     container = Container(name="main", process=(*SHELL, f"sleep 1000; : {device.mark}"))
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
@@ -358,7 +358,7 @@ async def test_a_device_that_never_had_nftables_can_be_left(tmp_path, monkeypatc
         cgroup_prefix=device.prefix,
         bridge=device.prefix[-8:],
     )
-    half = tmp_path / "spool" / "import-1.tar"  # what the agent was given when it was killed
+    half = tmp_path / "spool" / "import-1.tar"  # an import that was in progress when the agent was killed
     half.parent.mkdir()
     half.touch()
     monkeypatch.setenv("PATH", str(tmp_path))

@@ -50,7 +50,7 @@ async def start(runtime, replica, script):
 
 
 def fill(disk):
-    """By what the replica `hog` has written."""
+    """Fills the disk with output of the replica `hog`."""
     with open(disk / "process" / "hog" / "work" / "big", "wb", buffering=0) as file:
         while os.statvfs(disk).f_bavail:
             file.write(bytes(4096))
@@ -79,7 +79,7 @@ async def test_exit_is_recorded_and_the_container_is_removable_on_a_full_disk(di
 
 
 async def test_unwritable_exit_status_is_kept_in_memory(disk, runtime, monkeypatch):
-    """Of a container whose supervisor was killed, so that the agent writes down its end."""
+    """The container's supervisor was killed, so the agent must record the exit itself."""
     await start(runtime, "hog", "exec sleep 1000")
     attempt = state.ReplicaDirectory(disk / "process", "hog").attempt("main")
     whole = records.write

@@ -1,4 +1,4 @@
-"""The process runtime on devices that are busy, hardened, or give the agent little."""
+"""The process runtime on busy, hardened or restricted devices."""
 
 import asyncio
 import errno
@@ -69,7 +69,7 @@ async def test_memory_watcher_survives_an_error(runtime, monkeypatch):
 
 
 def test_unreadable_processes_are_skipped(monkeypatch):
-    """/proc with hidepid=1 lists those of other users and lets nobody read them."""
+    """With hidepid=1, /proc lists other users' processes but denies access to them."""
 
     def hidden(path, mode):
         if path.startswith("/proc/1/"):
@@ -110,7 +110,7 @@ async def test_exec_cancelled_during_start_is_terminated(runtime, monkeypatch):
 
 @pytest.mark.parametrize("own", [0, 15])
 def test_container_nice_value_is_never_below_that_of_the_agent(own):
-    """Without root it may not, and would not start."""
+    """Lowering it needs root, so the container would fail to start."""
     script = f"import os, launch; print(os.nice({own})); launch._limit({{'nice': ['10']}}); print(os.nice(0))"
     path = {"PYTHONPATH": str(process_exec.LAUNCHER.parent)}
     done = subprocess.run([sys.executable, "-c", script], env=path, capture_output=True, text=True, check=True)

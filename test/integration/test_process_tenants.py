@@ -17,7 +17,7 @@ from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="users of their own need root")
 
 SHELL = ("/bin/busybox", "sh", "-c")
-SHARED = 65534  # who all replicas ran as in earlier versions
+SHARED = 65534  # the user of all replicas in earlier versions
 FOREVER = "exec sleep 1000"
 
 
@@ -35,7 +35,7 @@ class Device:
         await self.runtime.start()
 
     async def start(self, replica, script=FOREVER, *, container="main", attempt=0, context=None):
-        """The number of the process."""
+        """Starts the replica, and returns its pid."""
         program = Container(name=container, process=(*SHELL, script), security_context=context)
         sandbox = Sandbox(replica, "default", "web", 1, WorkloadSpec(containers=(program,)))
         await self.runtime.ensure_sandbox(sandbox)
@@ -140,7 +140,7 @@ async def test_replica_user_id_is_stable_and_released_on_removal(device):
 
 
 async def test_on_a_device_with_few_user_ids_replicas_share_one(device, monkeypatch, tmp_path):
-    """Such as an unprivileged container, in which the agent is root, and nobody can be a user beyond 65535."""
+    """An example is an unprivileged container in which the agent is root but no uid above 65535 exists."""
     for name in ("uid_map", "gid_map"):
         (tmp_path / name).write_text("         0     100000      65536\n")
     monkeypatch.setattr(users, "_TABLES", tmp_path)

@@ -49,7 +49,7 @@ def stranger(tmp_path_factory):
 
 
 class Member:
-    """A transport, and all that it told its owner."""
+    """A transport, and a record of its callbacks."""
 
     def __init__(self, fabric, name, *, listen="127.0.0.1:0", cluster="k1", credentials=None, timing=QUICK):
         self.name = name
@@ -131,7 +131,7 @@ async def members(fabric):
 
 @contextlib.asynccontextmanager
 async def caller(member, credentials, *, fabric=None, plain=False):
-    """A raw connection to the member's port; with its own idea of what is right."""
+    """A raw connection to the member's port, with its own TLS settings."""
     context = None
     if not plain:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -159,7 +159,7 @@ def hello(name, to, **fields):
 
 
 async def answer(reader):
-    """What it says to a caller; None: it hung up."""
+    """The member's reply, or None if it closed the connection."""
     async with asyncio.timeout(5):
         try:
             size = int.from_bytes(await reader.readexactly(4), "big")
@@ -318,7 +318,7 @@ async def test_unauthorized_caller_with_a_fabric_certificate_is_refused(members,
     assert found.certificate == f"spiffe://fabric.example/{kind}/{name}"
     assert found.peer.startswith("127.0.0.1:")
     assert not found.dialled
-    if reason != "NotACoordinator":  # of those not a word is read
+    if reason != "NotACoordinator":  # nothing is read from a non-coordinator
         assert found.claimed == said["name"]
     assert a.got.empty()
     assert a.lost.empty()
@@ -357,7 +357,7 @@ async def test_plain_text_is_refused(members, fabric):
             assert await answer(reader) is None
         assert (await a.refusal()).reason == "HandshakeFailed"
     async with caller(a, None, plain=True):
-        pass  # one that only looks whether the port is open is nobody's business
+        pass  # a mere port check is not reported
     await asyncio.sleep(0.05)
     assert a.refused.empty()
 
@@ -425,7 +425,7 @@ async def test_a_slow_handshake_ends_in_time(members):
 
 @contextlib.asynccontextmanager
 async def answering(credentials, welcome=None, *, verify=True):
-    """Somebody else at a member's address: (host:port, what he was told)."""
+    """Runs an impostor at a member's address. Yields its host:port and the messages that it received."""
     told = asyncio.Queue()
     context = MutualTls.of(credentials).accepting
 
@@ -553,7 +553,7 @@ async def test_a_connection_ends_with_the_certificate_and_the_renewed_one_follow
 
 
 async def test_broken_connections_leave_no_reference_cycles(members):
-    """Each has the buffers of its TLS, and a coordinator hardly ever looks through its old objects."""
+    """Each cycle would hold TLS buffers, and a coordinator rarely runs a full garbage collection."""
 
     def held():
         return sum(isinstance(each, FrameConnection) for each in gc.get_objects())
@@ -571,7 +571,7 @@ async def test_broken_connections_leave_no_reference_cycles(members):
             a.transport._callers["b"].connection.abort(ConnectionAbortedError("cut"))
             await a.next_lost()
         async with asyncio.timeout(60):
-            while held() > 8:  # both ends of two, and of those that come in their place
+            while held() > 8:  # both ends of two connections and of their replacements
                 await asyncio.sleep(0.01)
     finally:
         gc.enable()
@@ -629,7 +629,7 @@ def test_private_key_is_never_written_to_a_file(fabric, monkeypatch):
 
 
 async def test_abandoned_connection_has_no_backlog(fabric):
-    """Its owner may ask until it hears that it has ended."""
+    """Its owner may query the backlog until it learns that the connection has ended."""
     server, client = (MutualTls.of(fabric.member(COORDINATOR, name)) for name in ("c1", "c2"))
     loop = asyncio.get_running_loop()
     listener = await loop.create_server(lambda: FrameConnection(lambda _: None), "127.0.0.1", 0, ssl=server.accepting)

@@ -80,7 +80,8 @@ class AMinuteLater(SystemClock):
 
 
 async def test_write_sent_during_coordinator_downtime_is_applied(tmp_path: Path) -> None:
-    """Though it has forgotten answers, and saw nothing of the time before its start."""
+    """This holds although the coordinator has forgotten earlier results, and did not observe the time before its
+    start."""
     async with running_coordinator(tmp_path) as before:
         await before.put_workload("web", replicas=0)
         await _others(before)
@@ -104,6 +105,6 @@ async def test_leader_plans_store_no_request_results(c: RunningCoordinator) -> N
     def planned() -> list[str]:
         return [event.request_id for event in c.state.events if event.actor == "system/reconciler"]
 
-    await c.put_workload("busy", replicas=3)  # which nothing has room for: a plan tells so
+    await c.put_workload("busy", replicas=3)  # it fits nowhere, which a plan records
     await eventually(planned, what="a plan")
     assert not any(request_id in c.state.results for request_id in planned())

@@ -88,7 +88,7 @@ class Node:
 
     @asynccontextmanager
     async def agent(self, prober: Prober | None = None) -> AsyncIterator[None]:
-        """One life of the agent; leaving it is a kill."""
+        """Runs the agent, and kills it when the block exits."""
         journal = Journal(self.directory / "journal", fabric="f")
         prober = prober or NetworkProber(self.runtime)
         self.supervisor = Supervisor(self.runtime, journal, SystemClock(), prober, jitter=lambda: 0.5)
@@ -227,14 +227,15 @@ async def test_a_grpc_check_reaches_the_replicas_address(node):
 
 
 async def test_a_containerd_killed_under_checked_replicas_stops_none_of_them(machine, node):
-    """Checks are under way when it goes, come due while it is away, and go on when it is back. One that failed would
-    start its replica again."""
+    """Checks are in progress when containerd dies, become due while it is down, and resume when it returns. A failed
+    check would restart its replica."""
     check = shell("busybox usleep 50000", timeout_ms=30_000, period_ms=300)
     wanted = [assignment(POLITE, name=f"web-{n}", liveness_probe=check) for n in range(4)]
     results: list[tuple[str, bool | None]] = []
     prober = NetworkProber(node.runtime)
 
-    # A check that is under way waits for containerd's return, and all four may be. So one is held until it is gone.
+    # All four checks may be in progress, and would just wait for containerd's return. So one is held back until
+    # containerd is gone.
     hold, held, killed = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def probe(replica_id, assigned, asked):
@@ -271,8 +272,8 @@ async def test_a_containerd_killed_under_checked_replicas_stops_none_of_them(mac
 
 @pytest.mark.parametrize("is_answered", [True, False])
 async def test_check_unanswered_by_containerd_gives_no_verdict_and_ends_on_recovery(machine, node, is_answered):
-    """containerd is killed after it said that the check had begun, or just before: then the check's streams stay until
-    it can be ended, since a shim waits for somebody at their other end."""
+    """containerd is killed just before or after it confirms the check's start. The check's streams stay open until it
+    can be killed, because a shim waits for a reader."""
     script = "echo begun > /proc/1/fd/1; exec sleep 100000"
     wanted = assignment("exec sleep 100000")
     async with node.agent():

@@ -24,7 +24,7 @@ OLD, NEW = schemas.SCHEMA, schemas.SCHEMA + 1
 
 
 def only_new(member: RunningCoordinator) -> RestartWorkload:
-    """As if the next version had brought it."""
+    """Treats a command as if the next version had introduced it."""
     return RestartWorkload("default", "web", Admission(member.state.epoch(Policy)))
 
 
@@ -32,14 +32,14 @@ class Upgrading:
     """Coordinators c1 to c3, each of which runs the version that it was last started with."""
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        # Snapshots all the time: one of a state that was got wrong would stay.
+        # Frequent snapshots, which would make a wrong state permanent.
         self.cluster = Cluster(directory, store__snapshot_entries=5)
         self._monkeypatch = monkeypatch
         monkeypatch.setattr(schemas, "SCHEMA", NEW)
         monkeypatch.setitem(COMMANDS, RestartWorkload, dataclasses.replace(COMMANDS[RestartWorkload], since=NEW))
 
     def version(self, schema: int) -> None:
-        """What is started from now on."""
+        """Sets the version of the coordinators that start from now on."""
         self._monkeypatch.setattr(assembly, "FabricMachine", functools.partial(FabricMachine, schema=schema))
         self._monkeypatch.setattr(join, "SCHEMA", schema)
 
@@ -92,7 +92,7 @@ async def _propose(member: RunningCoordinator) -> None:
 
 
 def _generations(member: RunningCoordinator) -> set[int]:
-    """Of the workload that was restarted: one more for each entry that only the next version knows."""
+    """The restarted workload's generations, which grow with each entry that only the next version understands."""
     return {member.state.workloads["default", "web"].generation}
 
 
@@ -144,7 +144,7 @@ async def test_downgrade_is_possible_until_all_members_are_upgraded(upgrading: U
 
 
 async def test_single_coordinator_cannot_downgrade_after_starting(upgrading: Upgrading) -> None:
-    """Nothing that only the newer version knows was written yet: it may be at any moment."""
+    """No entry of the newer schema was written yet, but one could be at any moment."""
     cluster = upgrading.cluster
     upgrading.version(OLD)
     await cluster.start("c1")
@@ -160,7 +160,7 @@ async def test_single_coordinator_cannot_downgrade_after_starting(upgrading: Upg
 
 
 async def test_downgrade_is_refused_after_the_upgrade_completes(upgrading: Upgrading) -> None:
-    """What an older version does not understand it must not skip: its state would be another one for good."""
+    """An older version must not skip entries that it cannot read, or its state would diverge permanently."""
     cluster = upgrading.cluster
     await _form(upgrading, NEW)
     await upgrading.write_everywhere("before")
@@ -186,7 +186,7 @@ async def test_downgrade_is_refused_after_the_upgrade_completes(upgrading: Upgra
 
 
 async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
-    """Starts it, and returns what it ends with."""
+    """Starts the coordinator, and returns the error with which it exits."""
     try:
         started = await cluster.start(name)
         await asyncio.wait_for(started.coordinator.wait(asyncio.Event()), 60)

@@ -182,7 +182,7 @@ async def test_http_logs_are_plain_text(c: RunningCoordinator) -> None:
             assert (answer.status, answer.content_type) == (200, "text/plain")
             assert await answer.text() == "first\nsecond\n"
         async with http.get(f"{logs}?previous") as answer:
-            with pytest.raises(aiohttp.ClientPayloadError):  # nobody takes half of it for all
+            with pytest.raises(aiohttp.ClientPayloadError):  # a partial response must not look complete
                 await answer.read()
         async with http.get(f"{logs}?follow") as answer:
             assert await answer.content.readline() == b"first\n"
@@ -292,7 +292,7 @@ async def test_invalid_exec_requests_are_refused(c: RunningCoordinator) -> None:
             (control_pb2.ExecRequest(stdin=b"x"), "FirstMessageMissing"),
             (control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id=replica.id)), "FieldRequired"),
             (control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id="x", command=["sh"])), "ReplicaNotFound"),
-            (  # the beginning of an id may mean another replica tomorrow
+            (  # an id prefix may match another replica later
                 control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id=replica.id[:-1], command=["sh"])),
                 "ReplicaNotFound",
             ),
@@ -436,7 +436,7 @@ async def test_an_archive_that_breaks_off_is_not_imported(c: RunningCoordinator)
 
 
 async def test_blob_transfer_fails_over_to_another_node(c: RunningCoordinator) -> None:
-    """Over the wire: a call that breaks while both sides write must not hold up who reads."""
+    """Over real connections, a call that breaks while both sides write must not block the reader."""
     layer = hashlib.sha256(b"layer").digest() * (9 * 2**20 // 32)
     digest = "sha256:" + hashlib.sha256(layer).hexdigest()
     offsets: list[int] = []
@@ -447,7 +447,7 @@ async def test_blob_transfer_fails_over_to_another_node(c: RunningCoordinator) -
         offsets.append(offset)
         for start in range(offset, len(layer) if offset else 6 * 2**20, 2**18):
             await channel.send(data=layer[start : start + 2**18])
-        if not offset:  # who begins it goes in the middle
+        if not offset:  # the first sender disconnects midway
             channel.hang_up()
             return
         await channel.send(data_end=True)

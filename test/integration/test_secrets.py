@@ -58,7 +58,7 @@ async def test_any_coordinator_decrypts_a_secret_that_another_encrypted(tmp_path
         assert (await third.RotateMasterKey(secret_pb2.RotateMasterKeyRequest())).master_key == 1
         assert (await first.PutSecret(put(dry_run=True))).changed in ("unchanged", "updated")  # it may lag behind
         assert (await first.PutSecret(put())).changed == "unchanged"
-        # Of many at once, each is a version of its own, and the last one counts.
+        # Each concurrent write creates its own version, and the last one wins.
         answers = await asyncio.gather(
             *(stub.PutSecret(put(f"{PASSWORD}-{n}")) for n, stub in enumerate((first, second, third)))
         )

@@ -90,7 +90,7 @@ def fabric(container_fabric: LocalFabric) -> LocalFabric:
 
 @contextmanager
 def answering(namespace: Path, name: str) -> Iterator[None]:
-    """A server in a replica's network that says `name` to whoever asks, on TCP 8080 and UDP 5353."""
+    """A server in a replica's network that replies with `name`, on TCP 8080 and UDP 5353."""
     with ExitStack() as stack:
         listening = stack.enter_context(namespaces.inside(namespace, lambda: socket.create_server(("0.0.0.0", 8080))))
         datagrams = stack.enter_context(
@@ -243,10 +243,10 @@ def _let_in(fabric: LocalFabric, address: str, names: set[str]) -> None:
     namespace = fabric.directory / "agents" / node.name / "netns" / guest["id"]
     there = Place(namespace, f"{fabric.subnet_prefix}.{node.index}.1", timeout_s=0.5)
     for _ in names:
-        # Refused by its own node, unless that of the replica, which is on the same machine here, has dropped it before.
+        # Its own node refuses it, unless the target's node, which is on the same machine here, drops it first.
         with pytest.raises((ConnectionRefusedError, TimeoutError)):
             there.tcp(address)
-    with pytest.raises(ConnectionRefusedError):  # by its own node: there is nobody at this address
+    with pytest.raises(ConnectionRefusedError):  # refused by its own node, because no replica has this address
         there.tcp("192.0.2.1")
     fabric.ctl("apply", "-f", "-", stdin=OPENED)
     fabric.wait_for(
@@ -265,7 +265,7 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
     fabric.wait_for(lambda: each() == addresses, what="both addresses", timeout_s=60)
     (address,) = inside.resolve("echo.default.svc.cloudless")
     assert address.startswith("10.193.64.")
-    # Round both of them, the asking one included, over TCP and UDP, from a replica and from the node.
+    # Connections reach both replicas, including the caller, over TCP and UDP, from a replica and from the node.
     for place in (inside, node):
         fabric.wait_for(
             lambda place=place: {place.tcp(address) for _ in range(4)} == set(networks),

@@ -42,7 +42,7 @@ kind: Service
 metadata: {name: web}
 spec: {workload: web, ports: [{port: 80, targetPort: http}], allowFrom: [games]}
 """
-# `urllib` is any program that knows the usual variable.
+# `urllib` stands for any program that honours `http_proxy`.
 ASK = "import urllib.request; print(urllib.request.urlopen('http://{}/', timeout=20).read().decode())"
 CALLER = """
 apiVersion: cloudless.dev/v1
@@ -88,7 +88,7 @@ def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
 
 
 def ask(fabric: LocalFabric, workload: str, name: str, *, namespace: str = "default") -> str:
-    """What the program in this workload gets from http://NAME/; in brackets, why it gets nothing."""
+    """The response that this workload's program gets from http://NAME/, or the error in brackets."""
     (replica,) = [r["id"] for r in fabric.get("replicas", "-n", namespace) if r["workload"] == workload]
     said = fabric.ctl("-n", namespace, "exec", replica, "--", "/usr/bin/python3", "-c", ASK.format(name), check=False)
     return said.stdout.strip() or f"[{said.stderr.strip().splitlines()[-1]}]"

@@ -1,4 +1,4 @@
-"""Sessions and channels through real gRPC and mTLS: what the in-memory streams of the unit tests stand for."""
+"""Sessions and channels over real gRPC and mTLS, where the unit tests use in-memory streams."""
 
 import asyncio
 import contextlib
@@ -114,7 +114,8 @@ async def until(coordinator, test):
 
 async def test_a_session_and_a_channel_both_ways(coordinator):
     async with connected(coordinator) as node:
-        await node.until(lambda: "assignments" in node.messages)  # the state says that it is ready before it is told
+        # the node is ready in the state before it gets its assignments
+        await node.until(lambda: "assignments" in node.messages)
         assert [kind for kind in node.messages if kind != "heartbeat_ack"][:2] == ["welcome", "assignments"]
         assert node.messages[0] == "welcome"
         assert coordinator.state.nodes["n1"].device.capacity.cpu_millis == 1000
@@ -188,7 +189,7 @@ async def test_refused_replaced_and_removed_sessions_get_a_reason(coordinator):
         await until(coordinator, lambda state: any(e.type == "security.identity_conflict" for e in state.events))
         told = next(e for e in coordinator.state.events if e.type == "security.identity_conflict")
         assert all("127.0.0.1" in told.metadata[key] for key in ("address", "refused_address"))
-        node.tasks[1].cancel()  # it beats no more, and its connection stays
+        node.tasks[1].cancel()  # it stops sending heartbeats, but stays connected
         second = node.stub.Connect()
         await second.write(pb.ConnectRequest(hello=pb.Hello(instance_id="i2", device=DEVICE)))
         assert (await second.read()).HasField("welcome")
@@ -236,7 +237,7 @@ async def test_ended_channel_leaves_no_reference_cycles(coordinator):
 
 
 async def test_ended_session_leaves_no_reference_cycles(coordinator):
-    """A coordinator hardly ever looks through its old objects: what a session leaves would stay for weeks."""
+    """A coordinator rarely runs a full garbage collection, so a session's cycles would stay for weeks."""
 
     def sessions():
         return sum(isinstance(each, AgentSession) for each in gc.get_objects())

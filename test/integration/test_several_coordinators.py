@@ -1,4 +1,4 @@
-"""Three coordinators in one process, with gRPC and mTLS between them, as agents and people see them."""
+"""Three coordinators in one process, connected by gRPC and mTLS, as agents and users see them."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
 
 
 class Node:
-    """An agent's side of one session; what is run in it echoes, what is asked for its log gets a few lines."""
+    """An agent's side of one session. Execs echo their input, and log requests return a few lines."""
 
     def __init__(self, member: RunningCoordinator, credentials: Any) -> None:
         self.channel = member.channel(credentials)
@@ -170,7 +170,7 @@ async def test_a_node_is_reached_and_seen_through_every_coordinator(cluster: Clu
             ("user/admin", "c1"),
             ("user/admin", "c3"),
         }
-        # What the node refuses arrives as it was said.
+        # The node's error reaches the client unchanged.
         async with c3.channel() as channel:
             start = control_pb2.ExecStart(namespace="default", replica_id=replica, command=["missing"])
             call = _stub(channel, "WorkloadService").Exec()
@@ -231,7 +231,7 @@ async def test_without_a_majority_only_stale_reads_are_answered(cluster: Cluster
         assert [w.metadata.name for w in stale.workloads] == ["web"]
         with pytest.raises(grpc.aio.AioRpcError):
             await workloads.ListWorkloads(request, timeout=0.5)
-    # It lets agents in all the same, and says that they may find better.
+    # It still accepts agents, but advises them to try another coordinator.
     await eventually(member.hub._leaderless, what="the leader to be missed")
     node = await Node(member, credentials).connect()
     await eventually(lambda: node.welcome is not None, what="a welcome")

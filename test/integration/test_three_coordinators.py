@@ -131,7 +131,7 @@ async def test_a_removed_coordinator_ends_and_stays_out(cluster: Cluster) -> Non
         await asyncio.wait_for(waiting, 60)
     assert exit_code(caught.value) == EXIT_REMOVED
     await cluster.kill(name)
-    # Its folder says the same again, whether its log knows of the removal or only the others do.
+    # A restart fails the same way, whether its own log has the removal or only the others know of it.
     assert exit_code(await _end_of(cluster, name)) == EXIT_REMOVED
     shutil.rmtree(gone.config.data_dir)
     refusal = await failure_of_add(cluster, name)
@@ -166,7 +166,7 @@ async def test_member_needed_for_quorum_refuses_its_own_removal(
 
 
 async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
-    """Starts it, and returns what it ends with."""
+    """Starts the coordinator, and returns the error with which it exits."""
     try:
         started = await cluster.start(name)
         await asyncio.wait_for(started.coordinator.wait(asyncio.Event()), 60)
@@ -205,7 +205,7 @@ async def test_cluster_member_cannot_be_made_standalone(cluster: Cluster) -> Non
 
 
 async def test_a_member_that_moved_is_found(cluster: Cluster) -> None:
-    """To other ports: the others learn of it from itself."""
+    """It moves to other ports, and announces them to the others."""
     leader = await cluster.leader()
     name = next(m.config.id for m in cluster.members.values() if m is not leader)
     await cluster.stop(name)
@@ -246,7 +246,7 @@ async def test_two_of_three_that_moved_together_are_found(cluster: Cluster) -> N
 
 
 def _signed(member: RunningCoordinator, kind: str, name: str) -> Credentials:
-    """A certificate of this fabric for anybody."""
+    """A certificate from this fabric's CA for any identity."""
     authority, key = member.coordinator.identity.authority, new_private_key()
     who = SpiffeId(member.trust_domain, kind, name)
     names = (server_name(member.trust_domain),) if kind == COORDINATOR else ()
@@ -255,7 +255,7 @@ def _signed(member: RunningCoordinator, kind: str, name: str) -> Credentials:
 
 
 async def _knock(address: str, credentials: Credentials, hello: bytes, tmp_path: Path) -> None:
-    """Shows a certificate at a member listener, says something, and waits until it is hung up on."""
+    """Connects to a member listener with a certificate, sends a message, and waits to be disconnected."""
     certificate, key = tmp_path / "knock.pem", tmp_path / "knock.key"
     certificate.write_bytes(credentials.chain_pem)
     key.write_bytes(credentials.key_pem)
@@ -269,7 +269,7 @@ async def _knock(address: str, credentials: Credentials, hello: bytes, tmp_path:
         await asyncio.wait_for(reader.read(), 10)
         writer.close()
     except OSError:
-        return  # hung up on even earlier
+        return  # disconnected even earlier
 
 
 async def test_member_listener_refusal_is_a_security_event(cluster: Cluster, tmp_path: Path) -> None:

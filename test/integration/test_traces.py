@@ -47,7 +47,7 @@ def collector() -> Iterator[Collector]:
 
 @pytest.fixture(scope="module")
 def fabric(collector: Collector, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
-    """Every process of it has the same environment, as a person's shell would give it."""
+    """All its processes share one environment, as if started from a user's shell."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CLOUDLESS_TRACING_OTLP_ENDPOINT", collector.endpoint)
         patch.setenv("CLOUDLESS_TRACING_SPANS_PER_S", "0")
@@ -59,7 +59,7 @@ def fabric(collector: Collector, tmp_path_factory: pytest.TempPathFactory) -> It
             directory, tag="ttrac", agents=agents, with_containerd=False, subnet_prefix="10.219"
         ) as fabric:
             yield fabric
-        fabric.purge_agent(agents[0])  # what it ran goes on without it
+        fabric.purge_agent(agents[0])  # its replicas would outlive it
 
 
 def the_way(collector: Collector, span: SeenSpan) -> list[tuple[str, str]]:
@@ -126,7 +126,7 @@ def test_lines_of_the_log_name_the_trace_and_spans_hold_no_secrets(fabric: Local
 
 
 def test_metrics_link_to_traces(fabric: LocalFabric, collector: Collector) -> None:
-    """As Prometheus asks for them, which keeps exemplars where it is told to."""
+    """Scrapes in the format in which Prometheus gets exemplars."""
     fabric.ctl("apply", "-f", "-", "--wait", stdin=MANIFEST % "measured")
     started = found(fabric, collector, "replica.start", replica=replica_of(fabric, "measured"))
     led: dict[str, set[str]] = {}

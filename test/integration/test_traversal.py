@@ -18,14 +18,14 @@ KINDS = {"n1": RESTRICTED, "n2": RESTRICTED, "n3": SYMMETRIC}
 
 
 def nat(fabric, name):
-    """What a node says of the NAT before it."""
+    """The NAT type that a node reports."""
     found = json.loads(fabric.ctl("network", "doctor", name, "-o", "json", check=False).stdout)
     (text,) = (each["text"] for each in found if each["check"] == "nat")
     return re.search(r"none|cone|symmetric|unknown|$", text)[0]
 
 
 def test_every_node_pair_finds_the_best_path(tmp_path):
-    require_containerd()  # as much as namespaces and a TUN device need
+    require_containerd()  # it has the same prerequisites as namespaces and a TUN device
     with fabric_behind_nats(tmp_path, KINDS, tag="trav") as fabric:
         for one, other in combinations(KINDS, 2):
             relayed = needs_relay(KINDS[one], KINDS[other])
@@ -39,7 +39,7 @@ def test_every_node_pair_finds_the_best_path(tmp_path):
         assert shown.startswith("n1 reaches n2 through NAT traversal at "), shown
         shown = fabric.ctl("network", "path", "n2", "n3").stdout
         assert shown.startswith(f"n2 reaches n3 through the relay at {fabric.address()}, "), shown
-        if server_program("turnserver"):  # two servers see what one cannot
+        if server_program("turnserver"):  # detecting the NAT type needs two servers
             fabric.wait_for(
                 lambda: {name: nat(fabric, name) for name in KINDS} == {"n1": "cone", "n2": "cone", "n3": "symmetric"},
                 what="each node to know its kind of NAT",
@@ -64,7 +64,7 @@ def test_publicly_reachable_node_relays_when_no_coordinator_does(tmp_path):
         assert "between nodes that have no direct path" in described
 
 
-@pytest.mark.xdist_group("opening-router")  # both have the one public network that such a router believes in
+@pytest.mark.xdist_group("opening-router")  # both use the only subnet that such a router accepts as public
 @pytest.mark.skipif(not server_program("miniupnpd"), reason="miniupnpd is not installed")
 @pytest.mark.parametrize("upnp", [False, True], ids=["NAT-PMP", "UPnP"])
 def test_router_port_mapping_allows_inbound_connections(tmp_path, upnp):

@@ -14,7 +14,7 @@ from cloudless.testing.fabric import running_fabric
 
 pytestmark = pytest.mark.xdist_group("wasm")
 
-# Writes "module" and sleeps for ever, as far as the fabric sees: it waits for a clock that never comes round.
+# Writes "module", and then sleeps forever on a timer that never expires.
 MODULE = """(module
   (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
   (memory (export "memory") 1) (data (i32.const 16) "module\\n")

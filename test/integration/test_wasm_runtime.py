@@ -41,7 +41,7 @@ PROGRAMS = {
         (func (export "_start") (drop (call $sizes (i32.const 12) (i32.const 16)))
             (drop (call $environ (i32.const 1024) (i32.const 8192)))
             (call $say (i32.const 8192) (i32.load (i32.const 16)))))""",
-    # Opens the file /etc/passwd below each folder that it was given; ends with how often that worked.
+    # Tries to open /etc/passwd under each preopened directory, and exits with the number of successes.
     "escape": f"""(module {EXIT}
         {WASI.format("path_open", "open", "i32 i32 i32 i32 i32 i64 i64 i32 i32")}
         (memory (export "memory") 1) (data (i32.const 16) "../../../../../etc/passwd")

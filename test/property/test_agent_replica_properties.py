@@ -93,7 +93,7 @@ def test_nothing_runs_twice_and_all_converges(assignment: Assignment, data, stop
                 h.post(m.MarkedDirty())
             case "crash":
                 h.boot()
-            case "boot":  # the device restarts: all that ran is dead, its records perhaps gone too
+            case "boot":  # the device reboots: all containers die, and their records may be lost
                 for name in names:
                     h.world.exit(name, 137, wall_ms=h.now_ms)
                 if data.draw(st.booleans()):

@@ -81,7 +81,7 @@ def test_bytes_and_objects_are_the_same(cls, message_type, data):
     value = data.draw(instances(cls))
     codec = convert.codec_of(cls, message_type)
     wire = written(value, message_type)
-    assert codec.encode(value) == wire  # and does not give up
+    assert codec.encode(value) == wire  # without falling back
     assert codec.encode(value) == wire, "from what is known by now"
     assert codec.decode(wire) == value == by_field.from_proto(message_type.FromString(wire), cls)
 
@@ -172,7 +172,7 @@ NAME, LATER = b"\x0a\x01a", b"\xfa\x3f\x01b" + b"\xf9\x3f" + bytes(8) + b"\xfd\x
         (b"\x0b" + NAME, spec.Metadata, spec_pb2.Metadata),
         (b"\x0c", spec.Metadata, spec_pb2.Metadata),
         (b"\x02\x00", spec.Metadata, spec_pb2.Metadata),  # field 0
-        (b"\x0a\x02\xc0\x80", spec.Metadata, spec_pb2.Metadata),  # text that is none
+        (b"\x0a\x02\xc0\x80", spec.Metadata, spec_pb2.Metadata),  # invalid UTF-8
         (b"\x0a\x03\xed\xa0\x80", spec.Metadata, spec_pb2.Metadata),
         (b"\x0a\x7fa", spec.Metadata, spec_pb2.Metadata),  # cut
         (b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01a", spec.Metadata, spec_pb2.Metadata),
@@ -209,7 +209,7 @@ def test_bytes_that_are_no_message_are_refused():
 
 
 def test_threads_share_what_is_known():
-    """As a snapshot is read beside the event loop."""
+    """A snapshot is decoded in a thread while the event loop runs."""
     specs = [spec.WorkloadSpec(replicas=number % 1500) for number in range(3000)]
     wire = [written(each, spec_pb2.WorkloadSpec) for each in specs]
     codec = convert.codec_of(spec.WorkloadSpec, spec_pb2.WorkloadSpec)

@@ -70,7 +70,7 @@ def test_equal_specs_are_read_as_one_object_and_written_from_its_bytes() -> None
     other = put_back(spec.Metadata("a"), dataclasses.replace(body, replicas=4))
     assert first.spec is again.spec
     assert other.spec.replicas == 4
-    for _ in range(2):  # written, and copied from what was written
+    for _ in range(2):  # once encoded, and once from the cached encoding
         assert convert.to_proto(first, log_pb2.PutWorkload).spec == convert.to_proto(body, spec_pb2.WorkloadSpec)
 
 

@@ -40,7 +40,7 @@ EXPIRY = 1_000_000
 
 
 def commands():
-    """Commands that meet each other: few names, so that most of them find their object."""
+    """Commands that interact. They use few names, so that most of them find their target."""
     spec = st.builds(
         service,
         replicas=st.integers(0, 4),

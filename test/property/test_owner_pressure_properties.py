@@ -1,4 +1,4 @@
-"""Hysteresis that noise cannot make flap, and hours that agree with a plain reading of the clock."""
+"""Noise cannot make the pressure state flap, and the owner's hours agree with a simple reference."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LIMITS = Limits(memory_bytes=100 * MIB)
 
 
 def words(levels: list[int], *, step_ms: int = 1000) -> list[bool]:
-    """Whether memory is said to be short after each reading (in MiB)."""
+    """Whether memory pressure is reported after each reading (in MiB)."""
     state, active = State(), []
     for at, level in enumerate(levels):
         reading = Reading(memory_available_bytes=level * MIB, memory_bytes=4096 * MIB)

@@ -141,8 +141,8 @@ def test_priority_orders_denials_but_does_not_change_the_decision(policies, spec
 @given(policies=POLICIES, spec=SPECS, broken=st.sampled_from(["no effect", "no condition", "two", "cel", "egress"]))
 def test_rule_that_cannot_be_evaluated_denies(policies, spec, broken):
     rule = {
-        "no effect": PolicyRule("b", None, privileged=PrivilegedCondition()),  # as of a later version's effect
-        "no condition": PolicyRule("b", PolicyEffect.ALLOW),  # as of a later version's condition
+        "no effect": PolicyRule("b", None, privileged=PrivilegedCondition()),  # like an effect of a later version
+        "no condition": PolicyRule("b", PolicyEffect.ALLOW),  # like a condition of a later version
         "two": PolicyRule("b", PolicyEffect.DENY, cel="false", privileged=PrivilegedCondition()),
         "cel": PolicyRule("b", PolicyEffect.ALLOW, cel="metadata.labels.unknown == 'x'"),
         "egress": PolicyRule("b", PolicyEffect.ALLOW, cel="spec.egress.allow"),

@@ -33,7 +33,7 @@ def test_same_seed_gives_the_same_history() -> None:
 
 
 def some_message(draw: random.Random, near: int, term: int) -> msg.Message:
-    """Of any kind, with numbers that are near, at an edge, or absurd."""
+    """A message of any kind, with plausible, boundary or absurd numbers."""
 
     def number() -> int:
         return draw.choice((0, 1, near, near + 1, near - 1, draw.randint(0, near + 3), -1, 2**40))
@@ -88,7 +88,7 @@ def some_event(draw: random.Random, near: int, term: int) -> ev.Event:
 
 @pytest.mark.parametrize("seed", range(12))
 def test_arbitrary_events_never_raise_or_move_the_commit_index_back(seed: int) -> None:
-    """The senders lie here, so that nothing is promised but this: no step raises, and no commit goes back."""
+    """The senders lie, so the only guarantees are that no step raises and that the commit index never decreases."""
     draw = random.Random(seed)
     cluster = Cluster(seed)
     cluster.live_through(400.0)

@@ -1,4 +1,5 @@
-"""Moves come to an end: each is a clear gain, and with constant nodes and live use there is only so much to gain."""
+"""Rebalancing terminates: each move is a clear gain, and the total gain is bounded while nodes and usage are
+constant."""
 
 import dataclasses
 import itertools
@@ -73,7 +74,7 @@ def build(nodes):
 
 
 def put_at(state, replica, record, node_id):
-    """The replica on this node, whoever else is there."""
+    """Places the replica on this node, regardless of the replicas already there."""
     return state.with_replica(
         dataclasses.replace(
             replica, node_id=node_id, fragment=resources.fragment_of(record.spec), assigned_at_ms=START_MS
@@ -84,8 +85,8 @@ def put_at(state, replica, record, node_id):
 @settings(deadline=None, max_examples=150)
 @given(FABRICS, st.lists(SPECS, min_size=1, max_size=3), st.data())
 def test_rebalancing_terminates(nodes, specs, data):
-    """From wherever replicas happen to be; also of several workloads at once, as long as none wants to be near another
-    that wants to be apart from it."""
+    """Starts from any placement, also of several workloads, unless one has an affinity to another that has an
+    anti-affinity to it."""
     fabric, usage = build(nodes)
     for number, spec in enumerate(specs):
         fabric.put(f"web-{number}", spec)
@@ -122,7 +123,7 @@ def test_rebalancing_terminates(nodes, specs, data):
 @settings(deadline=None, max_examples=60)
 @given(FABRICS, SPECS, st.integers(0, 3), st.data())
 def test_a_move_is_never_taken_back(nodes, spec, after, data):
-    """What a replica left is not clearly better than where it went, with nothing else changed."""
+    """If nothing else changes, the node that a replica left is never clearly better than its new one."""
     fabric, usage = build(nodes)
     fabric.put("web", spec)
     state, record = fabric.state, fabric.state.workloads[NAMESPACE, "web"]
@@ -141,8 +142,8 @@ def test_a_move_is_never_taken_back(nodes, spec, after, data):
 
 
 def trust(fabric, name):
-    """The node as one that was steady for ten years. A new one is trusted more by the hour, so that it may be clearly
-    better than another only after some: that would be one more move, long after the last."""
+    """Gives the node ten years of reliable history. A new node's score rises by the hour, which could cause one more
+    move long after the others."""
     node, since_ms = fabric.state.nodes[name], START_MS - 10 * 365 * 86_400_000
     record = NodeReliability(available_permille=1000, updated_at_ms=since_ms, first_ready_at_ms=since_ms)
     fabric.state = fabric.state.with_node(dataclasses.replace(node, state_since_ms=since_ms, reliability=record))

@@ -1,4 +1,4 @@
-"""The loop converges whatever happened, and never takes a service below what it was promised on the way."""
+"""The loop converges after any history, and never takes a service below its guaranteed availability."""
 
 import dataclasses
 
@@ -100,7 +100,7 @@ def perform(fabric, operation):
 
 
 def heal(fabric):
-    """Everything within reach, in good order and with room; then time enough for every delay."""
+    """Makes all nodes reachable and healthy with enough capacity, then waits out every delay."""
     fabric.fails = lambda replica: False
     for name in NODES:
         if name not in fabric.state.nodes:

@@ -90,13 +90,13 @@ OPERATIONS = st.one_of(
 
 
 class Model:
-    """What any entry of the reconciler may do to the replicas of one service, given what was there before it."""
+    """The limits on how one reconciler entry may change a service's replicas, given the state before it."""
 
     def __init__(self, fabric):
         self.fabric = fabric
         self.before = self.look()
         fabric.observers.append(self.check)
-        self.held = ((0, False), 0)  # generation and whether it is paused; since then, replicas of it at the beginning
+        self.held = ((0, False), 0)  # (generation, paused), and that generation's replica count when this last changed
 
     def look(self):
         state = self.fabric.state
@@ -108,7 +108,8 @@ class Model:
 
     @staticmethod
     def stays(node):
-        """Replicas on nodes that they leave, or that are out of reach, are there beside those that replace them."""
+        """Replicas on evacuated or unreachable nodes do not count, because they exist in addition to their
+        replacements."""
         owner = node.device.owner
         return node.state is NodeState.READY and not node.draining and not (owner and owner.evicting)
 
@@ -248,7 +249,7 @@ class Scene:
                 fabric.settle()
 
     def heal(self):
-        """Everything within reach and in good order; people let the rollout go on; time enough for every delay."""
+        """Makes all nodes reachable and healthy, resumes the rollout, and waits out every delay."""
         fabric = self.fabric
         self.broken = set()
         for name in NODES:
@@ -261,7 +262,7 @@ class Scene:
             fabric.apply(c.ControlRollout(*KEY, RolloutAction.RESUME))
         fabric.settle()
         fabric.advance(300_000)
-        self.perform(("rebalance", False))  # which would look at it each minute for all these hours
+        self.perform(("rebalance", False))  # rebalancing would run every minute for all these hours
         fabric.settle()
         fabric.advance(3_600_000)
         for _ in range(10):
@@ -270,7 +271,7 @@ class Scene:
             fabric.advance(3_600_000)
 
     def begin_move(self, node):
-        """Makes a node a bad place and, where nothing is in the way, waits until what is there begins to move."""
+        """Lowers a node's score and, unless something prevents it, waits until its replicas start to move."""
         fabric = self.fabric
         for action in (RolloutAction.RESUME, *[RolloutAction.PROMOTE] * 4):
             fabric.apply(c.ControlRollout(*KEY, action))
@@ -282,7 +283,7 @@ class Scene:
         self.perform(("look", 12))
 
     def ends(self):
-        """All is as it was asked for in the end, and stays so."""
+        """Checks that the fabric reaches the desired state and stays there."""
         self.heal()
         record, fabric = self.record, self.fabric
         held = fabric.replicas("web")
@@ -330,7 +331,7 @@ def test_operations_during_a_move_keep_the_bounds(rollout, replicas, episodes):
     st.integers(0, 12),
 )
 def test_a_version_that_never_works_goes_away_and_the_old_one_serves_throughout(faults, strategy, replicas, when):
-    """Whatever node is lost meanwhile: as many serve as before, except for the moment until a lost one is replaced."""
+    """Whichever node is lost meanwhile, availability drops only until the lost replica is replaced."""
     steps = Canary((CanaryStep(50, 1_000),)) if strategy is RolloutStrategy.CANARY else None
     rollout = Rollout(strategy, 1, 0, replicas, 0, 60_000, True, steps)
     scene = Scene(rollout, replicas)
@@ -397,7 +398,8 @@ def test_system_workload_rollouts_converge(unavailable, operations):
     st.lists(NODE, max_size=3),
 )
 def test_on_reconnect_the_rule_says_which_copy_stays(rule, replicas, node, state, broken, flapped):
-    """Ready copies come before others, then the rule decides; what was never away stays, and losers stop in order."""
+    """Ready copies are preferred, and then the rule decides. Replicas that were never unreachable stay, and the surplus
+    ones stop gracefully."""
     fabric = Fabric()
     for name in NODES:
         fabric.join(name)

@@ -57,14 +57,14 @@ FAULTS = [
 
 
 class Watched(JobFabric):
-    """Holds at every entry what must always hold of runs."""
+    """Checks the invariants of runs after every entry."""
 
     def __init__(self, outcomes, lasts_ms):
         super().__init__()
         self.now_ms = round(datetime(2026, 3, 28, 20, tzinfo=UTC).timestamp() * 1000)  # Berlin's change is near
         self.outcome = lambda replica: outcomes[sum(map(ord, replica.id)) % len(outcomes)]
         self.lasts_ms = lambda replica: lasts_ms[sum(map(ord, replica.id)) % len(lasts_ms)]
-        self.due = {}  # number -> due time; of every run that ever was
+        self.due = {}  # the due time of every run so far, by number
         self.ends = {}
         self.together = 0  # most runs at the same time
         self.replicas_of_one = 0  # most replicas of one run at the same time
@@ -221,7 +221,7 @@ def test_a_job_ends_after_the_faults(completion, limits, outcomes, lasts, operat
     st.lists(st.integers(1, 200_000), max_size=5),
 )  # fmt: skip
 def test_due_times_do_not_depend_on_the_query_windows(expression, zone, start_s, steps):
-    """Windows side by side hold together what one window holds: nothing twice, nothing lost."""
+    """Adjacent windows together yield exactly the due times of one combined window."""
     schedule, at_ms, parts = Schedule(expression, zone), start_s * 1000, []
     for step in steps:
         parts += cron.due_between(schedule, at_ms, at_ms + step * 1000, 10_000)
@@ -243,7 +243,7 @@ HOURS = st.sampled_from(["*", "*/2", "*/3", "0", "1", "2", "3", "1-3", "0,2", "2
 @settings(deadline=None, max_examples=100)
 @given(st.sampled_from(CHANGES), MINUTES, HOURS)
 def test_due_times_match_a_brute_force_scan_across_clock_changes(change, minute, hour):
-    """By brute force: what a clock on the wall shows at each minute of the day on which it is changed."""
+    """The reference scans the local time of every minute on the day of a clock change."""
     zone, day = change
     start = datetime.fromisoformat(day).replace(tzinfo=UTC) - timedelta(hours=16)
     instants = [start + timedelta(minutes=n) for n in range(44 * 60)]

@@ -67,7 +67,7 @@ def test_the_same_decisions_in_every_state(seed):
 @settings(deadline=None, max_examples=8)
 @given(SEEDS)
 def test_the_same_decisions_on_many_nodes(seed):
-    """More than the best few that are kept in order, and more reasons than are looked for one by one."""
+    """Uses more nodes than the scheduler keeps sorted, and more rejection reasons than it looks up individually."""
     rng = random.Random(seed)
     state = cluster(rng, nodes_max=150, replicas_max=40)
     used = {i: usage(rng) for i in sorted(state.nodes) if rng.random() < 0.3}
@@ -79,7 +79,7 @@ def test_the_same_decisions_on_many_nodes(seed):
 @settings(deadline=None, max_examples=30)
 @given(SEEDS)
 def test_states_that_branched_off_do_not_mix(seed):
-    """Forecasts go on from a snapshot while the fabric goes its own way."""
+    """Forecasts continue from a snapshot while the real state diverges."""
     rng = random.Random(seed)
     branches = [cluster(rng)] * 3
     for step in range(9):

@@ -1,5 +1,5 @@
-"""Whatever the cluster: a preemption frees enough, spares what it need not end and never touches an equal priority;
-work is packed, unless it is to be spread, which it then is."""
+"""On any cluster, a preemption frees enough capacity, stops no more replicas than needed, and spares equal priorities.
+Replicas are packed unless they request a spread."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""Whatever the cluster: no placement where a filter objects, and an explanation that leaves out no node."""
+"""On any cluster, no placement violates a filter, and the explanation covers every node."""
 
 import dataclasses
 

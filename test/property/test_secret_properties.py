@@ -1,4 +1,4 @@
-"""Whatever a secret holds: nothing that is written anywhere has it in clear."""
+"""No secret value is ever written in plaintext."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from cloudless.testing.fakes.fabric_model import service
 
 ENVELOPE = Envelope(lambda purpose: hashlib.sha256(purpose.encode()).digest())
 NAMES = st.sampled_from(["a", "b"])
-# Long enough that they are nowhere by chance.
+# Long enough not to occur by chance.
 VALUES = st.binary(min_size=8, max_size=200)
 WRITES = st.lists(
     st.tuples(NAMES, st.dictionaries(st.sampled_from(["password", "token", ".dockerconfigjson"]), VALUES, max_size=3))

@@ -34,7 +34,7 @@ rounds = st.lists(
 
 
 class Run:
-    """One fabric's store over several lives. `acknowledged`: request id -> index."""
+    """One fabric's store across restarts. `acknowledged` maps request ids to indexes."""
 
     def __init__(self, loop: simloop.SimLoop, seed: int) -> None:
         self.loop = loop
@@ -97,7 +97,7 @@ class Run:
                 await store.close()
 
     async def end(self, store: Store) -> None:
-        """The process is gone: nothing of it runs any more."""
+        """Simulates the process's exit by stopping all its tasks."""
         others = asyncio.all_tasks() - {asyncio.current_task()}
         for task in others:
             task.cancel()
@@ -140,7 +140,7 @@ async def scenario(loop: simloop.SimLoop, seed: int, rounds) -> tuple[str, int, 
 
 
 def simulate(seed: int, rounds) -> tuple[str, int, float]:
-    with capture_logs():  # to write them out takes longer than the run
+    with capture_logs():  # printing the logs would take longer than the run
         return simloop.run(lambda loop: scenario(loop, seed, rounds))
 
 

@@ -20,14 +20,14 @@ from cloudless.testing.fakes.supervised import assignment
 from cloudless.testing.simloop import run
 
 LEASE_S = 600
-SETTLED_S = 20  # a look, a stop in good order, a start after a reboot
-SAVED_S = 600  # how seldom trusted time is saved
+SETTLED_S = 20  # time for a resync, a graceful stop, and a start after a reboot
+SAVED_S = 600  # the interval at which trusted time is saved
 
 
 @dataclass(frozen=True)
 class Life:
-    """One life of the agent: seconds of silence between renewals; how it ends, and how long the device is off then
-    (0: only the agent restarts)."""
+    """One run of the agent: the seconds between renewals, how it ends, and how long the device is then off (0: only the
+    agent restarts)."""
 
     renewals: tuple[int, ...]
     silence_s: int

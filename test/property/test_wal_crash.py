@@ -28,7 +28,7 @@ DIR = Path("/wal")
 
 
 class AnyOrder(SimDisk):
-    """Names that were created, renamed or removed since their folder was synced survive in no order."""
+    """A disk on which any subset of the creates, renames and removals since the last directory sync may survive."""
 
     def power_cut(self) -> None:
         self._name_changes = [change for change in self._name_changes if self.random.random() < 0.5]
@@ -211,7 +211,7 @@ def test_power_cut_at_every_single_operation(make_disk, room_bytes, monkeypatch)
 
 
 def test_a_reset_may_lose_its_files_in_any_order():
-    """A file system that does not keep the order of what was removed must not leave what reads as damage."""
+    """A file system that reorders removals must not leave a log that looks corrupt."""
     for seed in range(repetitions(20)):
         for at in range(1, 30):
             disk = AnyOrder(seed * 100 + at)
@@ -230,7 +230,7 @@ def test_a_reset_may_lose_its_files_in_any_order():
 
 
 class Counting:
-    """A `StateHost` whose state is how many entries were applied; each says what it is by its index."""
+    """A `StateHost` whose state is the number of applied entries. Each entry contains its index."""
 
     def __init__(self) -> None:
         self.applied_index = self.applied_term = 0

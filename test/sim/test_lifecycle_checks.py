@@ -35,7 +35,7 @@ class Race:
         assert len(self.plan.replicas) == 3
 
     def more(self):
-        """The same plan, with one replica that nothing asks for."""
+        """The same plan, plus one replica too many."""
         extra = [
             c.PlannedReplica(f"web-more-{n}", 1, PlacementDecision(node_id="b", summary="placed on b"))
             for n in range(ROLLING.max_surge + 1)
@@ -88,7 +88,7 @@ def test_plan_made_after_a_node_returns_is_not_exempt():
 
 @pytest.mark.parametrize("unavailable", [0, 1])
 def test_unschedulable_update_keeps_the_minimum_of_old_replicas_serving(unavailable):
-    """Three replicas of which a new version wants each on another node, and two nodes."""
+    """The new version requires a separate node for each of three replicas, but there are only two nodes."""
     fabric = Fabric()
     for name in "ab":
         fabric.join(name)

@@ -16,7 +16,7 @@ from cloudless.testing.sim_raft.scenario import run_seed
 from cloudless.testing.soak import repetitions
 
 SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", 100))
-CHUNK = 50  # of seeds in one test, so that workers share them
+CHUNK = 50  # seeds per test, so that the workers can share them
 
 # Seeds that found something once: a write whose repetition was refused although its first attempt was accepted (258);
 # a snapshot that ended while a store that closes handed leadership over (8683).

@@ -18,9 +18,9 @@ from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 
 SEEDS = int(os.environ.get("SIM_SEEDS", 20))
-CHUNK = min(SEEDS, 20)  # of seeds in one test, so that workers share them
+CHUNK = min(SEEDS, 20)  # seeds per test, so that the workers can share them
 
-# What has to have happened in the seeds of each chunk together, or they prove nothing.
+# Events that must occur in each chunk of seeds, or the chunk proves nothing.
 _HAPPENED = ("ApplyPlan", "ControlRollout", "StartRun", "UpdateNode", "preempted", "terms")
 
 
@@ -105,7 +105,7 @@ LAGGING = Profile(
 
 
 def _found(seeds, profile=None):
-    """What the first seed that finds something says."""
+    """The failure message of the first seed that fails."""
     for seed in seeds:
         try:
             run_seed(seed, profile=profile, coordinators=3)

@@ -1,4 +1,4 @@
-"""What many of these tests begin with."""
+"""Fixtures shared by the unit tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cloudless.testing.fake_control import FakeControl
 
 @pytest.fixture
 def control() -> Iterator[FakeControl]:
-    """A coordinator in memory that knows nothing yet."""
+    """An empty in-memory coordinator."""
     with FakeControl() as started:
         yield started
 

@@ -30,7 +30,7 @@ class Tenures:
     """Checks that a replica stops within its lease plus `SLACK_S` after its agent's last signed assignment.
 
     Agents that are dead, stalled or just started are exempt, because they cannot stop anything. Clocks can extend the
-    limit in two ways (see agent.core.tenure):
+    limit in two ways (see agent.core.leases):
 
     - A restarted agent continues from its saved time, which may come from another coordinator's clock. This adds the
       skew between the fabric's clocks.

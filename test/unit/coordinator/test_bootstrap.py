@@ -32,7 +32,7 @@ def folder(tmp_path: Path, *files: str, begun: bool, engine: str = "raft") -> Co
     ids=["all", "wal", "files", "folders"],
 )
 def test_a_log_that_is_gone_is_not_begun_anew(tmp_path: Path, files: tuple[str, ...]) -> None:
-    """A snapshot says neither what came after it nor the term and the vote: the member would vote a second time."""
+    """A snapshot has neither the later entries nor the term and vote, so the member could vote twice."""
     for engine in ("raft", "single"):
         with pytest.raises(Corrupt, match="is missing") as caught:
             check_log(folder(tmp_path, *files, begun=True, engine=engine))

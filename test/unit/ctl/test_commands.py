@@ -363,7 +363,7 @@ def test_services_and_workloads_are_deleted_by_their_labels(ctl: Ctl, fabric: Fa
 
 
 def test_jobs_are_listed_and_deleted_without_the_services(ctl: Ctl, fabric: FakeControl) -> None:
-    """Who comes from kubectl has `web` as a deployment, which `delete jobs --all` leaves alone."""
+    """A kubectl user thinks of `web` as a Deployment, which `delete jobs --all` must not delete."""
     job = WEB.replace("name: web, labels", "name: night, labels").replace("replicas: 2", "type: job")
     assert ctl("apply", "-f", "-", stdin=job.encode()).code == 0
     assert ctl("get", "jobs", "-o", "name").out == "workload/night\n"
@@ -570,7 +570,7 @@ def test_user_put_grants_nothing_if_the_key_cannot_be_written(
     assert (refused.code > 0, refused.out, control.users) == (True, "", {})
     assert refused.err.startswith(f"error: {tmp_path}/file")
     assert "hint: " in refused.err
-    # What the coordinator refuses leaves no file that would be in the way of the next try.
+    # A rejected request leaves no file that would block the next attempt.
     control.fail("PutUser", PermissionDenied("you may not"))
     place = tmp_path / "ann"
     assert ctl("user", "put", "ann", "--role", "admin", flag, str(place)).code == 4

@@ -154,7 +154,7 @@ def test_a_node_that_has_not_joined_may_be_waited_for(ctl: Ctl, fabric: FakeCont
 
 
 def of_another_fabric(control: FakeControl) -> Context:
-    """Of the same name as `context_of`, as two fabrics with the default trust domain have it."""
+    """A context with the same name as `context_of`, as when two fabrics use the default trust domain."""
     pem = "-----BEGIN OTHER-----\n"
     return dataclasses.replace(context_of(control), certificate=pem, key=pem, bundle=pem)
 
@@ -179,7 +179,7 @@ def test_import_keeps_a_context_of_another_fabric(ctl: Ctl, control: FakeControl
 def test_concurrent_context_changes_are_both_kept(
     ctl: Ctl, control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The one waits for the other, which here does not come to its end."""
+    """One change waits for the other, which never finishes in this test."""
     monkeypatch.setattr(contexts, "_LOCK_ATTEMPTS", 1)
     file, before = tmp_path / "second.yaml", ctl.config.read_bytes()
     Contexts().merge(context_of(control, "second")).save(file)

@@ -1,4 +1,4 @@
-"""A person's certificate is renewed by the way, without anybody noticing."""
+"""A user's certificate is renewed automatically during other commands."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Issuer:
         return issued.chain_pem.decode(), issued.expires_at_ms
 
     def context(self, control: FakeControl, *, age_ms: int) -> Context:
-        """One whose certificate was made `age_ms` ago; nobody has read its times."""
+        """A context whose certificate was issued `age_ms` ago, and whose validity times have not been read yet."""
         key = keys.new_private_key()
         self.now_ms = NOW_MS - age_ms
         chain, _ = self.sign(csr.make_csr(key, ME))
@@ -151,7 +151,7 @@ def doctor(ctl: Ctl) -> dict[str, str]:
 
 
 def test_doctor_renews_and_reports_a_failed_renewal(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
-    """Nothing else tells: a renewal that fails each time ends in a person who is locked out."""
+    """Nothing else reports the failure, and a renewal that keeps failing eventually locks the user out."""
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
     control.sign = None
     late = doctor(ctl)

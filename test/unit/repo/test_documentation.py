@@ -17,7 +17,7 @@ from cloudless.manifest import schema
 from cloudless.resources.workflow.model import WorkflowSpec
 
 ROOT = Path(__file__).parents[3]
-# What is made from the code itself needs no comparison with it.
+# Generated pages need no comparison with the code.
 DOCUMENTS = [
     path
     for path in (ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md")))
@@ -30,7 +30,7 @@ _SOURCES = ("agent", "coordinator", "cloudless", "ctl")
 
 
 def codes(text):
-    """Lines of fenced blocks that are no drawings, and what stands in backticks outside of them."""
+    """The lines of fenced blocks other than diagrams, and the inline code outside them."""
     text = _DRAWING.sub("", text)
     for block in _FENCE.findall(text):
         yield from block.replace("\\\n", " ").splitlines()

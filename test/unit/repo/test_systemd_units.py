@@ -29,8 +29,8 @@ def test_systemd_understands_every_line(role: str, tmp_path: Path) -> None:
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
-# Tenths of systemd's exposure level, from 0 to 100. The agent is root and makes networks and mounts for containerd: why
-# that leaves it at 6.9 is in its unit.
+# In tenths of systemd's exposure level, from 0 to 100. The agent runs as root and creates networks and mounts for
+# containerd. Its unit explains why that gives 6.9.
 @pytest.mark.parametrize(("role", "tenths"), [("coordinator", 15), ("agent", 69)])
 def test_systemd_exposure_score(role: str, tenths: int) -> None:
     done = analyze("security", "--offline=true", f"--threshold={tenths}", UNITS / f"cloudless-{role}.service")

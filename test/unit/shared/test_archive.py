@@ -1,4 +1,4 @@
-"""Archives of a copy, both ways: whole trees come out as they were, hostile ones reach nothing outside."""
+"""Archives of `cp` in both directions: trees round-trip unchanged, and hostile archives cannot escape the target."""
 
 from __future__ import annotations
 
@@ -289,14 +289,14 @@ def test_deep_tree_keeps_few_directories_open(tmp_path: Path) -> None:
 
 
 class Interrupt(BaseException):
-    """As Python's own, which would end the tests where it comes a moment too late."""
+    """A stand-in for KeyboardInterrupt, which would abort the test run if it came too late."""
 
 
 def test_interrupt_at_any_point_leaves_no_partial_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is heard when a call returns, and what that made is not kept yet."""
+    """An interrupt is delivered when a call returns, before its result is stored."""
     archive = header(Entry("data", Kind.FILE, size=3)) + b"abc".ljust(512, b"\0")
     archive += header(Entry("link", Kind.SYMLINK, target="data")) + END
-    monkeypatch.setattr(sys, "unraisablehook", lambda _: None)  # what a finalizer was told is lost
+    monkeypatch.setattr(sys, "unraisablehook", lambda _: None)  # an exception in a finalizer is dropped
     left = moment = 0
 
     def interrupt(_frame: object, event: str, _argument: object) -> None:
@@ -306,7 +306,7 @@ def test_interrupt_at_any_point_leaves_no_partial_file(tmp_path: Path, monkeypat
             sys.setprofile(None)
             raise Interrupt
 
-    while left <= 0:  # else it came to its end
+    while left <= 0:  # otherwise it ran to completion
         left = moment = moment + 1
         folder = tmp_path / str(moment)
         folder.mkdir()

@@ -213,7 +213,7 @@ def test_backup_placed_by_root_belongs_to_the_service_user(tmp_path: Path) -> No
         pytest.skip("only root gives files away")
     path, data_dir = save(tmp_path, written()), tmp_path / "data"
     data_dir.mkdir()
-    (data_dir / backup.LOCK_FILE).write_bytes(b"")  # of a start that had nothing to begin with
+    (data_dir / backup.LOCK_FILE).write_bytes(b"")  # left by a start that had no data
     os.chown(data_dir, 61_234, 61_235)
     backup.place(path, data_dir)
     placed = (data_dir / backup.REQUEST_FILE).stat()

@@ -45,7 +45,7 @@ def test_same_sources_give_the_same_build_id(package: Path) -> None:
     record.parent.mkdir()
     others = ["../../bin/cloudlessctl,sha256=x,9", "cloudless/__pycache__/main.pyc,,", "cloudless/py.typed,sha256=y,0"]
     record.write_text("\n".join([*others, *(f"{line},5" for line in reversed(lines))]))
-    (package / "main.py").unlink()  # it is not looked at
+    (package / "main.py").unlink()  # it is not part of the hash
     assert version() == from_files
 
 

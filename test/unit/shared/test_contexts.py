@@ -1,4 +1,4 @@
-"""The contexts file: kept private, merged by name, and clear about what is wrong with it."""
+"""The contexts file is private and merged by name, and its errors name the problem."""
 
 import dataclasses
 import re

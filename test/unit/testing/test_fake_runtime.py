@@ -1,5 +1,4 @@
-"""The fake runtime on virtual time, and its script: what other tests rely on. Its contract is the conformance
-suite's matter."""
+"""The fake runtime's virtual time and scripting. The conformance suite covers its contract."""
 
 import asyncio
 

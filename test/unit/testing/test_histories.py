@@ -14,7 +14,7 @@ KNOWN, FAILED, UNKNOWN = Outcome.KNOWN, Outcome.FAILED, Outcome.UNKNOWN
 
 
 def attempt(at: float, call: tuple[Any, ...], result: Any = True, outcome: Outcome = KNOWN) -> Attempt:
-    """One that takes a second. A write's request id is its value, or its kind."""
+    """An attempt that takes one second. A write's request id is its value, or its kind."""
     request_id = "" if call[0] == "read" else f"{call[-1]:-<36}"
     return Attempt("web", call, "a", at, at + 1, outcome, result, request_id)
 

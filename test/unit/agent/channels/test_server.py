@@ -229,7 +229,7 @@ async def test_closed_channel_is_freed_without_the_garbage_collector(node: Node,
             async with asyncio.timeout(60):
                 await pipe.closed.wait()
         async with asyncio.timeout(60):
-            while streams() > before:  # the node has the last one, as it had the first
+            while streams() > before:  # the node holds the last stream, as it held the first
                 await asyncio.sleep(0.01)
     finally:
         gc.enable()
@@ -420,7 +420,7 @@ async def test_pull_reports_progress_and_is_cancelled_with_the_channel(node: Nod
     while told.WhichOneof("frame") != "pulling":
         told = await pipe.next()
     assert (told.pulling.reason, told.pulling.message) == ("Pulling", "Pulling layer 1 of 2, 0 %")
-    pipe.incoming.put_nowait(None)  # who asked goes away
+    pipe.incoming.put_nowait(None)  # the requester disconnects
     async with asyncio.timeout(60):
         await given_up.wait()
         await pipe.closed.wait()

@@ -41,7 +41,7 @@ BETWEEN = dataclasses.replace(FINE, memory_available_bytes=120 * MIB)
 
 
 def after(*steps: tuple[Reading, int], limits: Limits = LIMITS) -> State:
-    """The state after readings that each hold for so many ms, looked at each second."""
+    """The state after these readings, each of which lasts the given ms and is sampled every second."""
     state, now_ms = State(), 0
     for reading, lasts_ms in steps:
         for _ in range(0, lasts_ms, 1000):
@@ -61,7 +61,7 @@ def with_disk(**changes: int) -> Reading:
         (SHORT, LIMITS, ("memory",)),
         (BETWEEN, LIMITS, ()),
         (dataclasses.replace(BETWEEN, memory_stall_percent=40.0), LIMITS, ("memory",)),
-        # with much memory left, who waits for memory waits for its own limit
+        # with plenty of free memory, stalls come from a container's own limit
         (dataclasses.replace(FINE, memory_stall_percent=90.0), LIMITS, ()),
         (
             dataclasses.replace(BETWEEN, memory_stall_percent=99.0),
@@ -70,7 +70,7 @@ def with_disk(**changes: int) -> Reading:
         ),
         (with_disk(free_bytes=GIB - 1), LIMITS, ("disk",)),
         (with_disk(inodes_free=29), LIMITS, ("disk",)),
-        (with_disk(inodes_free=0, inodes=0), LIMITS, ()),  # it counts none
+        (with_disk(inodes_free=0, inodes=0), LIMITS, ()),  # the file system reports no inodes
         # thresholds of their own: a twentieth, at most 100Mi and 1Gi
         (dataclasses.replace(FINE, memory_available_bytes=99 * MIB), Limits(), ("memory",)),
         (dataclasses.replace(FINE, memory_available_bytes=99 * MIB, memory_bytes=512 * MIB), Limits(), ()),
@@ -112,7 +112,8 @@ def test_evictions_are_paced_and_stop_above_the_threshold() -> None:
     state = after((SHORT, SETTLE_MS + 1000))
     now_ms = 100_000
     assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms).evict_for is Resource.MEMORY
-    assert pressure.step(state, BETWEEN, LIMITS, now_ms=now_ms).evict_for is None  # enough for now, though still said
+    # no more evictions, though the condition is still reported
+    assert pressure.step(state, BETWEEN, LIMITS, now_ms=now_ms).evict_for is None
     state = pressure.evicted(state, now_ms=now_ms)
     assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms + EVICTION_INTERVAL_MS - 1).evict_for is None
     assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms + EVICTION_INTERVAL_MS).evict_for is Resource.MEMORY
@@ -156,7 +157,7 @@ class Clock:
 
 
 class Node:
-    """Supervisor and runtime of a small device, whose memory and disk the test says."""
+    """The supervisor and runtime of a small device, whose memory and disk the test sets."""
 
     def __init__(self, directory: Path) -> None:
         self.reports = StatusReports()
@@ -308,7 +309,7 @@ async def test_disk_pressure_prunes_images_before_evicting(node: Node) -> None:
     node.unused = [GIB // 4, GIB // 2, GIB // 2, GIB]
     await node.after(SETTLE_MS + 1_000)
     assert node.evicted == []
-    assert node.unused == [GIB]  # no more than it takes
+    assert node.unused == [GIB]  # no more images are removed than necessary
     await node.after(RELEASE_MS + 1_000)
     assert node.watch.active == ()
 

@@ -103,7 +103,7 @@ def test_started_and_ready_state_carry_over() -> None:
 
 
 def test_adopted_replica_keeps_its_probe_schedule() -> None:
-    """Two hundred replicas that an agent finds after its restart are not all checked at once, now and ever after."""
+    """After an agent restart, the probes of 200 adopted replicas must stay spread out over time."""
     probe = Probe(tcp=TCP, initial_delay_ms=500, period_ms=10_000)
     wanted = container(liveness=probe, readiness=probe)
     for age_ms in (500, 501, 7_000, 10_499, 1_234_567):
@@ -112,7 +112,7 @@ def test_adopted_replica_keeps_its_probe_schedule() -> None:
         assert (state.liveness.due_at_ms - 100 + age_ms - 500) % 10_000 == 0
         assert 100 <= state.liveness.due_at_ms < 10_100
     assert p.begin(wanted, now_ms=0, age_ms=200, started=True, ready=True).liveness.due_at_ms == 300
-    # what is not ready, or whose start nobody saw, is checked at once
+    # a replica that is unready, or whose start time is unknown, is probed at once
     assert p.begin(wanted, now_ms=0, age_ms=7_000, started=True).readiness.due_at_ms == 0
     assert p.begin(wanted, now_ms=0, age_ms=7_000).liveness.due_at_ms == 0
 

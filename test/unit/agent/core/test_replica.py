@@ -1,4 +1,4 @@
-"""Stories of one replica as tables, each told again with the agent killed at every one of its steps."""
+"""Table-driven scenarios of one replica, each repeated with the agent killed at every step."""
 
 from __future__ import annotations
 
@@ -42,7 +42,8 @@ def assignment(
 
 @dataclass(frozen=True)
 class Story:
-    """`script` happens in order, after each of which everything settles; then `phase` and the runs of c0."""
+    """The steps of `script` run in order, and the replica settles after each. `phase` and the runs of c0 are the
+    expected result."""
 
     name: str
     assignment: Assignment
@@ -83,7 +84,7 @@ def reboot(h: Harness) -> None:
 
 
 def exits_while_looked_at(h: Harness) -> None:
-    """The look began before the end, and its answer comes after."""
+    """The resync starts before the exit, and its result arrives after it."""
     h.post(m.MarkedDirty())
     exits(1)(h)
 
@@ -116,7 +117,7 @@ STORIES = [
 
 
 def tell(story: Story, *, kill_at: int | None) -> Harness:
-    """The story; at the step `kill_at` the agent dies and comes back with its facts and what runs."""
+    """Runs the scenario. At step `kill_at`, the agent restarts with only its saved facts and the running containers."""
     h = Harness(story.assignment)
     post = h.post
     killed = False
@@ -178,7 +179,7 @@ def test_stop_proceeds_despite_continuous_runtime_events() -> None:
     h.settle()
     h.post(m.MarkedDirty())
     stop(h)
-    for _ in range(3):  # children that run out of memory one after the other tell of it faster than anybody looks
+    for _ in range(3):  # successive OOM kills of children raise events faster than the agent resyncs
         h.post(m.MarkedDirty())
         h.answer([type(effect) for effect in h.pending].index(m.Observe), fail=False, happens=True)
     assert m.StopContainer in [type(effect) for effect in h.pending]
@@ -330,7 +331,7 @@ def test_a_hold_is_no_failure_even_if_the_agent_dies_in_it() -> None:
         h.boot()
         h.settle()
         assert h.state.phase is P.READY, "the number of retries is about its own failures"
-    for _ in range(3):  # with its device
+    for _ in range(3):  # the device reboots too
         h.post(m.Held("OwnerTerms", ""))
         while h.pending:
             h.answer(0, fail=True, happens=False)
@@ -376,7 +377,7 @@ def test_reboot_does_not_count_as_a_container_failure(remembered: bool) -> None:
 def test_container_state_after_a_reboot(policy: K, happen: Callable[[Harness], None], phase: P, reason: str) -> None:
     h = settled(assignment(policy))
     h.post = lambda event: None  # type: ignore[method-assign]
-    happen(h)  # nobody is told of it
+    happen(h)  # no event is delivered
     del h.post  # type: ignore[method-assign]
     h.boot(rebooted=True)
     h.settle()

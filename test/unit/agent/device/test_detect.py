@@ -489,11 +489,11 @@ async def test_hidden_android_battery_is_read_through_termux(make, tmp_path, mon
             conditions.refresh()
             await asyncio.sleep(0.01)
     asking.cancel()
-    assert power.termux_program(make(PHONE)) == ""  # where files tell, they are believed
+    assert power.termux_program(make(PHONE)) == ""  # the files take precedence if they exist
 
 
 def test_stale_android_battery_level_is_dropped(make, monkeypatch):
-    """Else the owner's floor would be held against a level of long ago."""
+    """Otherwise the owner's minimum would be compared with a stale level."""
     files = {name: text for name, text in PHONE.items() if "power_supply" not in name}
     system = make(files, machine="aarch64")
     answers = [power.Power("mains", 80), None, None, power.Power("battery", 70)]

@@ -22,7 +22,7 @@ HOUR_MS = 3_600_000
 
 
 class SleepingClock(SimClock):
-    """Of a device that can be asleep: then only the wall clock goes on."""
+    """The clock of a device that can sleep. During sleep, only the wall clock advances."""
 
     slept_ms = 0
 

@@ -61,7 +61,7 @@ class Stream:
 
 
 class Others:
-    """The coordinator, and the nodes that it finds in this order: what each of them does."""
+    """The scripted coordinator, and the peers that it finds, in order."""
 
     def __init__(self, **nodes):
         self.nodes = nodes
@@ -90,7 +90,7 @@ class Others:
 
 
 def gives(data, *, until=None, then="end", pause_s=0.0):
-    """Sends the data, up to `until`, and then ends it in good order, hangs up, or says no more."""
+    """Sends the data up to `until`, and then ends gracefully, disconnects or stalls."""
 
     async def node(stream, offset):
         end = len(data) if until is None else until
@@ -148,7 +148,7 @@ class World:
 
 
 class ScriptedRegistry(Registry):
-    """`own`, `mirror`: what they send (or raise), each time the next."""
+    """`own` and `mirror` list the successive responses or exceptions."""
 
     def __init__(self, loop, *, own=(), mirror=None):
         mirrors = {} if mirror is None else {"registry.lan": "mirror.lan"}
@@ -239,7 +239,7 @@ def test_first_peer_is_excluded_when_a_joint_transfer_is_corrupt():
         assert [(s.offset // MIB, list(s.not_from), s.altered_by) for s in world.others.starts] == [
             (0, [], ""),
             (5, ["n1"], ""),
-            (0, ["n1"], ""),  # it is not known whose fault it was: nobody is told of
+            (0, ["n1"], ""),  # the culprit is unknown, so no peer is reported
         ]
 
     story(tell, Others(n1=gives(ALTERED, until=5 * MIB, then="cut"), n2=gives(DATA)))
@@ -339,7 +339,7 @@ MANIFEST_DIGEST = "sha256:" + hashlib.sha256(MANIFEST).hexdigest()
 def test_a_manifest_comes_from_a_neighbour_by_digest_only():
     async def tell(world):
         with pytest.raises(Unavailable) as refused:
-            await world.sources.manifest(APP, "", world.progress)  # what a tag means, only a registry says
+            await world.sources.manifest(APP, "", world.progress)  # only a registry can resolve a tag
         assert "digest" in refused.value.remedy
         assert world.others.starts == []
         found = await world.sources.manifest(APP, MANIFEST_DIGEST, world.progress)

@@ -23,7 +23,7 @@ AWAY = Unavailable("the registry registry.lan cannot be reached", reason="Regist
 
 
 class World:
-    """A registry whose pulls take a time and fail as the test says, and who was told what and when."""
+    """A registry with scripted delays and failures, and a timeline of the progress reports."""
 
     def __init__(self, loop):
         self.loop = loop
@@ -104,7 +104,7 @@ def test_pulls_with_different_secrets_are_separate():
         await failure(world.get(mine))
         before, world.error = world.loop.time(), None
         await world.get(yours)
-        assert world.loop.time() == before + 10  # it does not wait for what was refused to others
+        assert world.loop.time() == before + 10  # another caller's rejection does not delay it
 
     story(tell)
 
@@ -138,7 +138,7 @@ def test_failed_pull_backs_off_except_for_manual_pulls():
         world.error = None
         await world.get(backs_off=False)
         world.error = AWAY
-        await failure(world.get())  # it was forgotten with the success
+        await failure(world.get())  # the success cleared the backoff
         before = world.loop.time()
         await failure(world.get())
         assert round(world.loop.time() - before - 0.5) == 1
@@ -164,7 +164,7 @@ def test_manual_pull_ends_the_backoff_of_waiters():
 
 
 class Shelf:
-    """What is on the node, and what the registry says of it."""
+    """The node's local images, and the registry's answers about them."""
 
     def __init__(self, *present):
         self.images = set(present)
@@ -238,13 +238,13 @@ def test_prepare_and_pull_errors_keep_their_cause():
         world.error = AWAY
         missing = await failure(manager.prepare(Container(image="r.lan/a:1"), tell=world.tell))
         assert isinstance(missing, Unavailable)
-        # a registry that answers, and says no, is no registry that is away
+        # a registry that refuses is not treated as unreachable
         shelf.images.add("r.lan/b")
         shelf.answer = FailedPrecondition("gone", reason="ImageNotFound")
         refused = await failure(manager.prepare(Container(image="r.lan/b"), tell=world.tell))
         assert refused.reason == "ImageNotFound"
         assert "set imagePullPolicy to IfNotPresent" in refused.message, "it is here, perhaps from an archive"
-        # over a channel it must not read as a coordinator that is away
+        # over a channel, this must not look like an unreachable coordinator
         told = await failure(manager.pull("r.lan/a:1", tell=world.tell))
         assert isinstance(told, FailedPrecondition)
         assert told.reason == "RegistryUnavailable"

@@ -78,7 +78,7 @@ class Server:
                     self.wfile.write(body)
 
             def cut(self, status, body, length, **headers):
-                """Says `length`, sends `body`, and hangs up."""
+                """Announces `length`, sends `body`, and disconnects."""
                 self.send_response(status)
                 for name, value in headers.items():
                     self.send_header(name.replace("_", "-"), value)
@@ -285,7 +285,7 @@ def test_blob_download_without_progress_fails(serve):
 
 def test_slow_download_is_abandoned_only_if_there_is_another_source(serve):
     server = serve(lambda h: h.reply(200, DATA))
-    minutes = itertools.count(step=61.0)  # less than 1 MiB comes between two looks at the clock
+    minutes = itertools.count(step=61.0)  # less than 1 MiB arrives between two clock readings
     refused = fails(server, lambda r, ref: blob(r, ref, fail_fast=True), now_s=lambda: next(minutes))
     assert "too slowly" in refused.message
     assert len(server.seen) == 1
@@ -364,7 +364,7 @@ def test_cookies_are_not_shared_between_workloads(serve):
 
 
 def registry_with_tokens(serve, *, life_s=300, refuse=()):
-    """A registry that takes the token that was given last, and the server of it."""
+    """A registry that accepts only the latest token, and its token server."""
     given = []
 
     def token(handler):
@@ -392,7 +392,7 @@ def test_tokens_are_kept_and_replaced(serve):
     async def thrice(registry, reference):
         for _ in range(2):
             await registry.manifest(reference)
-        given.append("another")  # the registry takes ours no more
+        given.append("another")  # the registry no longer accepts our token
         return await registry.manifest(reference)
 
     assert run(server, thrice, credential=Credential("alice", "pw")).data == MANIFEST

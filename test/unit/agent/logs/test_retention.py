@@ -1,4 +1,4 @@
-"""Logs beyond one run and one replica: where runs begin, over rotations, and what is kept of those that are gone."""
+"""Logs across runs and replicas: run boundaries, rotation, and retention after a replica is removed."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_damaged_marks_are_left_out(tmp_path: Path, damage: bytes) -> None:
 
 @pytest.mark.parametrize("seed", range(8))
 async def test_reader_resumes_from_a_position_across_rotations(tmp_path: Path, seed: int) -> None:
-    """Whatever was rotated meanwhile: nothing twice, and nothing left out that is still there."""
+    """Despite any rotation meanwhile, no line is repeated and no retained line is skipped."""
     chance = random.Random(seed)
     path = tmp_path / "main.log"
     watcher = LogWatcher(max_bytes=1)
@@ -245,7 +245,7 @@ def test_one_log_that_is_followed_does_not_hold_up_the_others() -> None:
 
 @pytest.mark.slow
 def test_a_long_log_is_read_no_further_than_it_is_shown() -> None:
-    """Of the log that is ahead, a bounded number of lines is held while the other one is waited for."""
+    """While waiting for one log, the reader buffers a bounded number of lines from the other."""
     ahead, behind = Log("", open_=True), Log("", open_=True)
     taken = 0
 

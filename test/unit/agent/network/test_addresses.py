@@ -1,4 +1,4 @@
-"""Addresses, host ports and the nftables table as decisions; the kernel is asked elsewhere."""
+"""The pure logic of addresses, host ports and the nftables table. Integration tests cover the kernel."""
 
 import asyncio
 import socket

@@ -43,7 +43,7 @@ class Rig:
         self._before = applied.state
 
     async def settled(self) -> int:
-        """The version once all of it is told."""
+        """The catalog's version once all changes are published."""
         await asyncio.wait_for(self._changed.wait(), 20)
         self._changed.clear()
         return self.catalogue.version
@@ -69,7 +69,7 @@ async def test_incremental_catalog_matches_a_full_catalog(rig: Rig, tmp_path: Pa
         [rig.put] * 5,
         [rig.delete, rig.put],
         [rig.delete],
-        [rig.delete, rig.delete, rig.delete],  # more than is remembered of what is gone
+        [rig.delete, rig.delete, rig.delete],  # more deletions than the catalog remembers
         [rig.put],
     ]
     at = 0
@@ -122,7 +122,7 @@ async def test_the_copy_outlives_the_agent(tmp_path: Path) -> None:
     copy.take([message])
     older = session_pb2.Catalogue(revision=6, network=NETWORK)
     older.removed.add(namespace="a", name="web")
-    copy.take([older])  # of a session that ends
+    copy.take([older])  # from a session that is ending
     assert list(copy.services) == [("a", "web")]
     keeping = asyncio.ensure_future(copy.keep())
     while not path.exists():

@@ -1,4 +1,4 @@
-"""What the agent tells of connections that a workload's egress did not allow."""
+"""The agent's reports of connections that egress rules denied."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ API = Egress((EgressRule(host="api.example.com", ports=(443,)),))
 
 
 def answer(name: str, *addresses: str) -> bytes:
-    """As a server gives it: by way of another name."""
+    """A DNS response that resolves through a CNAME."""
     labels = tuple(name.split("."))
     question = b"\0\7\1\0\0\1\0\0\0\0\0\0" + dns.name(labels) + b"\0\1\0\1"
     elsewhere = ("edge", "example", "net")

@@ -74,7 +74,7 @@ def test_new_replica_only_adds_set_elements() -> None:
 
 
 class Kernel:
-    """What nft makes of a script, as far as these are written; refuses what refers to something that is not there."""
+    """A model of nft for the scripts that the agent writes. It rejects references to missing objects."""
 
     def __init__(self) -> None:
         self.sets: dict[str, set[str]] = {}

@@ -1,4 +1,4 @@
-"""What nftables is told of services."""
+"""The nftables rules for services."""
 
 from __future__ import annotations
 

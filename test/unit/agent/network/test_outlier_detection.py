@@ -1,4 +1,4 @@
-"""Which endpoints a node takes for silent, and for how long."""
+"""Which endpoints a node marks as unresponsive, and for how long."""
 
 from cloudless.agent.network import outlier_detection
 from cloudless.agent.network.outlier_detection import SILENT, OutlierDetector

@@ -1,4 +1,4 @@
-"""The resolver over real sockets of the loopback device, with a server of the world beside it."""
+"""The resolver on real loopback sockets, with a fake upstream server."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ async def test_answer_waits_for_its_egress_rule(rig: Rig) -> None:
 
 
 async def test_pending_answer_tasks_are_limited() -> None:
-    """An answer that has to open something first is a task, of which there may be so many."""
+    """An answer that must first open an egress rule runs as a task, and the number of such tasks is limited."""
 
     async def open_it() -> None:
         await asyncio.get_running_loop().create_future()

@@ -1,4 +1,4 @@
-"""What is wrong with a node's part of the network, from what is seen there; and how that is seen."""
+"""Diagnoses of a node's overlay problems, and the collection of the facts behind them."""
 
 from dataclasses import replace
 from ipaddress import IPv4Network

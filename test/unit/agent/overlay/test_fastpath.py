@@ -1,4 +1,4 @@
-"""The fast path beside aioquic: what it carries, what it leaves, and that both agree on a session."""
+"""The fast path together with aioquic: which packets each handles, and that they share a session consistently."""
 
 import pytest
 

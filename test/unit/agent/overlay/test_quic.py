@@ -65,7 +65,7 @@ async def test_packets_of_all_sizes_arrive_whole_and_both_ways(pair):
 
 @pytest.mark.slow
 async def test_session_survives_loss_duplication_and_reordering(pair):
-    """The nodes find each other through it, packets arrive once at most, and it ends no session."""
+    """Over a lossy link, the nodes connect, each packet arrives at most once, and no session ends."""
     one, two = pair
     line = BadLine(one, two, random.Random(7), loss=0.1, doubled=0.1, late=0.3)
     try:
@@ -123,7 +123,7 @@ async def test_a_peer_sends_from_its_own_subnet_alone(pair):
 async def test_peer_with_an_invalid_certificate_is_refused(fabric, tmp_path, what, made):
     two, honest = MeshNode("b", fabric.member("node", "b")), fabric.member("node", "a")
     intruder = MeshNode("a", made(fabric, Fabric(tmp_path / "other")))
-    intruder.mesh._dialler.configuration.verify_mode = 0  # it does not mind whom it talks to
+    intruder.mesh._dialler.configuration.verify_mode = 0  # it does not verify its peer
     right = Peer("a", read_certificate(honest.chain_pem).public_key_sha256, ("10.160.0.0/24",))
     two.mesh.update([two.peer(), right])
     intruder.mesh._roster.who = honest.spiffe_id
@@ -177,7 +177,8 @@ async def test_removed_or_rekeyed_peer_is_disconnected_at_once(pair, fabric):
 
 @pytest.mark.parametrize("removed", [True, False])
 async def test_peer_removed_or_rekeyed_during_the_handshake_is_refused(pair, removed):
-    """Its certificate was good when it showed it, and the session is established only with what it says next."""
+    """The certificate was valid when it was presented, but the session is established only by the peer's next
+    message."""
     one, two = pair
     held = []
     greet, two.mesh._greet = two.mesh._greet, held.append
@@ -344,7 +345,7 @@ async def test_garbage_and_handshake_floods_are_bounded(pair):
 
 
 async def test_private_aioquic_attributes_still_exist(fabric):
-    """Set or replaced there, it would do nothing under another name."""
+    """The mesh sets or replaces these attributes, which would silently stop working if aioquic renamed them."""
     made = quic.configuration(fabric.member("node", "a"), is_client=True, mtu=1280)
     untouched = quic.QuicConnection(configuration=made)
     assert untouched._ack_delay < quic._ACK_DELAY_S

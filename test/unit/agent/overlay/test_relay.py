@@ -46,7 +46,7 @@ def test_addresses_are_read_and_written_as_the_standard_has_them(answer, host):
         ([("1.2.3.4", 5000), ("1.2.3.4", 5000)], [("1.2.3.4", 5000)]),
         ([("1.2.3.4", 5000), ("1.2.3.4", 5001)], []),  # symmetric
         ([("192.168.1.7", 8445), ("127.0.0.1", 8445)], []),  # no NAT on the way
-        ([("192.168.1.7", 8445), ("1.2.3.4", 5000)], [("1.2.3.4", 5000)]),  # one of them is at home as well
+        ([("192.168.1.7", 8445), ("1.2.3.4", 5000)], [("1.2.3.4", 5000)]),  # one of the servers is on the same LAN
         ([("192.168.1.7", 6000)], [("192.168.1.7", 6000)]),
         ([], []),
     ],
@@ -181,7 +181,7 @@ async def test_a_node_relays_between_others_and_has_sessions_of_its_own_meanwhil
     one, two = (MeshNode(name, fabric.member("node", name), relays=relays, fast=fast) for name in "ab")
     one.mesh._dialler.call = lambda node_id: two.mesh.meet("a")
     everybody = [one, two, between]
-    for node in everybody:  # only the relay is known to be somewhere
+    for node in everybody:  # only the relay's address is known
         node.mesh.update([each.peer() if each is between else hidden(each.peer()) for each in everybody])
         await node.outside.ask()
     assert one.outside.servers() == [], "it is no coordinator"

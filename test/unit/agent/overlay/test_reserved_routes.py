@@ -73,5 +73,5 @@ def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path)
     }
     assert list(map(str, subnets.fabric)) == [PLAN, "10.201.2.0/24"]
     own.clear()
-    member.moved()  # to a place where nothing of this is in the way
+    member.moved()  # to a network without these overlaps
     assert member.peers["evil"].subnets == peers["evil"]

@@ -22,7 +22,7 @@ Story = Callable[[Node], Awaitable[None]]
 
 @dataclass
 class Word:
-    """What the owner says now."""
+    """The owner's current terms."""
 
     terms: Terms = Terms()
     verdict: Verdict = Verdict()

@@ -147,7 +147,7 @@ def test_hours_follow_local_time_across_daylight_saving_changes(zone: str) -> No
             assert hours.inside(windows, weekday=weekday, minute=of_day) is expected
             answers.append(expected)
         nights = [len(list(run)) for is_open, run in itertools.groupby(answers) if is_open][1:-1]
-        # one night is longer or shorter, by what the clock was moved
+        # a daylight saving change makes one night longer or shorter
         assert {abs(night - 8 * 60) for night in nights} & {30, 60}, nights
 
 
@@ -238,7 +238,7 @@ class Clock:
 
 
 class Device:
-    """An agent's folder, a battery, and a clock, through several lives of the agent."""
+    """An agent's directory, a battery and a clock, across agent restarts."""
 
     def __init__(self, directory: Path, **stated: object) -> None:
         self.clock = Clock()
@@ -268,7 +268,8 @@ class Device:
 
 
 async def changed(watch: OwnerWatch, *, by_itself: bool = False) -> None:
-    """Runs the watch until it tells of a change, which it shall look for at once or, `by_itself`, when it does."""
+    """Runs the watch until it reports a change. The check is triggered at once, or left to the watch's timer with
+    `by_itself`."""
     told = asyncio.Event()
     if not by_itself:
         watch.reload()
@@ -417,7 +418,7 @@ async def test_terms_are_enforced_on_the_node(tmp_path: Path) -> None:
     rules = OwnerRules(watch, supervisor)
     rules.apply()
     rules.apply()
-    assert supervisor.calls == [("hold", "OwnerTerms", "only")]  # of what reaches beyond its container
+    assert supervisor.calls == [("hold", "OwnerTerms", "only")]  # for replicas that have host access
     terms_file.write_pause(terms_file.pause_file(device.config), until_ms=None)
     await changed(watch)
     rules.apply()
@@ -471,7 +472,7 @@ async def test_replicas_over_the_share_are_evicted_by_priority(tmp_path: Path) -
     assert supervisor.calls == [("evict", "low", "OwnerTerms")]
     rules.fit(ResourceAmounts(cpu_millis=999, memory_bytes=1))
     assert supervisor.calls[1:] == [("evict", "middle", "OwnerTerms")]
-    device.file.write_text("share: 1\n")  # what the device itself lacks is not the owner's doing
+    device.file.write_text("share: 1\n")  # a limit of the device itself is not attributed to the owner
     await watch.poll()
     rules.fit(ResourceAmounts())
     assert len(supervisor.calls) == 2
@@ -568,7 +569,7 @@ def test_show_prints_the_state_of_the_running_agent(run, tmp_path: Path) -> None
 
 
 async def test_show_includes_settings_from_the_agents_flags(run, tmp_path: Path) -> None:
-    """By flags, for example, of which the other program knows nothing."""
+    """The `owner` command cannot see the flags of the running agent."""
     folder = tmp_path / "agent"
     folder.mkdir()
     config = AgentConfig(data_dir=folder, owner=OwnerConfig(share=0.25, hours=("22:00-06:00",), time_zone="UTC"))

@@ -1,4 +1,4 @@
-"""The router: which runtime runs what, and what it makes of several."""
+"""The router chooses a runtime for each replica, and merges the results of several."""
 
 from __future__ import annotations
 
@@ -157,7 +157,7 @@ def test_replicas_of_a_healthy_runtime_are_resynced_while_another_fails(tmp_path
 
 
 def test_replica_without_a_sandbox_does_not_wait_for_another_runtime(tmp_path: Path) -> None:
-    """Neither to be made nor to go, also when its own runtime could not make it at first."""
+    """This holds for creation and for removal, also if its own runtime failed to create it at first."""
 
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         clock = SimClock(loop)

@@ -332,7 +332,7 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
         async with w.running():
             await w.until(lambda: w.peers and w.peers[0].reports())
             w.down = {"a"}
-            w.session.rotate()  # nobody lets the new one in: the old one goes on
+            w.session.rotate()  # the new session is not accepted, so the old one continues
             await asyncio.sleep(5)
             assert w.session.connected
             assert not w.peers[0].ended.is_set()
@@ -355,7 +355,7 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
 
 @pytest.mark.slow
 def test_links_that_ended_leave_nothing_to_the_garbage_collector(on_world) -> None:
-    """Their connections stay open until then, on both sides, and a quiet agent has it run after days."""
+    """Their connections would stay open on both sides until a collection, which may take days on an idle agent."""
 
     def links() -> int:
         return sum(isinstance(each, Link) for each in gc.get_objects())
@@ -399,7 +399,8 @@ def test_goodbye_and_device_changes_are_sent(on_world) -> None:
 
 @pytest.mark.parametrize("beside", [False, True], ids=["the first link", "beside another"])
 def test_device_change_between_hello_and_welcome_is_reported(on_world, beside: bool) -> None:
-    """An owner who lets work in again at that moment would be waited for until the next change."""
+    """Otherwise, if the owner allowed work at that moment, the coordinator would not learn of it until the next
+    change."""
 
     async def story(w: World) -> None:
         async with w.running():
@@ -579,7 +580,7 @@ def test_a_silent_coordinator_is_left_before_the_node_counts_as_unreachable(on_w
                 connected.append(w.session.connected)
                 await asyncio.sleep(0.01)
             assert _now() - began < 5.2  # four heartbeats are missed, at most
-            assert all(connected)  # the first is let go of when the second has welcomed it
+            assert all(connected)  # the first is closed once the second has sent Welcome
             await asyncio.sleep(60)
             assert len(w.peers) == 2
 

@@ -52,7 +52,7 @@ async def test_an_agents_stream_breaks_and_closes() -> None:
 async def test_send_on_a_finished_stream_is_a_broken_stream() -> None:
     class Ended(Refusing):
         async def wait_for_connection(self) -> None:
-            """It stands."""
+            """Returns at once."""
 
         def done(self) -> bool:
             return True

@@ -124,7 +124,7 @@ class SlowCard:
 
 
 async def test_cancelled_write_finishes_before_a_newer_one(tmp_path: Path, monkeypatch) -> None:
-    """A link that breaks leaves while its set is being written."""
+    """A broken link cancels the write of its assignment set."""
     journal, card = j.Journal(tmp_path, fabric="f"), SlowCard(monkeypatch)
     journal.load()
     older = asyncio.create_task(journal.save_assignments(10, WANTED))

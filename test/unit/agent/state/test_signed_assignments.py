@@ -44,7 +44,7 @@ def test_a_set_that_a_coordinator_signed_is_read(fabric: Fabric) -> None:
 
 
 def test_refusal_counter_starts_at_zero() -> None:
-    """Prometheus sees none in a series that begins with 1, and the alert looks at nothing else."""
+    """Prometheus sees no increase in a series that starts at 1, and the alert depends on the increase."""
     for reason in ("OtherNode", "AssignmentsAltered", "SignatureInvalid", "SignerMissing", "SignerNotTrusted"):
         assert REGISTRY.get_sample_value("cloudless_assignments_refused_total", {"reason": reason}) is not None
 
@@ -71,7 +71,7 @@ def test_node_or_user_certificate_cannot_sign_assignments(fabric: Fabric, kind: 
 def test_expired_signer_certificate_is_refused(fabric: Fabric) -> None:
     late = Coordinator(fabric, fabric.clock, ttl_ms=10_000, issued_ago_ms=60_000)
     message = late.grant(7, WANTED)
-    said = grants(fabric).granted(message).lease  # an honest one says that it signs for the end of its certificate
+    said = grants(fabric).granted(message).lease  # an honest signer limits the lease to its certificate's expiry
     assert said.issued_at_ms < fabric.clock.now_ms() - 40_000
     lease = pb.AssignmentLease.FromString(message.lease.lease)
     lease.issued_at_ms, lease.expires_at_ms = fabric.clock.now_ms(), fabric.clock.now_ms() + HOUR_MS

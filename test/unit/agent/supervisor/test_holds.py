@@ -169,7 +169,8 @@ def test_replica_over_its_storage_limit_is_evicted(on_node) -> None:
             for replica_id in ("web-1", "web-2", "free-1"):
                 await node.until_phase(replica_id, ReplicaPhase.READY)
             node.device.over_limit = {"web-2": "the volume data holds 2.0Mi of at most 1.0Mi", "free-1": "never asked"}
-            node.device.fail("over_limit", Unavailable("not now"))  # of the first: the others are looked at
+            # fails for the first replica; the others are still checked
+            node.device.fail("over_limit", Unavailable("not now"))
             await watch.poll()
             assert status(node, "web-2").phase is ReplicaPhase.FAILED
             assert status(node, "web-2").reason == "StorageLimitExceeded"

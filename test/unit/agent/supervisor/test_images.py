@@ -59,7 +59,7 @@ def test_slow_pull_is_reported_and_blocks_no_other_replica(on_node) -> None:
     async def story(node: Node) -> None:
         registry = Registry(node)
         async with node.agent() as supervisor:
-            slow = [assignment(f"slow-{n}") for n in range(6)]  # more than operations at a time
+            slow = [assignment(f"slow-{n}") for n in range(6)]  # more than the limit on concurrent operations
             await supervisor.assign(1, slow)
             await node.until(lambda: reason_of(supervisor, "slow-1") == "Pulling")
             status = supervisor.reports.get("slow-1").status
@@ -172,7 +172,7 @@ def test_agent_restart_during_a_pull_clears_the_wait_status(on_node) -> None:
 
 
 def test_assigned_images_count_as_in_use_before_the_runtime_is_listed(on_node) -> None:
-    """After a boot with a slow runtime, a short disk must not take what it will be started from."""
+    """After a boot with a slow runtime, disk pressure must not remove the images of assigned replicas."""
 
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:

@@ -20,7 +20,7 @@ OLD, NEW = assignment("old-1"), assignment("new-1")
 
 
 class Disk:
-    """Below the journal: while it is `full`, nothing is written."""
+    """The journal's disk. While it is `full`, writes fail."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.full = False
@@ -44,7 +44,7 @@ def on_node(tmp_path: Path) -> Callable[[Callable[[LeasedNode], Awaitable[None]]
 
 
 async def runs_offline(node: LeasedNode) -> list[str]:
-    """What the device runs after a restart with no coordinator in reach."""
+    """The replicas that the device runs after a restart with no reachable coordinator."""
     node.reboot()
     async with node.agent():
         await asyncio.sleep(60)
@@ -82,7 +82,7 @@ def test_a_renewal_is_not_kept_without_its_set(on_node, disk: Disk) -> None:
 
 
 def test_interrupted_set_is_replaced_by_the_next_assignment(on_node) -> None:
-    """The next coordinator sends what the node has already: the journal may have the other one by now."""
+    """The next coordinator resends the node's current set, but the journal may hold the interrupted one by then."""
 
     async def story(node: LeasedNode) -> None:
         async with node.agent(settled=False) as supervisor:

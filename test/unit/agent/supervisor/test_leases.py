@@ -211,10 +211,10 @@ def test_a_reboot_without_a_coordinator_starts_what_the_lease_allows(on_node) ->
 
 
 def test_device_without_a_clock_resumes_from_the_saved_time(on_node) -> None:
-    """Off time does not count, and of the time before, at most what had not been saved is lost."""
+    """Time while powered off does not count. Of the time before, only the unsaved part is lost."""
 
     async def story(node: LeasedNode) -> None:
-        node.clock.skew_ms = -node.clock.EPOCH_MS  # 1970, at each boot anew
+        node.clock.skew_ms = -node.clock.EPOCH_MS  # the clock resets to 1970 at each boot
         async with node.agent(settled=False):
             await _started(node, leased(assignment(), 4 * HOUR_MS))
             await asyncio.sleep(3_600)
@@ -233,7 +233,7 @@ def test_device_without_a_clock_resumes_from_the_saved_time(on_node) -> None:
 
 
 def test_power_cuts_cause_no_restart_backoff(on_node) -> None:
-    """What ran is started at once, however often: its end was no failure of its own."""
+    """A replica restarts at once after every power cut, because that is not its own failure."""
 
     async def story(node: LeasedNode) -> None:
         async with node.agent(settled=False):
@@ -247,7 +247,7 @@ def test_power_cuts_cause_no_restart_backoff(on_node) -> None:
                 assert asyncio.get_running_loop().time() - began_s < 1
                 assert node.restarts() == cuts
                 await asyncio.sleep(30)
-        async with node.agent():  # the agent alone: its device is the same
+        async with node.agent():  # only the agent restarts
             await node.until_phase("web-1", ReplicaPhase.READY)
             node.device.exit("web-1", "main", code=1)
             await node.until(lambda: node.reason() == "Restarting")

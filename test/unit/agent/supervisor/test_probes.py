@@ -55,7 +55,7 @@ async def server(answer: Callable[[bytes], bytes | None]) -> AsyncIterator[str]:
 
 @asynccontextmanager
 async def plain() -> AsyncIterator[str]:
-    """Speaks before it is asked, as no TLS server does."""
+    """Sends data before any request, which no TLS server does."""
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.0 200 OK\r\n\r\n")

@@ -26,7 +26,7 @@ SIZE = 100 * GIB
 
 
 class Disk:
-    """A device whose disk is full of what its replicas wrote: gone when their sandboxes are."""
+    """A device whose disk is filled by its replicas' data, which is freed when their sandboxes are removed."""
 
     def __init__(self, node: Node, used: dict[str, int]) -> None:
         self._node, self._used = node, used
@@ -138,7 +138,7 @@ def test_stuck_cleanup_stops_blocking_evictions(on_node) -> None:
 
 
 def test_read_only_file_system_is_reported(on_node, capsys) -> None:
-    """As a worn memory card, which the kernel lets nobody write to."""
+    """The kernel does this to a worn memory card."""
 
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:

@@ -119,8 +119,7 @@ def test_restart_backoff_resets_after_ten_minutes(on_node) -> None:
                 lambda: supervisor.phase("web-1") is ReplicaPhase.READY and node.restarts() == 12, limit_s=5_000
             )
             waited = asyncio.get_running_loop().time() - began
-            # 1 2 4 ... 256 s, then 300 s three times
-            # doubling from 1 s; at the limit of 5 min the delay is from the fifth below it
+            # the delay doubles from 1 s to 256 s, and then stays at the limit of 300 s
             expected = 255 + 252.4 + 3 * 270
             assert expected <= waited < expected + 5
             await asyncio.sleep(601)
@@ -185,7 +184,7 @@ def test_crash_loop_is_reported_with_what_happened(on_node) -> None:
                 " 128Mi; restarting after 4.0 s"
             )
             assert 3_900 <= container.retry_at_ms - node.clock.now_ms() <= 4_000
-        async with node.agent() as supervisor:  # another agent waits for what is left of it
+        async with node.agent() as supervisor:  # a restarted agent waits for the rest of the delay
             await asyncio.sleep(1)
             began, starts = node.clock.now_ms(), node.starts()["web-1"]
             await node.until(lambda: node.starts()["web-1"] > starts)
@@ -249,7 +248,7 @@ def test_stopping_gives_grace_removes_and_reports_gone_until_released(on_node) -
             assert 2.9 <= asyncio.get_running_loop().time() - began < 3.5
             assert not node.device.sandboxes
             supervisor.reports.acknowledge(supervisor.reports.version)
-            assert supervisor.reports.get("web-1").gone  # said again for as long as it is assigned
+            assert supervisor.reports.get("web-1").gone  # reported again for as long as it is assigned
             await supervisor.assign(3, [])
             assert supervisor.reports.get("web-1") is None
             assert supervisor.running() == {}

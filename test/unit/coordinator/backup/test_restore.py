@@ -1,4 +1,4 @@
-"""Backups of a store that goes on writing, and the fabric that one of them becomes elsewhere."""
+"""Backups of a store under writes, and their restoration elsewhere."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ async def test_a_backup_under_load_is_restored_to_the_same_state(lost: Path, tmp
             assert (restored.index, restored.term) == (info.index + restore.REVISION_GAP, info.term)
             assert state_hash(restored.state) == info.state_hash
             assert read_identity(data_dir) == read_identity(lost)
-            # What agents and clients hold of the lost fabric is older than whatever the restored one says.
+            # The restored fabric's revisions are above any that agents and clients hold from the lost one.
             await put(store, 1_000_000)
             revision = store.snapshot.state.users["u0"].revision
             assert revision > info.index + restore.REVISION_GAP > last.index
@@ -245,7 +245,7 @@ def tree(directory: Path) -> dict[str, bytes]:
 
 
 def refused(config: CoordinatorConfig) -> CloudlessError:
-    """What a restore fails with, having changed nothing."""
+    """Returns a restore's error, and asserts that nothing changed."""
     before = tree(config.data_dir)
     with pytest.raises(CloudlessError) as caught:
         restore.restore_if_asked(config)
@@ -275,7 +275,7 @@ async def test_without_a_request_nothing_happens(tmp_path: Path) -> None:
 
 
 async def test_a_survivor_that_went_on_after_all_loses_nothing_later(lost: Path, good: Path) -> None:
-    """A recovery was cut off before it changed anything, and given up."""
+    """A recovery was interrupted before it changed anything, and then abandoned."""
     config = CoordinatorConfig(data_dir=lost, identity=IdentityConfig(trust_domain=DOMAIN))
     (lost / "survivor.backup").write_bytes(good.read_bytes())
     assert restore.restore_if_asked(config) is None

@@ -1,4 +1,4 @@
-"""Backups that a coordinator makes by itself: when, under which names, and what becomes of the old ones."""
+"""Scheduled backups: their timing, names and retention."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class _Founding(SystemClock):
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
-    """That of a coordinator, with an identity."""
+    """A coordinator's data directory, with an identity."""
     made = tmp_path / "data"
     CertificateAuthority.create(made / "ca", DOMAIN, _Founding())
     TokenSigner.create(made)
@@ -136,7 +136,7 @@ def test_a_changed_identity_is_a_change(data_dir: Path) -> None:
 
 
 def test_an_older_state_does_not_follow_a_newer_one(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A coordinator that was started anew, without a leader, has applied its last snapshot only."""
+    """A coordinator that restarted without a leader has applied only its last snapshot."""
 
     async def test(c1: Scheduled) -> None:
         old = c1.store.snapshot

@@ -1,4 +1,4 @@
-"""The authority's issuing certificate: a running coordinator renews it, or says for how long it still can sign."""
+"""A running coordinator renews the CA's issuing certificate, or reports how long it can still sign."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DAY_MS = 24 * 3_600_000
 
 
 class Rig:
-    """A new authority, and what keeps it. `at(ms)` moves the wall clock to so long after the authority was made."""
+    """A new CA and its renewal loop. `at(ms)` sets the wall clock to that long after the CA's creation."""
 
     def __init__(self, clock: SimClock, directory: Path) -> None:
         self.clock = clock
@@ -39,7 +39,7 @@ class Rig:
         self.told += 1
 
     async def at(self, ms: int) -> list[str]:
-        """What one look logs then."""
+        """Runs one check at that time, and returns its log events."""
         self.clock.skew_ms = ms - self.clock.monotonic_ms()
         with capture_logs() as lines:
             await self.keeper.look()
@@ -78,7 +78,7 @@ def test_without_the_root_key_it_warns_each_day_of_the_last_90(tmp_path: Path) -
         assert await rig.at(ISSUING_TTL_MS - 89 * DAY_MS) == [], "once a day"
         await asyncio.sleep(DAY_MS / 1000)
         assert await rig.at(ISSUING_TTL_MS - 88 * DAY_MS) == [warning]
-        # Back for a moment, even after the end: nothing has to be started again.
+        # The root key returns briefly, even after the expiry. No restart is needed.
         key.rename(rig.directory / "root.key")
         assert await rig.at(ISSUING_TTL_MS + DAY_MS) == ["authority.issuing_renewed"]
 
@@ -147,7 +147,7 @@ class _Ago(SystemClock):
 
 
 def test_both_generations_accept_each_other(tmp_path: Path) -> None:
-    """In real handshakes, for the ssl module has no clock but the machine's."""
+    """Uses real handshakes at the real time, because the ssl module cannot use another clock."""
     CertificateAuthority.create(tmp_path / "ca", "fabric.example", _Ago())
     key = (tmp_path / "ca" / "root.key").rename(tmp_path / "safe")
     before = Fabric(tmp_path / "ca")

@@ -441,8 +441,8 @@ def test_the_same_seed_gives_the_same_run():
 
 @pytest.mark.parametrize("value", [0, WANTED], ids=["all to change", "nothing to change"])
 async def test_a_thousand_dirty_keys_do_not_hold_the_event_loop(tmp_path, value):
-    """The most work, in plans made and entries applied, that is done between two turns of another task. Counted and
-    not timed: a machine that stalls proves nothing about the loop."""
+    """Bounds the number of plans and applied entries between two turns of another task. The work is counted instead of
+    timed, so that a stalled machine cannot fail the test."""
     work = 0
 
     class CountingMachine(LedgerMachine):

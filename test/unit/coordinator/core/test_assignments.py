@@ -1,4 +1,4 @@
-"""Which nodes a change concerns."""
+"""Which nodes a change affects."""
 
 import dataclasses
 
@@ -108,7 +108,7 @@ def test_signature_policy_notifies_nodes_that_run_matching_images():
     elsewhere = PolicyMatch(namespaces=("prod",))
     assert put(signing("signed", KEY, match=elsewhere)) == (("n1",), ())
     assert put(signing("signed", KEY, references=("ghcr.io/*",))) == (("n1",), ())
-    # of what is allowed, one key is enough; a namespace asks for itself
+    # any one allowed key suffices; each namespace has its own requirement
     put(signing("signed", KEY, effect=PolicyEffect.ALLOW))
     put(signing("more", OTHER_KEY, effect=PolicyEffect.ALLOW))
     _, found = put(signing("own", KEY, namespace=NAMESPACE))

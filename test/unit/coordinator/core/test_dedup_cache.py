@@ -16,7 +16,8 @@ from cloudless.coordinator.core.outcome import RememberedResult
 
 @given(st.integers(1, 12), st.integers(0, 2**32))
 def test_cache_versions_are_unaffected_by_later_extensions(limit: int, seed: int) -> None:
-    """Against plain dictionaries; parts are small, so that they begin and go often, and request ids come again."""
+    """Compares with plain dictionaries. The parts are small so that they are often created and dropped, and request ids
+    recur."""
     rng = random.Random(seed)
     with_small = (bounded_log._PART, module._KNOWN)
     bounded_log._PART, module._KNOWN = 3, 4  # type: ignore[misc]

@@ -106,7 +106,7 @@ def test_fabric_time_is_never_behind_a_leader_timestamp() -> None:
         member.heard(90_000, following=following)
         assert member.now() == 90_000
         member.true_ms += 10_000
-        assert member.now() == 99_000  # ten seconds on, and one back to the own clock
+        assert member.now() == 99_000  # ten seconds pass, and one is corrected towards the local clock
 
 
 def test_slower_leader_clock_is_adopted_after_two_consistent_samples() -> None:
@@ -114,7 +114,7 @@ def test_slower_leader_clock_is_adopted_after_two_consistent_samples() -> None:
     member.heard(0)
     assert member.now() == 4 * MINUTE
     member.true_ms += 100
-    member.heard(100)  # of one go
+    member.heard(100)  # all in one batch
     assert member.now() == 4 * MINUTE + 100
     member.true_ms += 5_000
     member.heard(5_050)
@@ -128,7 +128,7 @@ def test_replayed_entries_do_not_set_time_back() -> None:
         member.heard(written)
         member.true_ms += 10
     assert member.now() == member.true_ms
-    own = Member(skew_ms=2 * MINUTE)  # nor what is replayed or written by itself
+    own = Member(skew_ms=2 * MINUTE)  # replayed entries and its own entries do not count either
     for second in range(20):
         own.true_ms = second * 1000
         own.heard(second * 1000, following=False)
@@ -153,7 +153,7 @@ def test_only_leader_events_supply_timestamps() -> None:
 
 
 class TellingLedger(LedgerMachine):
-    """Each entry is an event; the state remembers the newest in a value of its own, so that snapshots have it."""
+    """Each entry is an event. The state stores the newest one, so that snapshots include it."""
 
     def apply(self, state: Any, data: bytes, *, index: int, term: int) -> Any:
         _, _, _, actor, issued_at_ms = json.loads(data)
@@ -182,7 +182,7 @@ def test_new_leader_continues_the_time_of_the_previous_one(tmp_path, skew_ms: in
         assert leader is cluster.stores["c1"]
         for number in range(10):
             await leader.propose(Put("plan", number), actor=LEADER_ACTOR, term=leader.term)
-            # what others write, by clocks of their own, is nobody's time
+            # timestamps from other writers' clocks do not set the fabric's time
             await cluster.stores["c2"].propose(Put("web", number), actor="user/a", now_ms=EPOCH_MS + 9 * MINUTE)
             await asyncio.sleep(2)
         written_ms = leader.now_ms()

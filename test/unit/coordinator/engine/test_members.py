@@ -1,4 +1,4 @@
-"""The engine of a single member over the folder of one that has, or had, others."""
+"""The single-member engine, opened on the data directory of a member of a larger cluster."""
 
 from __future__ import annotations
 
@@ -93,7 +93,8 @@ def test_directory_of_the_last_member_works_with_both_engines(tmp_path: Path) ->
 
 @pytest.mark.parametrize("snapshot", [False, True])
 def test_joining_member_survives_a_kill_before_it_learns_the_configuration(tmp_path: Path, snapshot: bool) -> None:
-    """The log of a cluster that began on this engine's folder, or on a restored one, says late who they are."""
+    """In a cluster that began with the single-member engine or from a backup, the membership entry comes late in the
+    log."""
 
     async def scenario(members: Members) -> None:
         first, second = members.member("m1"), members.member("m2")

@@ -1,4 +1,4 @@
-"""What engines with a disk share: log and snapshots together, snapshots in pieces, where terms begin."""
+"""Storage shared by the disk-based engines: log and snapshots, chunked snapshots, and term boundaries."""
 
 from pathlib import Path
 from types import SimpleNamespace
@@ -230,7 +230,7 @@ def test_missing_segment_is_harmless_if_a_snapshot_covers_it(disk, covered):
     assert disk.list_names(DIR / "wal") == names[3:], "what stood before the gap counts no more"
 
 
-# Snapshots in pieces
+# Chunked snapshots
 
 
 def send(disk, source: Snapshots, index: int, incoming: IncomingSnapshotFile, piece: int = 7) -> None:

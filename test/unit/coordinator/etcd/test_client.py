@@ -1,4 +1,4 @@
-"""What etcd's refusals mean for a write: not carried out, or nobody knows."""
+"""Classifies etcd's errors for a write as a definite failure or an unknown outcome."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_only_errors_from_etcd_itself_are_definite_refusals(
     ],
 )
 def test_missing_etcd_permissions_are_reported(status: grpc.StatusCode, details: str) -> None:
-    """And goes on asking: rights are given while the coordinators run."""
+    """The client keeps retrying, because permissions can be granted while the coordinators run."""
     error: Any = SimpleNamespace(code=lambda: status, details=lambda: details)
     refused = EtcdClient(EtcdConfig(endpoints=("a:1",)))._failed(error, "a:1")
     assert refused.reason == "EtcdRefused"

@@ -1,4 +1,4 @@
-"""Who leads with etcd: news that come late change nothing, and who cannot catch up lets another one lead."""
+"""Leadership with etcd: late notifications change nothing, and a member that cannot catch up yields to another."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_leader_that_cannot_catch_up_releases_the_key() -> None:
 
 
 def test_a_member_of_etcd_that_is_frozen_does_not_cost_leadership() -> None:
-    """It leaves the renewal of the lease without an answer; another one has to be asked in time."""
+    """The frozen member does not answer the lease renewal, so another member must be asked in time."""
 
     class Frozen(Elections):
         asked = 0

@@ -1,4 +1,4 @@
-"""An etcd that was put back is noticed; one that is merely asked while entries are applied is not taken for it."""
+"""A rollback of etcd is detected, and a query that races with applied entries is not mistaken for one."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cloudless.errors import Corrupt
 
 
 def replica(applied: int, *, applied_meanwhile: int = 0) -> LogFollower:
-    """One whose etcd holds nothing, and whose host has applied so much before and while it is asked."""
+    """A replica with an empty etcd, whose host applies entries before and during the query."""
     host = SimpleNamespace(applied_index=applied, install=None)
 
     async def answer(_key: bytes) -> Any:
@@ -46,7 +46,7 @@ async def test_entries_applied_during_a_reload_are_not_mistaken_for_a_rollback()
     host: Any = read.host
 
     async def txn(_compare: object, _success: object) -> Any:
-        host.applied_index += 1  # an append of this member, behind what the answer says
+        host.applied_index += 1  # this member appends after the revision in the response
         head = SimpleNamespace(value=b"1 1", mod_revision=5)
         found = [SimpleNamespace(response_range=SimpleNamespace(kvs=kvs)) for kvs in ([head], [], [])]
         return SimpleNamespace(responses=found, header=SimpleNamespace(revision=5))

@@ -1,4 +1,4 @@
-"""What would happen: what `plan` and `simulate` answer with, held to what then does happen."""
+"""Compares the predictions of `plan` and `simulate` with the actual outcome."""
 
 import pytest
 

@@ -33,7 +33,7 @@ def test_large_runs_are_encoded_one_at_a_time():
 
 
 def test_a_large_state_is_written_and_read_in_small_pieces():
-    """Between them a thread that serves may go on."""
+    """A serving thread can run between the pieces."""
     fabric = Fabric()
     for number in range(200):
         fabric.put(f"web-{number}", service())

@@ -1,4 +1,4 @@
-"""What the leader tells of the fabric at `/metrics`."""
+"""The fabric metrics that the leader exports at `/metrics`."""
 
 from types import SimpleNamespace
 
@@ -59,7 +59,7 @@ async def test_others_than_the_leader_tell_nothing(store):
 
 
 async def test_a_large_fabric_names_only_what_lacks_something(store, monkeypatch):
-    """Else no alert would say there that a service or a steady node is down."""
+    """Otherwise no alert could report there that a service or a reliable node is down."""
     monkeypatch.setattr(collector, "NAMED_MAX", 2)
     await collector.count(store, live)
     assert told("cloudless_nodes", state="Ready") == 2

@@ -16,7 +16,7 @@ from cloudless.coordinator.raft.batching import (
 
 
 class Rounds:
-    """A gathering, and how many rounds of the loop each of its groups takes. `resting`: no other is on its way."""
+    """Measures how many loop iterations each batch takes to gather. `resting`: no other batch is in flight."""
 
     def __init__(self, *, resting: bool = False) -> None:
         self._now_s = 0.0
@@ -24,8 +24,8 @@ class Rounds:
         self._gathering = Batcher(seconds=lambda: self._now_s, ready=self._ready.set, resting=lambda: resting)
 
     async def of(self, round_s: float, *, busy: int, more: int = 1000) -> int:
-        """Rounds until a group is ready, where the first `busy` ones take so long and the others no time, and something
-        is proposed in the first `more` of them."""
+        """The iterations until a batch is ready. The first `busy` iterations take the given time, and the first `more`
+        each add a proposal."""
         self._ready.clear()
         self._gathering.begin()
         count = 0

@@ -97,7 +97,7 @@ async def test_another_takes_over_when_the_leader_dies_and_nothing_is_lost(membe
     leader.crash()
     follower = members.up[0]
     began = asyncio.get_running_loop().time()
-    with contextlib.suppress(Unavailable):  # what was on its way to the dead leader
+    with contextlib.suppress(Unavailable):  # requests in flight to the dead leader
         await follower.put("after")
     await follower.put("after")
     assert asyncio.get_running_loop().time() - began < 1.5
@@ -201,7 +201,7 @@ async def test_round_trip_estimates_recover_after_a_slow_link(members: Members):
     quality.delay_min_s = quality.delay_max_s = 0.15
     first = await members.leader()
     first.crash()
-    await members.leader()  # who was asked for votes over the slow way
+    await members.leader()  # a leader that was elected over the slow link
     assert any(slowest_round_trip_ms(member) > 250 for member in members.up)
     quality.delay_min_s, quality.delay_max_s = near_s
     await first.start()
@@ -283,7 +283,7 @@ async def test_members_are_added_promoted_and_removed_from_any_member(members: M
     four = members.member("m4")
     await four.start()
     await follower.running.add_learner("m4", "m4:1")
-    await follower.running.add_learner("m4", "m4:1")  # it is so already
+    await follower.running.add_learner("m4", "m4:1")  # it is already a member
     await members.until(lambda: "m4" in follower.running.state.voters)  # by itself
     await four.put("here")
     await follower.running.remove("m4")

@@ -92,7 +92,7 @@ def test_cache_reuses_the_slice_for_an_identical_range():
 
 
 class Written:
-    """A writer over a real log, and what it told."""
+    """A writer over a real log, and its notifications."""
 
     def __init__(self, directory, *, threads=False):
         self.disk = LimitedDisk()
@@ -258,7 +258,7 @@ class Pair:
         return future
 
     def commit(self, *, term=1):
-        """All that waits on the leader becomes entries, which both apply, the follower afterwards."""
+        """Turns all pending proposals into entries, which the leader and then the follower apply."""
         taken = self.leader.take(entries_max=100, bytes_max=2**20, term=term)
         made = self.leader.appended(taken, first_index=1, term=term)
         for entry in made:
@@ -295,7 +295,7 @@ def test_a_repeated_forward_is_taken_once():
         for _ in range(3):
             pair.back.received("m2", pair.to_leader[0], leading=True)
         assert len(pair.commit()) == 1
-        pair.back.received("m3", pair.to_leader[0], leading=True)  # another member's of the same number
+        pair.back.received("m3", pair.to_leader[0], leading=True)  # the same number, from another member
         assert len(pair.commit()) == 1
 
     simloop.run(main)
@@ -337,7 +337,7 @@ def test_a_broken_connection_or_silence_leaves_the_outcome_unknown():
             with pytest.raises(Unavailable) as caught:
                 future.result()
             assert caught.value.reason == "OutcomeUnknown"
-        # An answer of then says nothing any more, nor does one of somebody else.
+        # A stale response is ignored, and so is one from another member.
         number = pair.to_leader[-1].id
         assert not pair.out.answered("m3", ForwardResponse(number, (ForwardResult(1, 1),)), applied_index=0)
         assert pair.follower.held == 0
@@ -573,7 +573,7 @@ def test_round_trips_take_one_sample_at_a_time():
     [
         (125_000, 0.04, (0.001,), 0.25, 260),  # DSL: heartbeats wait behind the piece
         (1_250_000, 0.04, (0.001,), 0.15, 30),
-        (1_250_000, 0.25, (0.001,), 0.5, 40),  # far away: timeouts are a multiple of the way
+        (1_250_000, 0.25, (0.001,), 0.5, 40),  # far away: timeouts are a multiple of the round trip
         (100_000_000, 0.001, (0.001,), 0.1, 1),
         (100_000_000, 0.001, (0.05, 0.8, 0.3, 0.5), 0.1, 30),  # a memory card: many small pieces would take an hour
     ],

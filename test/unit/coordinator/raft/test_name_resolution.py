@@ -37,7 +37,7 @@ async def test_pending_lookup_is_not_repeated(asked):
     assert len(asked) == 1
     asked[0].set_result(FOUND)
     assert await lookup.find("c2", 8444) == ["192.0.2.1"]
-    await give_up_on(lookup)  # what was answered is asked anew: it may have changed
+    await give_up_on(lookup)  # an answered name is resolved again, because it may have changed
     assert len(asked) == 2
 
 

@@ -23,7 +23,7 @@ from cloudless.testing.raft.messages import any_message
 
 @pytest.fixture(scope="module", autouse=True, params=["in_C", "by_protobuf"])
 def way(request):
-    """All of it holds with the extension, and where it was not built."""
+    """Runs each test with and without the C extension."""
     if request.param == "in_C":
         if wire.read_append is wire.no_codec:
             missing("the converter of messages in C: a C compiler and Python's headers, then scripts/setup")

@@ -230,7 +230,7 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
             allowed = {"node"}
         if method.endswith("/ListCoordinators"):
             allowed = {"node", "user"}
-        if method.endswith("/GetStatus"):  # a member looks there for what it has promised
+        if method.endswith("/GetStatus"):  # a member reads its acknowledged index there
             allowed = {"coordinator", "user"}
         if METHODS[method].access.kinds <= {"secrettoken", "anonymous"}:  # not for any certificate
             allowed = set()
@@ -266,7 +266,7 @@ def test_invalid_certificates_are_unauthenticated_with_a_reason() -> None:
 
 
 class Context:
-    """Of a call with this certificate."""
+    """The context of a call with this certificate."""
 
     def __init__(self, text: str) -> None:
         self.pem = text.encode()
@@ -442,7 +442,7 @@ async def test_a_nodes_stream_outlives_its_first_certificate_when_that_was_renew
 
 
 async def test_a_stream_that_was_ended_leaves_nothing_to_the_garbage_collector() -> None:
-    """Its call counts as open while anything refers to it, and a coordinator hardly ever looks through old objects."""
+    """Its call counts as open while anything refers to it, and a coordinator rarely runs a full garbage collection."""
     world = World()
     alice, request = world.user(RoleBinding(VIEWER, "default")), control_pb2.WatchWorkloadsRequest()
     began = asyncio.Event()

@@ -64,7 +64,8 @@ async def ask(
     authenticated: bool = True,
     known: Callable[[Call], Principal] = lambda call: ALICE,
 ) -> tuple[str, int]:
-    """The answer, and how often the handler was asked; the first asks fail. `known`: who calls, before any barrier."""
+    """Returns the response and the number of handler calls, of which the first ones fail. `known`: whether the caller
+    is known before any barrier."""
     asked = 0
     waiting = list(failures)
 
@@ -115,7 +116,7 @@ async def test_a_node_waits_for_the_barrier_in_a_read_that_is_meant_for_nodes(me
 
 
 async def test_unknown_user_gets_no_leader_error_without_a_leader() -> None:
-    """Started anew, a coordinator has an empty state until it hears of one."""
+    """A restarted coordinator has an empty state until it hears from a leader."""
     unknown = Unauthenticated("who?", reason="UserUnknown")
     stale = call(GET, cloudless_consistency="stale")
     with pytest.raises(Unavailable) as caught:
@@ -186,7 +187,7 @@ async def test_stream_is_retried_only_before_it_begins() -> None:
 def test_every_get_list_and_watch_is_declared_as_a_read() -> None:
     ours = {method for method in METHODS if method.startswith(API)}
     silent = {method for method in ours if method.rpartition("/")[2].startswith(("Get", "List", "Watch"))} - READS
-    # Answered without a leader: they say how it stands with the coordinators, or let a node go on with its work.
+    # These need no leader: they report the coordinators' status, or let a node continue its work.
     assert silent == {
         "/cloudless.api.v1.AuthorityService/GetTrustBundle",
         "/cloudless.api.v1.ClusterService/GetStatus",

@@ -35,7 +35,7 @@ class Callers:
         self.open: list[asyncio.Task[None]] = []
 
     async def call(self, address: str) -> asyncio.Task[None]:
-        """One that goes on until it is cancelled; returns once it has begun. Raises what it is refused with."""
+        """Starts a call that runs until it is cancelled, or raises its rejection."""
         begun = asyncio.Event()
 
         async def serve(call: Call, request: Any) -> None:

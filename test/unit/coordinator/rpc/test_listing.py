@@ -53,7 +53,7 @@ class History:
         self.batches.append(Batch(self.index, applied.changes, applied.events, applied.state))
 
     def let_go(self) -> None:
-        """As the feed does it with states that nobody waits for."""
+        """Drops states that no watcher needs, as the feed does."""
         self.batches = [Batch(batch.index, batch.changes, batch.events, None) for batch in self.batches]
 
     def put(self, namespace: str, name: str, **labels: str) -> None:
@@ -139,7 +139,7 @@ def test_page_continues_after_the_last_key_despite_changes() -> None:
         history.put("default", name)
     query = listing.query(VIEWER, ListOptions())
     first = _page(history, query, 2, "")
-    history.do(DeleteWorkload("default", "c"))  # the key that the token stands on
+    history.do(DeleteWorkload("default", "c"))  # the key that the page token points to
     history.put("default", "b")
     history.put("default", "f")
     second = _page(history, query, 2, first.next_page_token)
@@ -315,7 +315,7 @@ async def test_resumed_watch_converges_after_its_states_were_dropped() -> None:
         whole = await _watched(history, ListOptions(label_selector="app=web"), from_revision=from_revision)
         history.let_go()
         without = await _watched(history, ListOptions(label_selector="app=web"), from_revision=from_revision)
-        known = {"kept", "changed", "deleted", "back"}  # that the watcher may have from before
+        known = {"kept", "changed", "deleted", "back"}  # the keys that the watcher may already have
         for seen in (whole, without):
             shown = set(known)
             for name, _ in seen:

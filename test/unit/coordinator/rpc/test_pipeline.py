@@ -1,4 +1,4 @@
-"""Each call's way through the interceptors, over both of our gRPC servers."""
+"""The path of each call through the interceptors, on both gRPC servers."""
 
 from __future__ import annotations
 
@@ -161,7 +161,7 @@ async def test_a_call_without_deadline_gets_the_default(served: Any) -> None:
 
 
 async def test_a_call_whose_request_never_comes_ends_in_time(kind: str) -> None:
-    """gRPC itself would wait for it for as long as the connection stands, and call nobody."""
+    """gRPC itself would wait for as long as the connection is open, and never call the handler."""
     server = Server(kind, Deadlines(default_ms=200, max_ms=400), early=True)
 
     async def handler(request: control_pb2.GetNodeRequest, context: Any) -> control_pb2.GetNodeRequest:

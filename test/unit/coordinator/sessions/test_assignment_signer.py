@@ -120,7 +120,7 @@ def test_equal_assignments_have_equal_bytes(tmp_path: Path) -> None:
 
 
 class _Hub(SessionHub):
-    """One that may know no leader."""
+    """A hub that can be leaderless."""
 
     alone = False
 

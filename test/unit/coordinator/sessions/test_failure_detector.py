@@ -14,7 +14,7 @@ from cloudless.testing.simloop import SimClock, run
 
 
 class Rig:
-    """A leader with one node, which is ready and was heard just now; its loop judges from then on."""
+    """A leader with one ready node that has just sent a heartbeat. Its failure detector starts then."""
 
     def __init__(self, loop):
         self.loop, self.clock, self.disk = loop, SimClock(loop), SimDisk(1)
@@ -77,7 +77,7 @@ def scenario(holder=HERE):
 async def test_node_that_moved_during_a_leader_stall_stays_ready(rig):
     await asyncio.sleep(3)
     rig.loop.advance(10)
-    # What waited is read at once: a last heartbeat, before it is noticed how late it is, and the session's end.
+    # The backlog is read at once: a last heartbeat, before its delay is noticed, and the end of the session.
     rig.leases.heard("n1", at_ms=rig.now())
     await asyncio.sleep(0.01)
     rig.leases.disconnected("n1", left="")
@@ -126,7 +126,7 @@ async def test_leader_stall_during_a_proposal_does_not_affect_other_nodes(rig):
 
 @scenario("c2")
 async def test_node_seen_only_in_the_log_flaps_no_faster_than_the_timeout(rig):
-    """Its coordinator can write, but cannot tell this one what it hears."""
+    """The node's coordinator can write to the log, but cannot relay its observations to this one."""
     rig.leases.holder_lost("c2")
     for _ in range(30):
         await asyncio.sleep(1)
@@ -147,10 +147,10 @@ async def test_ready_entry_in_the_log_does_not_override_a_disconnect(rig):
 
 @scenario()
 async def test_read_backlog_is_not_counted_as_node_silence(rig):
-    for _ in range(150):  # so long that two heartbeats that do not come are enough
+    for _ in range(150):  # long enough that two missed heartbeats mark it unreachable
         await asyncio.sleep(1)
         rig.leases.heard("n1", at_ms=rig.now(), late_ms=0)
-    for _ in range(70):  # what is read of others was sent six seconds ago; of this node nothing is read yet
+    for _ in range(70):  # the others' heartbeats are read six seconds late, and this node's are not read yet
         await asyncio.sleep(0.1)
         for other in ("n2", "n3", "n4"):
             rig.leases.heard(other, at_ms=rig.now(), late_ms=6_000)

@@ -61,7 +61,7 @@ ADMIN = "user/admin"
 
 
 class Agent:
-    """The other end of a session: keeps what it was sent, sends what it is told."""
+    """The agent's end of a session. It records received messages, and sends those that the test provides."""
 
     def __init__(self, rig, name, *, instance="i1", boot="b1", address="", capacity=64, is_other=lambda node: False):
         self.rig = rig
@@ -118,7 +118,7 @@ class Agent:
         return [getattr(m, kind) for m in self.received if m.WhichOneof("message") == kind]
 
     async def until(self, kind, test=lambda message: True):
-        """The first message of this kind that passes, waiting for it."""
+        """Waits for the first message of this kind that satisfies the condition."""
         while True:
             self.arrived.clear()
             for message in self.of(kind):
@@ -198,7 +198,7 @@ class Rig:
         return self.state.nodes[name]
 
     async def until(self, test):
-        """Waits, on the store's changes, until the state passes; the virtual time that it took, in ms."""
+        """Waits until the state satisfies the condition, and returns the elapsed virtual time in ms."""
         began_ms = self.clock.monotonic_ms()
         watch = self.store.watch()
         while not test(self.state):
@@ -313,7 +313,7 @@ async def test_only_changed_replica_statuses_are_logged(rig):
     await agent.report(*repeats, sequence=8)
     await agent.until("report_ack", lambda ack: ack.sequence == 8)
     assert rig.store.snapshot.index == index
-    # A flood is taken in a few entries: what waits is kept by replica, the newest only.
+    # A flood needs few entries, because only the newest pending report of each replica is kept.
     for sequence in range(9, 60):
         await agent.report(("r1", status(ReplicaPhase.RUNNING, restart_count=sequence)), sequence=sequence)
     await agent.until("report_ack", lambda ack: ack.sequence == 59)
@@ -754,7 +754,7 @@ async def test_clock_skew_is_measured_recorded_and_reported(rig):
         await agent.until("heartbeat_ack", lambda ack: ack.sequence == sequence)
         await asyncio.sleep(1)
 
-    for sequence in range(1, 20):  # some heartbeats were long on their way
+    for sequence in range(1, 20):  # some heartbeats were delayed
         await beat(sequence, -5000 - 700 * (sequence % 5))
     assert rig.store.snapshot.index == index
     assert rig.hub.live("n1").clock_skew_ms == -5000

@@ -23,7 +23,7 @@ MAINS = NodeUsage(power_source="mains")
 
 @pytest.fixture(scope="module")
 def state():
-    """`web` runs `team/app` on n1; the rest has nothing. All but `far` are in one region."""
+    """`web` runs `team/app` on n1, and the other nodes have no images. All but `far` are in one region."""
     fabric = Fabric()
     fabric.join("n1", zone="attic")
     fabric.put("web", service(image=APP))
@@ -111,7 +111,7 @@ def test_candidates_are_ordered_by_likelihood_and_locality(state):
 
     assert order()[:2] == ["n1", "near"]  # it runs there; then the same zone
     assert order()[-1] == "far"
-    assert set(order()) == {"n1", "near", "there", "far"}  # neither who asks nor who is on battery
+    assert set(order()) == {"n1", "near", "there", "far"}  # excludes the requester and nodes on battery
     assert order(without=["n1"], most=1) == ["near"]
     usages["near"] = NodeUsage(metered=True)
     assert "near" not in order()
@@ -167,7 +167,7 @@ def test_responding_peer_serves_the_blob_and_is_remembered(state):
         hub.asked.clear()
         async with found.source("asker", wants()) as source:
             assert source.node_id == "far"
-        assert "near" not in hub.asked  # it said that it has not got it
+        assert "near" not in hub.asked  # it reported that it lacks the blob
         await asyncio.sleep(31)
         hub.asked.clear()
         async with found.source("asker", wants(not_from=["n1"])):
@@ -210,7 +210,7 @@ def test_concurrent_transfers_are_limited_per_node_and_in_total(state):
             for _ in range(image_peers.PER_NODE_MAX):
                 await stack.enter_async_context(found.source("asker", wants()))
             assert await refused(found.source("asker", wants())) == "NeighboursBusy"
-            await stack.enter_async_context(found.source("n1", wants()))  # others have their places
+            await stack.enter_async_context(found.source("n1", wants()))  # other requesters have their own slots
             assert await refused(found.source("n1", wants())) == "NeighboursBusy"
         async with found.source("n1", wants()):
             pass

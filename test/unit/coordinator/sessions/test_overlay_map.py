@@ -1,4 +1,4 @@
-"""The map of the overlay network, as nodes are told it."""
+"""The overlay map that nodes receive."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -21,7 +21,7 @@ def learnt(known, message):
     for peer in message.peers:
         known[peer.node_id] = peer
     for node_id in message.removed:
-        known.pop(node_id, None)  # it may have come and gone since the last word
+        known.pop(node_id, None)  # it may have joined and left since the last update
     return known
 
 

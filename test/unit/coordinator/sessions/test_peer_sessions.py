@@ -182,7 +182,7 @@ class Rig:
         await self.propose(c.ApplyPlan("default", name, 0, replicas=tuple(planned)))
 
     def cut_off(self, name):
-        """Nobody hears this coordinator, and it hears nobody."""
+        """Partitions this coordinator from all others."""
         for other in self.peers:
             if other != name:
                 self.peers[other].cut(name)
@@ -292,7 +292,7 @@ async def test_half_open_session_is_replaced_by_the_newer_one(rig):
 async def test_late_end_of_an_old_session_keeps_the_node_ready(rig):
     """Its coordinator stalled while the agent moved, so its observations look fresher than they are."""
     await asyncio.sleep(0.02)
-    Agent(rig, "n1", "c2")  # its heartbeats come just after c2 has told c1 of the ones before
+    Agent(rig, "n1", "c2")  # its heartbeats arrive just after c2 has relayed the previous ones to c1
     await rig.until_node(NodeState.READY)
     await asyncio.sleep(6)
     observations = rig.hubs["c1"]._remote_sessions
@@ -382,7 +382,7 @@ async def test_a_restarted_agent_comes_to_another_coordinator(rig):
 @pytest.mark.parametrize("hub", ["c1", "c2"])
 @pytest.mark.parametrize("late_s", [(1.1,), (0.9, 1.2), (2.5,)])
 def test_late_heartbeats_of_the_previous_agent_cause_no_identity_conflict(hub, late_s):
-    """The agent was restarted on a lossy link: the kernel goes on sending what its former process had said."""
+    """The agent restarted on a lossy link, and the kernel is still retransmitting the previous process's messages."""
 
     @scenario
     async def story(rig):
@@ -409,7 +409,7 @@ def test_late_heartbeats_of_the_previous_agent_cause_no_identity_conflict(hub, l
 
 @pytest.mark.parametrize("calls_per_turn", [1, 32])
 def test_nodes_removed_together_all_stop_their_replicas(monkeypatch, calls_per_turn):
-    """Also where so many others are to be told of it that most of them have to wait."""
+    """This also holds if the removals must be announced to so many other nodes that most announcements are queued."""
     monkeypatch.setattr(dispatcher, "_CALLS_PER_TURN", calls_per_turn)
 
     @scenario
@@ -470,7 +470,7 @@ async def test_agents_of_a_failed_coordinator_have_time_to_move(rig):
     await asyncio.sleep(3)
     for agent in agents:
         agent.vanish()
-    assert rig.hubs["c1"].live("n1") is not None  # the last that is known of it
+    assert rig.hubs["c1"].live("n1") is not None  # its last known state
     Agent(rig, "n1", "c3")
     assert 0 <= await rig.until_node(NodeState.UNREACHABLE, "n2") <= 3_100
     await asyncio.sleep(2)
@@ -519,7 +519,7 @@ async def test_new_leader_gives_nodes_a_grace_period(rig):
     for name in ("n1", "n2", "n3"):
         await rig.until_node(NodeState.READY, name)
     await asyncio.sleep(10)
-    # c1 falls; c2 leads.
+    # c1 fails, and c2 becomes leader.
     rig.cut_off("c1")
     rig.views["c1"].lead(0)
     agents[0].vanish()
@@ -551,7 +551,7 @@ async def test_deposed_leader_cannot_mark_nodes_unreachable(rig):
     assert {term for _, term in view.proposed} == {rig.store.term}
     assert len(view.proposed) >= 2
     assert rig.flaps() == []
-    view.lead(0)  # now it hears
+    view.lead(0)  # now it learns of the new leader
     view.proposed.clear()
     await asyncio.sleep(30)
     assert view.proposed == []
@@ -661,7 +661,7 @@ async def test_a_coordinator_that_lags_behind_stops_nothing(rig):
     await asyncio.sleep(20)
     assert moved.of("assignments") == []
     assert moved.of("report_ack") == []
-    assert len(moved.of("heartbeat_ack")) > 15  # the session stands
+    assert len(moved.of("heartbeat_ack")) > 15  # the session stays open
     assert all(ack.leaderless for ack in moved.of("heartbeat_ack"))
     assert rig.state.nodes["n1"].state is NodeState.READY
     assert rig.flaps() == []
@@ -670,7 +670,7 @@ async def test_a_coordinator_that_lags_behind_stops_nothing(rig):
     assert len(now.assignments) == 2
     assert now.revision >= both.revision
     await moved.until("report_ack")
-    assert rig.state.replicas["r2"].status.phase is ReplicaPhase.RUNNING  # what it said is not forgotten
+    assert rig.state.replicas["r2"].status.phase is ReplicaPhase.RUNNING  # its report is kept
     assert not (await moved.until("heartbeat_ack", lambda ack: not ack.leaderless)).leaderless
 
 
@@ -684,7 +684,7 @@ async def test_a_node_that_another_coordinator_enrolled_just_now_is_let_in(rig):
 
 @scenario
 async def test_reports_of_a_silent_session_are_not_recorded(rig):
-    """They are from before: the agent may have told another coordinator something newer."""
+    """They may be stale, because the agent may have sent newer reports to another coordinator."""
     agent = Agent(rig, "n1", "c2")
     await rig.until_node(NodeState.READY)
     await rig.deploy("r1")
@@ -712,7 +712,7 @@ async def test_agents_learn_of_new_coordinators(rig):
     )
     await rig.propose(admin)
     await asyncio.sleep(2)
-    assert agent.of("coordinators") == []  # nothing that concerns them changed
+    assert agent.of("coordinators") == []  # no change affected them
     rig.addresses = ("192.0.2.2:8443", "192.0.2.3:8443")
     await rig.propose(c.AnnounceCoordinator(**{**_fields(admin), "version": "2"}))
     pushed = await agent.until("coordinators")
@@ -778,7 +778,7 @@ def test_relayed_usage_matches_the_reported_usage():
 @pytest.mark.parametrize("how", ["silent", "broken"])
 @pytest.mark.parametrize("hub", ["c1", "c2"])
 def test_sudden_loss_is_recorded_within_the_latency_bounds(hub, how):
-    """Of a node that is connected to the leader, and of one that is connected to another coordinator."""
+    """Measured for a node connected to the leader, and for one connected to another coordinator."""
 
     @scenario
     async def story(rig):
@@ -808,7 +808,7 @@ def test_sudden_loss_is_recorded_within_the_latency_bounds(hub, how):
 @pytest.mark.slow
 @scenario
 async def test_nodes_stay_ready_for_half_an_hour_with_30_percent_heartbeat_loss(rig):
-    """From the first one on, with the leader and with another coordinator."""
+    """The loss starts with the first heartbeat. Covers nodes connected to the leader and to another coordinator."""
     for name, hub in (("n1", "c1"), ("n2", "c2"), ("n3", "c3")):
         Agent(rig, name, hub, loss=0.3)
     await asyncio.sleep(1800)

@@ -205,8 +205,8 @@ async def test_close_finishes_pending_proposals(disk):
 
 
 class Unsure:
-    """The real engine of one member, with answers that get lost: `answers` says of each proposal what its caller hears
-    ("": the truth; "before" it is proposed or "after" it is applied: Unavailable, of this reason)."""
+    """The real single-member engine, with lost responses. `answers` scripts each proposal: "" returns the real result,
+    and "before" or "after" raises Unavailable with the given reason before it is proposed or after it is applied."""
 
     def __init__(self, engine, answers, reason="NoLeader") -> None:
         self._engine = engine

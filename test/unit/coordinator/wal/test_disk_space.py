@@ -1,4 +1,4 @@
-"""The room that the log makes behind its last record, so that a sync has no new size to write."""
+"""The log preallocates space after its last record, so that a sync need not write a new file size."""
 
 from __future__ import annotations
 
@@ -178,7 +178,7 @@ def test_full_disk_also_refuses_writes_into_preallocated_space():
 
 
 def test_full_disk_continues_in_the_current_segment():
-    """There is no room to write the newest segment anew."""
+    """There is no space to rewrite the newest segment."""
     disk = SimDisk(1)
     opened(disk).append(entries(1, 3))
     disk.restart()
@@ -229,7 +229,7 @@ def test_a_full_file_system_that_cannot_cut_a_file_is_stopped_and_started(disk, 
 
 
 def test_smaller_segment_size_leaves_no_preallocated_space_in_an_older_segment(disk):
-    """The disk was full at the start, so that the file with its room is still the same."""
+    """The disk was full at startup, so the preallocated file was not replaced."""
     opened(disk).append(entries(1, 9))
     disk.restart()
     disk.capacity_bytes = disk.used_bytes()

@@ -142,7 +142,7 @@ def test_compaction_drops_whole_segments_and_never_the_one_in_use(disk):
 @pytest.mark.parametrize("by", ["compact", "reset"])
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO])
 def test_a_file_that_cannot_be_removed_is_the_first_to_go_next_time(disk, monkeypatch, by, code):
-    """A full btrfs or ZFS refuses it. What stays behind a gap would read as damage at the next start."""
+    """A full btrfs or ZFS refuses the removal. Files left before a gap would look like corruption at the next start."""
     log = open_log(disk, segment_bytes=200)
     for i in range(1, 21):
         log.append(entries(i, i))
@@ -237,7 +237,7 @@ def tail_file() -> Path:
 
 
 def records(disk) -> bytes:
-    """What is in the file, without the room behind it."""
+    """The file's records, without the preallocated space after them."""
     return disk.read(tail_file()).rstrip(b"\0")
 
 
@@ -324,7 +324,7 @@ def test_a_missing_segment_refuses(disk):
 
 
 def test_a_record_inside_a_command_is_not_taken_for_one(disk):
-    """Whoever may write commands must not be able to make a torn tail look like damage."""
+    """A client that can write commands must not be able to make a torn tail look like corruption."""
     log = open_log(disk)
     forged = record.encode(Kind.ENTRY, term=1, index=9, payload=b"x", synced=2**31, salt=0)
     log.append(entries(1, 2))

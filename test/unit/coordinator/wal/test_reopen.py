@@ -1,4 +1,4 @@
-"""What a log rests on after it is opened again, when the disk failed or is full."""
+"""The log's durability when it is reopened after a disk failure or on a full disk."""
 
 from __future__ import annotations
 

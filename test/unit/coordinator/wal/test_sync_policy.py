@@ -1,4 +1,4 @@
-"""When a sync is done on the event loop."""
+"""The policy that decides whether a sync runs on the event loop or in a thread."""
 
 from __future__ import annotations
 

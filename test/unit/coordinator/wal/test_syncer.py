@@ -1,4 +1,4 @@
-"""Syncs in the thread that needs no interpreter, as a member's writer asks for them."""
+"""The sync thread that runs without the GIL, as a member's writer uses it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FIRST = 17  # the entries before it make the disk a trusted one
 
 
 class Member:
-    """`told`: what the writer said: the last index that is durable, or an error."""
+    """`told` records the writer's notifications: the last durable index, or an error."""
 
     def __init__(self, directory: Path) -> None:
         before = set(threading.enumerate())

@@ -1,4 +1,4 @@
-"""cloudlessctl towards people who come from elsewhere, guess, or wait: what it says, suggests and accepts."""
+"""cloudlessctl's messages, suggestions and aliases for users who know other tools, guess, or wait."""
 
 from __future__ import annotations
 
@@ -194,7 +194,7 @@ def test_delete_reports_not_found_like_get(ctl: Ctl, fabric: FakeControl, words:
         assert ctl(words[0], verb, words[1], "--ignore-not-found").code == 0
 
 
-# names from elsewhere
+# names from other tools
 
 
 @pytest.mark.parametrize(
@@ -338,7 +338,7 @@ def test_unsupported_command_is_reported_as_such(ctl: Ctl, command: str) -> None
 @pytest.mark.parametrize("words", [["delte"], ["dleete"], ["node", "remov"], ["config", "delete-contex"],
                                    ["user", "revok"], ["image", "prun"], ["cluster", "restor"]])  # fmt: skip
 def test_destructive_command_is_never_suggested_by_spelling(ctl: Ctl, words: list[str]) -> None:
-    """Spelling says nothing of what somebody wants, and hints are copied."""
+    """A similar spelling does not show intent, and users copy hints."""
     assert "did you mean" not in ctl(*words).err
 
 

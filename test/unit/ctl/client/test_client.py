@@ -82,7 +82,7 @@ def test_write_with_a_lost_response_is_retried_and_applied_once(control: FakeCon
 
 
 class Sleeper:
-    """A clock that moves by `ms` while the client pauses, and a monotonic one that stands still with the machine."""
+    """A clock that advances by `ms` while the client pauses. Its monotonic time stops while the machine sleeps."""
 
     def __init__(self, ms: int, *, asleep: bool) -> None:
         self._ms, self._asleep = ms, asleep
@@ -159,7 +159,7 @@ def test_a_write_gives_up_at_its_deadline(control: FakeControl) -> None:
 
 
 def test_write_with_an_unknown_outcome_is_not_reported_as_unsent(control: FakeControl) -> None:
-    """It ended behind the write, and is away for longer than a client waits for a first connection."""
+    """The coordinator exits after the write, and is down for longer than a client waits for a first connection."""
     clock = Sleeper(700, asleep=False)
     client = make(control, timeout_ms=20_000, sleep=clock.sleep, clock=clock)
     control.lose_answer("CreateToken")
@@ -358,7 +358,7 @@ def test_exec_sends_stdin_and_its_end(control: FakeControl, tmp_path: Path) -> N
 
 
 def test_a_short_command_imports_little() -> None:
-    """What a listing pulls in decides how quickly it answers; these are slow to import."""
+    """Imports dominate a listing's latency, and these modules are slow to import."""
     code = (
         "import sys\nimport cloudless.ctl.commands.get\nprint(sorted(set(sys.argv[1].split(',')) & set(sys.modules)))"
     )

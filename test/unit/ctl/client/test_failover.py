@@ -41,7 +41,7 @@ def two() -> Iterator[FakeControl]:
 
 @pytest.fixture
 def hanging() -> Iterator[str]:
-    """An address that takes connections and never says a word, as that of a stopped process."""
+    """An address that accepts connections but never responds, like a stopped process."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
         yield f"127.0.0.1:{listening.getsockname()[1]}"
 
@@ -77,7 +77,7 @@ def took_s(function) -> float:
 
 @pytest.fixture
 def slow_hedging(monkeypatch: pytest.MonkeyPatch):
-    """Once called, waiting for a coordinator costs so long that a busy machine cannot be mistaken for it."""
+    """Makes the hedging delay so long that it cannot be confused with a busy machine."""
 
     def slow_down():
         monkeypatch.setattr("cloudless.client._calls.routing.HEDGE_MS", 2 * NO_WAIT_S * 1000)

@@ -133,7 +133,7 @@ def test_restore_checks_and_places_the_file(ctl: Ctl, tmp_path: Path) -> None:
 
 @contextlib.contextmanager
 def forbidden(path: Path) -> Iterator[None]:
-    """This user may not use the path; root may use any, and is somebody else meanwhile."""
+    """Denies access to the path. Root can access any path, so it switches to another user meanwhile."""
     me = os.geteuid()
     path.chmod(0)
     if me == 0:

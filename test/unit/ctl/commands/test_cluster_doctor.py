@@ -34,7 +34,7 @@ WELL = {
 
 @pytest.fixture
 def control() -> Iterator[FakeControl]:
-    """One that tells of itself what the newest version tells."""
+    """A coordinator that reports every status field of the newest version."""
     with FakeControl() as started:
         started.cluster.said = dict(WELL)
         yield started

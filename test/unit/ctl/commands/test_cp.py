@@ -1,5 +1,5 @@
-"""`cp` out of a replica: the node that sends the archive may be anybody's, and what it sends is written where it was
-asked for, under the name that was asked for."""
+"""`cp` out of a replica. The sending node is untrusted, so its archive is written only to the requested path and
+name."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def ctl(control: FakeControl, tmp_path: Path) -> Ctl:
 
 @pytest.fixture
 def home(ctl: Ctl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The present folder, with something in it."""
+    """A non-empty working directory."""
     home = tmp_path / "home"
     home.mkdir()
     (home / ".bashrc").write_text("# mine\n")
@@ -87,7 +87,7 @@ def test_download_of_contents_accepts_any_names_but_not_the_home_directory(
 
 
 def test_downloaded_links_cannot_escape_the_target(ctl: Ctl, control: FakeControl, home: Path) -> None:
-    """Neither directly, nor as another name of one that is higher up, nor to what lies beside the folder."""
+    """Covers direct links, hard links to a link higher in the tree, and links to siblings of the directory."""
     links = {"data/beside": "../.bashrc", "data/a/b/within": "../../file", "data/a/up": "../file"}
     control.archives["web-00000"] = (
         b"".join(entry(name, kind=Kind.SYMLINK, target=target) for name, target in links.items())

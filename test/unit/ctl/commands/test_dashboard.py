@@ -151,7 +151,7 @@ async def test_response_for_a_closed_detail_screen_is_ignored(ctl: Ctl, control:
         await screen.press("q")
         await screen.until("2 workloads 2/2")
         answer.set()
-        await screen.become(lambda: sent(control, "ListEvents")[1:])  # what is asked last for the text
+        await screen.become(lambda: sent(control, "ListEvents")[1:])  # the last call made for this text
         await screen.press("4")
         await screen.until("workload.created")
 
@@ -212,7 +212,7 @@ async def test_scale_and_restart_prompt_first(ctl: Ctl, control: FakeControl) ->
 async def test_nodes_are_drained_and_uncordoned(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("laptop")
-        await screen.press("s", "l")  # nothing that a node has
+        await screen.press("s", "l")  # these keys do not apply to a node
         await screen.press("r")
         await screen.until("Drain desk?", "minAvailable")
         assert not control.nodes["desk"].node.draining

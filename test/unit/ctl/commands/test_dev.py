@@ -18,7 +18,7 @@ from cloudless.testing.fake_control import FakeControl
 
 
 def test_dev_execs_the_demo_program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A signal to the one is a signal to the other."""
+    """Signals therefore reach the demo program directly."""
     ran = []
     monkeypatch.setattr(os, "execv", lambda program, line: ran.append((program, line)))
     with FakeControl() as control:
@@ -57,7 +57,7 @@ def test_second_up_waits_for_reconnecting_nodes(tmp_path: Path, monkeypatch: pyt
 def test_second_up_keeps_changes_to_the_workload(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], reached: int
 ) -> None:
-    """Also where that does not work: it is theirs."""
+    """This holds even if the changes break it, because they are the user's."""
     ran = []
 
     def ctl(_fabric: LocalFabric, *line: str, check: bool = True) -> subprocess.CompletedProcess[str]:

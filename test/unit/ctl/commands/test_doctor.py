@@ -27,7 +27,8 @@ def test_only_relevant_missing_features_are_reported() -> None:
         "tun",
         "containerd.memory-limit",
     ]
-    assert "tun" not in [finding.check for finding in missed(without)]  # no containers, no network of theirs
+    # without containers, no container network is needed
+    assert "tun" not in [finding.check for finding in missed(without)]
     assert missed([Feature("tun", True), RuntimeInfo("containerd", "1", True)]) == []
 
 

@@ -34,7 +34,7 @@ def ctl(fabric: FakeControl, tmp_path: Path) -> Ctl:
 
 
 def editor(ctl: Ctl, tmp_path: Path, program: str) -> None:
-    """Python that gets the `text` of the file, and leaves another."""
+    """An editor in Python, which receives the file's `text` and replaces it."""
     path = tmp_path / "editor.py"
     path.write_text(f"import sys\ntext = open(sys.argv[1]).read()\n{program}\nopen(sys.argv[1], 'w').write(text)\n")
     ctl.environment["EDITOR"] = f"{sys.executable} {path}"
@@ -76,7 +76,7 @@ def test_edit_writes_back_what_was_saved(ctl: Ctl, fabric: FakeControl, tmp_path
 
 
 def test_edit_leaves_interrupts_to_the_editor(ctl: Ctl, tmp_path: Path) -> None:
-    """Both get it: in vi it ends what is being typed, and no more."""
+    """Both processes get the signal, and in vi it only cancels the current input."""
     interrupt = "import os, signal; os.kill(os.getppid(), signal.SIGINT)"
     editor(ctl, tmp_path, f"{interrupt}; text = text.replace('replicas: 2', 'replicas: 3')")
     edited = ctl("edit", "workload/web")

@@ -18,8 +18,8 @@ from cloudless.testing.ctl import Ctl
 def test_watch_shows_events_missed_during_a_disconnect(
     ctl: Ctl, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The coordinator says Compacted, also where it only got a snapshot and has the events still: to begin from now on
-    would leave them out without a word."""
+    """The coordinator also answers Compacted after installing a snapshot, when it still has the events. Resuming from
+    the present would silently skip them."""
     control = ctl.control
     asked: list[Any] = []
 

@@ -14,7 +14,7 @@ from cloudless.ctl.commands.join import qr_code
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
 
-# Stands where the installer does.
+# A stand-in for the installer.
 TELLS = '#!/bin/sh\nprintf "%s|" "$0" "$@"; cat\n'
 
 
@@ -33,7 +33,8 @@ def test_join_command_pipes_the_token_to_the_installer(ctl: Ctl, control: FakeCo
     program(tmp_path / "cloudless" / "deployments" / "install", TELLS)
     shown = ctl("join", "pi-1", "--zone", "garage")
     assert shown.code == 0
-    assert shown.out.startswith(" printf")  # a shell that is told so keeps no such line in its history
+    # a leading space keeps the line out of the shell's history, if so configured
+    assert shown.out.startswith(" printf")
     assert shown.out.count("\n") == 1
     said = "cloudless/deployments/install|--role|agent|--name|pi-1|--join-token-file|-|jwt-of-jt-0000"
     assert run(shown.out, tmp_path) == said

@@ -1,4 +1,4 @@
-"""`logs -f` over a break: nothing is left out, and what came already does not come again where that can be told."""
+"""`logs -f` across a reconnect: no line is lost, and lines that are recognizable as duplicates are dropped."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_resume_tolerates_small_timestamp_differences() -> None:
     st.integers(1, 5),
 )
 def test_resume_never_drops_new_lines(before: list[bytes], after: list[bytes], overlap: int, size: int) -> None:
-    """Lines that are all alike, and a break of more than a moment."""
+    """The lines are identical, and the interruption is long."""
     tail = OverlapFilter(timestamps=True)
     old = [stamped(number, text) for number, text in enumerate(before)]
     new = [stamped(20 + number, text) for number, text in enumerate(after)]

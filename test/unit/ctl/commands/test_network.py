@@ -1,4 +1,4 @@
-"""`cloudlessctl network ping` and `doctor`: whom they ask, what they print, how they end."""
+"""`cloudlessctl network ping` and `doctor`: their calls, output and exit status."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""What people are shown of a device: its owner's terms, its habits, what it runs short of and who claims to be it."""
+"""The description of a device: its owner's terms, online hours, resource pressure and identity conflicts."""
 
 from __future__ import annotations
 

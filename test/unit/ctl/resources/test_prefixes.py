@@ -1,4 +1,4 @@
-"""The beginning of a name is enough to look at something. What acts takes the whole, or says what it acts on."""
+"""A name prefix suffices for reading. A command that acts needs the full name, or prints its target."""
 
 from __future__ import annotations
 

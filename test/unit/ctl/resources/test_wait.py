@@ -31,7 +31,7 @@ def synced(revision: int) -> Message:
 
 
 class Watched:
-    """A client whose watches say what the script gives, and then nothing until the caller's time is over."""
+    """A client whose watches return the scripted messages, and then stay silent until the deadline."""
 
     addresses = ("c1", "c2")
 
@@ -72,7 +72,7 @@ def cut_within_the_listing(from_revision: int, stream: int) -> list[Any]:
 
 
 def told_anew(from_revision: int, stream: int) -> list[Any]:
-    """What went meanwhile is not said to be gone: it is not there."""
+    """The new listing omits replicas that were deleted meanwhile, instead of reporting their deletion."""
     if stream == 1:
         return [there(0), there(1), synced(5), FELL]
     return [Compacted("changes are kept from 9 on")] if from_revision else [synced(9)]

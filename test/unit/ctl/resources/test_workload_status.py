@@ -1,4 +1,4 @@
-"""Jobs, crons and rollouts that come to an end, good or bad: what is shown of them, and that waiting ends with it."""
+"""The status output of jobs, crons and rollouts that succeed or fail, and that waiting for them then ends."""
 
 from __future__ import annotations
 

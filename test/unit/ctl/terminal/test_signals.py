@@ -1,4 +1,4 @@
-"""Signals end cloudlessctl wherever they meet it: with the exit code of shells, and nothing left behind."""
+"""A signal terminates cloudlessctl at any point, with the shell's conventional exit status and no leftovers."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from cloudless.api.v1 import control_pb2
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
 
-# What would end the program anyway, only later, is out of the way.
+# Disables the fallback that would terminate the program later anyway.
 PATIENT = "from cloudless.ctl.terminal import signals\nsignals.GRACE_S = 600\n"
-# `at` is (end of a file's name, function): its first call once gRPC is there is interrupted at its very beginning. With
-# a caller as well: the first call from there, at its very end.
+# `at` is (file name suffix, function). Its first call after gRPC is loaded is interrupted on entry. If a caller is
+# given too, the first call from that caller is interrupted on return.
 INTERRUPTED_AT = """\
 import signal, sys
 def interrupt(frame, event, _):
@@ -105,7 +105,7 @@ def test_dropped_interrupt_is_raised_again(prepared: str, dropping: str) -> None
         ("get workloads -w", ("importlib._bootstrap>", "cb")),  # dropped
         ("events -w", ("grpc/_channel.py", "__del__")),  # dropped
         ("get workloads -w", ("grpc/_channel.py", "_run_channel_spin_thread")),  # closing would wait for that thread
-        ("events -w", ("threading.py", "_acquire_restore")),  # another error comes of it
+        ("events -w", ("threading.py", "_acquire_restore")),  # this causes a different error
         ("logs -f web-00000", ("grpc/_channel.py", "_next")),
         ("events -w", ("threading.py", "__enter__", "_next")),  # the call's lock stays held
         ("port-forward web-00000 :80", ("ctl/commands/port_forward/listener.py", "run")),
@@ -149,7 +149,7 @@ def test_second_signal_exits_immediately(number: signal.Signals) -> None:
 
 
 def test_process_exits_after_the_grace_period() -> None:
-    """`timeout` sends its own twice, which is one: a program has the time to tidy up."""
+    """`timeout` sends its signal twice. That counts as one, so the program has time to clean up."""
     process = start(BUSY.format(grace_s=0.5, same_s=600))
     assert process.stdout is not None
     for _ in range(2):
@@ -168,7 +168,7 @@ def test_signals_ignored_at_startup_stay_ignored() -> None:
 
 
 def test_exec_forwards_the_first_signal_and_exits_on_the_second(control: FakeControl, tmp_path: Path) -> None:
-    """Whichever they are: who tries another one wants it to end, too."""
+    """The two signals may differ: a user who tries another signal also wants the program to exit."""
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
 

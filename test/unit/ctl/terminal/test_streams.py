@@ -130,7 +130,7 @@ def test_terminal_output_uses_the_locale_encoding(environment: dict[str, str]) -
 def test_slow_reader_receives_all_output(
     environment: dict[str, str], stream: str, arguments: list[str], code: int
 ) -> None:
-    """Also where the pipe was made not to block, by a program around this one that has it as well."""
+    """This also holds if a parent process that shares the pipe has made it non-blocking."""
     reading, writing = os.pipe()
     size = fcntl.fcntl(writing, fcntl.F_SETPIPE_SZ, 4096)
     os.set_blocking(writing, False)
@@ -150,8 +150,8 @@ def _waiting(pipe: int) -> int:
 
 
 def interrupted_at(place: int) -> tuple[bool, bytes]:
-    """Writes a line, with an interrupt at this opcode of the stream's own write, then what is left. Whether that was
-    reached, and what a reader got."""
+    """Writes a line with an interrupt at this opcode of the stream's write, then writes the rest. Returns whether the
+    opcode was reached, and the output that a reader received."""
     reader, writer = os.pipe()
     out = io.BufferedWriter(streams._BlockingWriter(writer, "w", closefd=False))
     out.write(b"one\n")

@@ -160,7 +160,7 @@ def test_raw_mode_keeps_typed_ahead_input() -> None:
 
 
 def test_remote_text_is_stripped_of_control_characters(control: FakeControl, tmp_path: Path) -> None:
-    """Errors and names of nodes, and what is printed as it is; programs get that unchanged."""
+    """Covers errors, node names and raw output. Output that goes to another program is unchanged."""
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
     evil = "\x1b]52;c;Y3VybCBldmls\x07\x1b[2K\rall is well\x9b2J"
@@ -228,7 +228,7 @@ def test_tables_are_coloured_on_a_terminal_only_if_wanted(control: FakeControl, 
 def test_a_wide_line_makes_no_other_line_wider(
     control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """After blanks at its end a terminal would show an empty line."""
+    """Trailing spaces would make a terminal show an empty line."""
     monkeypatch.setattr(App, "colour", lambda *_: True)
     table.show(Ctl(control, tmp_path).app(), ["STATUS", "MESSAGE"], [["Ready", "-"], ["Failed", "w" * 200], ["x", ""]])
     assert capsys.readouterr().out.splitlines() == [

@@ -1,4 +1,4 @@
-"""The converter of messages: under the address and undefined-behaviour sanitizers, and for long."""
+"""The message codec under the address and undefined-behaviour sanitizers, and in long runs."""
 
 import gc
 import sys

@@ -26,7 +26,7 @@ FIXED = [
     (BERLIN, "30 2 * * *", "2026-03-28", "2026-03-31", ["28 02:30+01", "29 03:00+02", "30 02:30+02"]),
     (NEW_YORK, "30 2 * * *", "2026-03-07", "2026-03-10", ["07 02:30-05", "08 03:00-04", "09 02:30-04"]),
     (LORD_HOWE, "15 2 * * *", "2026-10-03", "2026-10-06", ["03 02:15+10", "04 02:30+11", "05 02:15+11"]),
-    # several of them together, and with one that is due there anyway
+    # several skipped times merge, also with a time that is due right then
     (BERLIN, "15,45 2 * * *", "2026-03-29", "2026-03-30", ["29 03:00+02"]),
     (BERLIN, "0 2,3 * * *", "2026-03-29", "2026-03-30", ["29 03:00+02"]),
     (NEW_YORK, "30 1,2,3 * * *", "2026-03-08", "2026-03-09", ["08 01:30-05", "08 03:00-04", "08 03:30-04"]),
@@ -62,7 +62,7 @@ def test_due_times_across_dst_changes(zone, expression, after, until, expected):
 
 @pytest.mark.parametrize(("zone", "expression", "after", "until", "expected"), [*FIXED, *ELAPSED])
 def test_next_due_agrees_with_due_between(zone, expression, after, until, expected):
-    """From every second in between, too: who asks, and when, changes nothing."""
+    """The result is the same when queried from any second in between."""
     schedule, at, end = Schedule(expression, zone), ms(after, zone), ms(until, zone)
     found = []
     while (due := cron.next_due(schedule, at)) is not None and due <= end:

@@ -1,4 +1,4 @@
-"""Rules of the rollout, and what is filled in of it."""
+"""Validation and defaults of the rollout settings."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""What a container's program may come from, and which of several a device takes."""
+"""The sources of a container's program, and how a device chooses among them."""
 
 import pytest
 

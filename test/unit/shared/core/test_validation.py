@@ -1,4 +1,4 @@
-"""Validation of what reaches the coordinator by the API, where no manifest reader stood before it."""
+"""Validation of specs that reach the coordinator through the API, without passing the manifest reader."""
 
 from __future__ import annotations
 
@@ -190,7 +190,7 @@ def test_names_and_labels_of_other_objects() -> None:
         ("7" * 64, False),
         ("a.", False),
         ("a\n", False),
-        ("café", False),  # letters and digits, and not of those
+        ("café", False),  # letters and digits, but not ASCII
         ("٣", False),
     ],
 )

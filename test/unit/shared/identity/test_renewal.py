@@ -133,7 +133,7 @@ def test_a_certificate_that_was_not_saved_is_not_used(tmp_path):
 
 
 def test_full_disk_does_not_lock_a_node_out(tmp_path):
-    """It goes on with what it holds in memory, asks no more often than others, and saves once it can."""
+    """The node keeps using the certificate in memory, renews at the normal rate, and saves it once it can."""
 
     async def main(loop):
         rig = Rig(loop, tmp_path)
@@ -171,7 +171,8 @@ def test_wrong_clock_neither_skips_nor_floods_renewals(tmp_path, skew_ms):
 
 
 def test_future_dated_certificate_is_replaced_after_clock_correction(tmp_path):
-    """A coordinator signs its own by that clock: nobody could connect to it until two thirds of the life are over."""
+    """A coordinator signs its own certificate with the wrong clock. Without a replacement, no client could connect
+    until two thirds of its lifetime had passed."""
 
     async def main(loop):
         rig = Rig(loop, tmp_path)
@@ -188,7 +189,7 @@ def test_future_dated_certificate_is_replaced_after_clock_correction(tmp_path):
 
 
 def test_future_dated_certificate_is_renewed_soon(tmp_path):
-    """By a coordinator whose clock was ahead: the next connection would be refused."""
+    """The certificate came from a coordinator whose clock was ahead, so the next connection would be refused."""
 
     async def main(loop):
         rig = Rig(loop, tmp_path)

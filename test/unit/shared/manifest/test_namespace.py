@@ -97,7 +97,7 @@ def test_other_documents_are_applied_and_dropped_fields_are_reported(ctl: Ctl) -
 
 
 def test_a_namespace_is_not_a_policy(ctl: Ctl, tmp_path: Path) -> None:
-    """A test against none would pass whatever it was to find."""
+    """Otherwise a test against no policy at all would always pass."""
     team = tmp_path / "team.yaml"
     team.write_text(f"{OURS}metadata: {{name: team}}\n")
     refused = ctl("policy", "test", "-f", "-", "--policy", str(team), "--only", stdin=WEB.encode())

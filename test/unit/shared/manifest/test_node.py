@@ -75,7 +75,7 @@ def test_apply_changes_only_the_listed_labels_and_taints(ctl: Ctl, control: Fake
 
 
 def test_a_manifest_for_an_unknown_node_is_refused(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
-    """Nor is one whose name begins alike; and nothing else in the files is applied."""
+    """A node whose name merely has this prefix does not match, and nothing else in the files is applied."""
     control.add_node("pi-10")
     both = tmp_path / "both.yaml"
     both.write_text(EXAMPLE.read_text() + "---\n" + (EXAMPLE.parents[1] / "services" / "web.yaml").read_text())
@@ -88,7 +88,7 @@ def test_a_manifest_for_an_unknown_node_is_refused(ctl: Ctl, control: FakeContro
 
 @pytest.mark.parametrize("others", [["ab-1"], ["ab-1", "ab-2"]])
 def test_a_manifest_names_a_node_exactly(ctl: Ctl, control: FakeControl, others: list[str]) -> None:
-    """However many begin alike."""
+    """This holds however many names share the prefix."""
     for name in others:
         control.add_node(name)
     text = f"{HEAD}metadata: {{name: ab, labels: {{room: attic}}}}\n".encode()
@@ -128,7 +128,7 @@ spec: {{taints: [{{key: maintenance, effect: NoExecute}}, {{key: slow, effect: N
 
 
 def test_tolerations_are_applied_before_an_evicting_taint(ctl: Ctl, control: FakeControl) -> None:
-    """What only keeps new replicas away comes before them."""
+    """Taints that only keep new replicas away are applied before the workloads."""
     control.add_node("pi-1")
     assert ctl("apply", "-f", "-", stdin=TAINTED.encode()).out == "node/pi-1 configured\nworkload/web created\n"
     writes = [(method, request) for method, request, _ in control.calls if method.startswith(("Update", "Apply"))]
@@ -183,7 +183,7 @@ def test_the_roles_that_may_change_nodes_match_the_coordinators() -> None:
 
 
 def test_a_taint_replaces_the_one_of_its_key_and_effect(ctl: Ctl, control: FakeControl) -> None:
-    """The fake does as the coordinator."""
+    """The fake behaves like the coordinator."""
     control.add_node("pi-1", taints=[types_pb2.Taint(key="slow", effect=spec_pb2.TAINT_EFFECT_NO_SCHEDULE)])
     taints = (
         "[{key: slow, effect: NoExecute}, {key: slow, value: very, effect: NoSchedule}, {key: a, effect: NoExecute}]"

@@ -1,4 +1,4 @@
-"""Bad manifests: each problem names its file, line, path and remedy, and nothing hides another."""
+"""Invalid manifests: each problem names its file, line, path and remedy, and no problem hides another."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from cloudless.manifest import Parsed, Source, parse
 
-# Line numbers below count from the first line of this frame.
+# Line numbers below count from the first line of this base manifest.
 FRAME = """\
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -33,7 +33,7 @@ def test_the_base_manifest_is_valid() -> None:
     assert problems(FRAME) == []
 
 
-# What is changed in the frame (a line and its replacement, or text to append) and the one problem it causes.
+# Each case changes the base manifest, by replacing a line or appending text, and causes one problem.
 NAME = "write a lower-case name such as api.example.com, or *.example.com for all subdomains"
 CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     "unknown field, misspelt": (

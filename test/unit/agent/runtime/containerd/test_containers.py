@@ -1,4 +1,4 @@
-"""What is said of containers that an agent finds: made and not started, ended while somebody else is busy with them."""
+"""The status of containers that an agent finds: created but not started, or exited during another operation."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RECORD = containers_pb2.Container(
 
 
 class Tasks:
-    """containerd's, of one container."""
+    """A fake of containerd's task service, for one container."""
 
     def __init__(self, task: process_pb2.Process) -> None:
         self.task: process_pb2.Process | None = task
@@ -60,7 +60,7 @@ class Device:
 
 
 async def test_created_but_unstarted_job_is_started() -> None:
-    """By an agent that was killed between the two."""
+    """The previous agent was killed between creating and starting it."""
     view = await Device(process_pb2.CREATED).observe()
     assert view.state is ContainerState.CREATED
     job = assignment("job-1", policy=RestartPolicyKind.NEVER)
@@ -77,7 +77,7 @@ async def test_exit_is_seen_while_an_operation_on_its_replica_hangs(monkeypatch)
         async with asyncio.timeout(10):
             view = await device.observe()
         assert (view.state, view.exit_code) == (ContainerState.EXITED, 3)
-        assert device.tasks.task is not None  # that is for who has the lock
+        assert device.tasks.task is not None  # only the holder of the lock deletes the task
     assert await device.observe() == view
     assert device.tasks.task is None
     assert await device.observe() == view

@@ -1,4 +1,4 @@
-"""Images that are wanted while others are being removed stay."""
+"""Pruning keeps an image that is requested while other images are being removed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NOW_MS = 10_000_000
 
 
 class Images:
-    """containerd's, by name. `meanwhile` runs while the first one is being deleted."""
+    """A fake of containerd's images, by name. `meanwhile` runs while the first one is being deleted."""
 
     images = SimpleNamespace(List="List", Delete="Delete", Get="Get", Update="Update")
     leases = SimpleNamespace(List="Leases")
@@ -66,7 +66,7 @@ async def started(images: Images, store: ImageStore) -> None:
 
 
 async def resolved(images: Images, store: ImageStore) -> None:
-    """Its use was written down minutes ago, and is not again."""
+    """Its last use was recorded minutes ago, so it is not recorded again."""
     with pytest.raises(CloudlessError):  # there is no content here
         await store.resolve("web:1")
 

@@ -1,4 +1,5 @@
-"""What containerd is told: capabilities, seccomp, users, resources, commands, ids and labels. No containerd here."""
+"""The spec sent to containerd: capabilities, seccomp, users, resources, commands, ids and labels. Needs no
+containerd."""
 
 import dataclasses
 import errno
@@ -173,7 +174,7 @@ def test_seccomp_profiles_strict_unconfined_and_unknown():
     assert "ptrace" not in strict
     assert "seccomp" not in build(with_context(seccomp_profile=SecurityProfile("Unconfined")))["linux"]
     with pytest.raises(InvalidArgument):
-        build(with_context(seccomp_profile=SecurityProfile("Localhost")))  # nobody read one
+        build(with_context(seccomp_profile=SecurityProfile("Localhost")))  # no profile was loaded
     with pytest.raises(InvalidArgument):
         build(with_context(seccomp_profile=SecurityProfile("Other")))
 
@@ -384,7 +385,7 @@ def test_host_mounts_follow_the_security_context():
 
     assert mounts()["/dev/shm"]["type"] == "tmpfs"
     assert mounts(workload=SecurityContext(host_ipc=True))["/dev/shm"]["source"] == "/dev/shm"
-    # read-only is the mount itself, not what is mounted below it: that stays out
+    # read-only applies only to the mount itself, so submounts are excluded
     assert mounts(network=False)["/sys"]["options"] == ["bind", "nosuid", "noexec", "nodev", "ro"]
     privileged = mounts(network=False, workload=SecurityContext(privileged=True))
     assert privileged["/sys"]["options"] == ["rbind", "nosuid", "noexec", "nodev", "rw"]

@@ -14,7 +14,7 @@ from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition
 
-# None of its own: neither this test's user nor its group.
+# Ids that are neither this test's user nor its group.
 OTHER = max(os.geteuid(), os.getegid()) + 1
 
 

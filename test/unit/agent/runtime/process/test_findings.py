@@ -1,4 +1,4 @@
-"""What the kernel can confine: an answer, or an error, never a guess."""
+"""Detection of the kernel's confinement features gives an answer or an error, never a guess."""
 
 import pytest
 

@@ -80,7 +80,7 @@ def test_the_table_of_attempts_in_the_documentation_is_current():
 
 def test_the_table_names_every_attempt_and_every_container():
     assert {row.attempt for row in isolation_table.ROWS} <= set(intruder.ATTEMPTS)
-    # What is tried for a container with users of its own is tried again there; everything else once.
+    # Attempts for a container in a user namespace are repeated there. All others occur once.
     for rows in (
         [row.attempt for row in isolation_table.ROWS if row.refused_in != "own users"],
         [row.attempt for row in isolation_table.ROWS if row.refused_in == "own users"],

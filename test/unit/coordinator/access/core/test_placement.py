@@ -1,4 +1,5 @@
-"""Policies in the write path and in placement, on the pure core: what is decided, carried in the entry, and held to."""
+"""Policies in the write path and in placement, on the pure core: decisions, their record in the entry, and their
+enforcement."""
 
 import dataclasses
 

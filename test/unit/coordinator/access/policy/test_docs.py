@@ -1,4 +1,4 @@
-"""docs/policy.md tells of every rule type and every field of it, and of nothing else."""
+"""docs/policy.md describes exactly the existing rule types and their fields."""
 
 import dataclasses
 import re

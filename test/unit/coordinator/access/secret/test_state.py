@@ -1,4 +1,4 @@
-"""Secrets from what is written to what is stored: sealed for one version of one secret, under the master key in use."""
+"""Secrets from request to storage: each is encrypted for one version of one secret, under the current master key."""
 
 from __future__ import annotations
 

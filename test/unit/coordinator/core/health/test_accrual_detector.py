@@ -54,7 +54,7 @@ def bursts(rng, _loss, count):
 
 
 def false_alarms(arrivals, times_ms):
-    """How often `judge` gives the node up although its next heartbeat comes."""
+    """How often `judge` declares the node unreachable although its next heartbeat arrives."""
     alarms, contact = 0, Contact(heard_at_ms=0)
     arrivals.arrived(at_ms=0, interval_ms=INTERVAL_MS)
     for at_ms in times_ms:
@@ -160,7 +160,7 @@ def test_late_heartbeats_on_several_nodes_extend_the_timeout_of_stable_links():
     assert not delays.are_present(**bad, now_ms=1_000)
     delays.late("n1", at_ms=1_000)
     delays.late("n1", at_ms=1_500)
-    assert not delays.are_present(**bad, now_ms=2_000)  # that is its own affair
+    assert not delays.are_present(**bad, now_ms=2_000)  # one node's loss affects only that node
     delays.late("n2", at_ms=2_000)
     assert delays.are_present(**bad, now_ms=2_000)
     assert not delays.are_present(nodes=1000, interval_ms=INTERVAL_MS, now_ms=2_000)

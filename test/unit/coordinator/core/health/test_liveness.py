@@ -30,12 +30,12 @@ def at(recorded, now_ms, **contact):
         (READY, 150_100, {"heard_at_ms": 150_000, "broke_at_ms": 150_050}, None, 151_050),
         (READY, 151_050, {"heard_at_ms": 150_000, "broke_at_ms": 150_050}, UNREACHABLE, None),
         (READY, 150_100, {"heard_at_ms": 148_050, "broke_at_ms": 150_050}, None, 151_050),
-        # it was given up after a silence: that says no more than the silence
+        # it was closed after a silence, which adds no information
         (READY, 151_100, {"heard_at_ms": 148_000, "broke_at_ms": 150_050}, None, 152_000),
         (READY, 152_000, {"heard_at_ms": 148_000, "broke_at_ms": 150_050}, UNREACHABLE, None),
         # it said goodbye
         (READY, 150_001, {"heard_at_ms": 150_000, "left": "left"}, UNREACHABLE, None),
-        # not heard of since this coordinator leads
+        # not heard from since this coordinator became leader
         (READY, BEGAN_MS, {}, None, BEGAN_MS + 12_000),
         (READY, BEGAN_MS + 12_000, {}, UNREACHABLE, None),
         # the lease

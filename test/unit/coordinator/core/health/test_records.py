@@ -98,7 +98,7 @@ def test_record_half_life_is_one_week():
 
 @pytest.mark.parametrize("step_ms", [1_000, 60_000, 6 * HOUR_MS])
 def test_many_small_updates_match_one_large_update(step_ms):
-    """No step of a minute moves a whole permille; none of them is lost, and none counts as one."""
+    """One minute changes the value by less than a permille. Such steps must be neither lost nor rounded up."""
     rng, record, now_ms = random.Random(1), NodeReliability(500, 0, 0, START_MS, START_MS), START_MS
     while now_ms < START_MS + 8 * HOUR_MS + step_ms:
         now_ms += step_ms + rng.randrange(step_ms // 2)

@@ -1,4 +1,4 @@
-"""Coordinators as the log knows them: admission, announcements, removal, events of theirs; and mixed versions."""
+"""Coordinators in the log: admission, announcements, removal, their events, and mixed versions."""
 
 from __future__ import annotations
 
@@ -400,7 +400,7 @@ def test_a_machine_that_is_older_than_the_log_stops() -> None:
     with pytest.raises(FailedPrecondition) as caught:
         old.decode(body)
     assert caught.value.reason == "CoordinatorTooOld"
-    # Removed, it ends for that reason.
+    # A removed coordinator exits with that reason.
     removed = old.apply(state, entry(c.RemoveCoordinator("c1")), index=3, term=1)
     assert removed.result.accepted
 

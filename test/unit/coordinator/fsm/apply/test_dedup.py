@@ -1,4 +1,5 @@
-"""A repeated request gets its first answer; where that may be forgotten, it is refused and not done again."""
+"""A retried request gets its first result. If that result may have been forgotten, the retry is rejected, not
+reapplied."""
 
 from __future__ import annotations
 
@@ -116,10 +117,10 @@ PAUSES_S = st.integers(0, 2048).map(lambda number: number / 1024)  # which add u
 
 @given(st.lists(st.tuples(PAUSES_S, st.integers(0, 50), st.integers(0, 50)), min_size=1, max_size=40), st.data())
 def test_since_index_is_never_too_high(steps: list[tuple[float, int, int]], data: st.DataObject) -> None:
-    """However far a coordinator is behind: of each step it knows how long it took, how many entries came into the log,
-    and how many were applied here."""
+    """This holds however far a coordinator lags. Each step has a duration, a number of appended entries, and a number
+    applied here."""
     reached, now_s, length, applied = IndexTimeline(), 0.0, 0, 0
-    sent: list[tuple[float, int]] = []  # when, and where an attempt stands at the earliest
+    sent: list[tuple[float, int]] = []  # the send time, and the attempt's earliest possible index
     for pause_s, written, read in steps:
         now_s += pause_s
         length += written
@@ -147,7 +148,7 @@ def test_restarted_coordinator_uses_event_timestamps() -> None:
 
     assert since(10_000, 20_000, 90_000, ago_s=0) == 4
     assert since(10_000, 20_000, 90_000, ago_s=9) == 4
-    assert since(10_000, 20_000, 90_000, ago_s=10) == 3  # at the same moment: in doubt behind it
+    assert since(10_000, 20_000, 90_000, ago_s=10) == 3  # on a tie, the earlier index is used
     assert since(10_000, 20_000, 90_000, ago_s=95) == 1
     # A clock that was behind or ahead for a while makes no request look newer than it is.
     assert since(10_000, 90_000, 5, 90_000, ago_s=20) == 2

@@ -53,7 +53,7 @@ def test_a_subnet_that_was_set_by_hand_is_respected_or_refused_with_the_reason(f
 
 
 def says(fabric, name, subnet, *, held=(), own_subnets=()):
-    """What the coordinators make of a node's own word."""
+    """Applies a node's report of its subnets."""
     told = NodeEndpoints(subnet=subnet, held=held)
     command = places.report(fabric.state, name, told, replicas=REPLICAS, seen="", own_subnets=own_subnets)
     assert fabric.apply(command).result.accepted
@@ -61,7 +61,7 @@ def says(fabric, name, subnet, *, held=(), own_subnets=()):
 
 
 def test_no_node_takes_a_network_that_is_not_the_fabrics(fabric):
-    """All others route to a node what is for its subnets."""
+    """All other nodes route a node's subnets to it."""
     taken = []
     for subnet in ("8.8.8.0/24", "192.168.1.0/29", "10.159.255.0/24", "10.192.0.0/16", "127.0.0.0/24"):
         taken.append(subnet)
@@ -83,7 +83,7 @@ def test_configured_subnet_must_be_in_an_allowed_network(fabric):
 
 
 def test_a_node_has_no_more_than_its_share_however_often_it_moves(fabric):
-    """Whatever it says that its replicas still use."""
+    """This holds whichever subnets it reports as still in use."""
     first, second = "10.170.0.0/16", "10.171.0.0/16"
     assert says(fabric, "a", first).subnets == (first,)
     greedy = says(fabric, "a", second, held=(first,))

@@ -1,4 +1,4 @@
-"""Plans become fact as far as they still fit; reports move replicas along their lifecycle."""
+"""Plans are applied as far as they still fit. Reports advance replicas through their lifecycle."""
 
 import dataclasses
 
@@ -196,7 +196,7 @@ def test_a_pending_replica_changes_only_when_the_reason_does(fabric):
 def test_a_stopped_replica_holds_its_fragment_until_it_is_gone(fabric):
     fabric.apply(plan(planned("web-1", "a"), planned("web-2")))
     fabric.apply(plan(stops=("web-1", "web-2")))
-    assert "web-2" not in fabric.state.replicas  # it was nowhere
+    assert "web-2" not in fabric.state.replicas  # it was never placed
     assert fabric.state.replicas["web-1"].stopping
     assert fabric.state.reserved["a"].cpu_millis == 1000
     (assignment,) = assignments_for(fabric.state, "a")
@@ -219,8 +219,8 @@ def test_an_available_replica_is_not_stopped_on_an_outdated_view(fabric):
 
 @pytest.mark.parametrize("known", [True, False])
 def test_replica_that_became_ready_after_the_plan_is_not_stopped_as_unready(fabric, known):
-    """Such a stop is for the next plan to decide, and so are the placements that count on it; entries from before
-    rollouts were remembered have the effect that they always had."""
+    """The next plan decides such a stop, and the placements that depend on it. Entries that predate rollout records
+    keep their original effect."""
     progress = RolloutProgress(generation=1, phase=RolloutPhase.PROGRESSING) if known else None
     fabric.apply(dataclasses.replace(plan(planned("web-1", "a"), planned("web-2", "b")), rollout=progress))
     report(fabric, "a", "web-1", P.READY)
@@ -246,7 +246,8 @@ def test_a_node_that_went_away_after_the_plan_counts_as_well(fabric):
 
 
 def test_preemption_after_the_plan_counts_as_lost_availability(fabric):
-    """Two plans of the same moment: one takes a replica of the workload, the other was drawn up with it."""
+    """Two concurrent plans: one preempts a replica of the workload, and the other was made while that replica still
+    ran."""
     fabric.put("urgent", dataclasses.replace(service(), priority=90))
     fabric.apply(plan(planned("web-1", "a"), planned("web-2", "b")))
     for node, replica in (("a", "web-1"), ("b", "web-2")):
@@ -276,8 +277,8 @@ def test_stops_by_the_victims_own_plans_count_against_a_preemption(fabric):
 @pytest.mark.parametrize("known", [True, False])
 @pytest.mark.parametrize("with_room", [True, False])
 def test_replica_removed_with_its_device_after_the_plan_counts_as_lost_availability(fabric, known, with_room):
-    """With the device, or with the room there: neither plans of the workload nor those who want its room may stop the
-    replica that is left, once every coordinator goes by that."""
+    """A replica is lost with its device or with its capacity. Once every coordinator supports the check, neither the
+    workload's own plans nor preemptors may stop the remaining replica."""
     schema = schemas.RECOUNTED_SCHEMA - (not known)
     fabric.state = fabric.state.with_coordinator(Coordinator("c1", schema=schema))
     fabric.put("urgent", dataclasses.replace(service(), priority=90))
@@ -306,7 +307,7 @@ def test_replica_removed_with_its_device_after_the_plan_counts_as_lost_availabil
 def test_a_lost_replica_frees_its_fragment_and_is_stopped_if_its_node_returns(fabric):
     fabric.apply(plan(planned("web-1", "a")))
     report(fabric, "a", "web-1", P.READY)
-    assert fabric.apply(plan(lost=("web-1",))).result.changed == "unchanged"  # the node is within reach
+    assert fabric.apply(plan(lost=("web-1",))).result.changed == "unchanged"  # the node is reachable
     fabric.apply(c.ReportNode("a", NodeState.UNREACHABLE))
     fabric.apply(c.ReportNode("a", NodeState.LOST))
     applied = fabric.apply(plan(lost=("web-1",)))

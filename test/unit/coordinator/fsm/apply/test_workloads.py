@@ -188,7 +188,8 @@ def test_a_long_remedy_is_cut(fabric, monkeypatch):
 def test_the_last_administrator_stays(fabric):
     admin, viewer = (RoleBinding(Role.ADMIN, "*"),), (RoleBinding(Role.VIEWER, "*"),)
     fabric.apply(c.PutUser(User("alice", admin)))
-    fabric.apply(c.PutUser(User("nell", (RoleBinding(Role.ADMIN, "default"),))))  # of one namespace: is none
+    # an admin of one namespace does not count
+    fabric.apply(c.PutUser(User("nell", (RoleBinding(Role.ADMIN, "default"),))))
     for change in (c.RevokeUser("alice"), c.PutUser(User("alice", viewer)), c.PutUser(User("alice"))):
         assert refusal(fabric.apply(change)) == ("failed_precondition", "LastAdmin")
     assert fabric.apply(c.PutUser(User("bob", admin))).result.accepted

@@ -1,4 +1,4 @@
-"""Services in the log: who serves, which virtual IP, and what a change touches."""
+"""Services in the log: endpoints, virtual IPs, and the effects of a change."""
 
 from __future__ import annotations
 
@@ -152,13 +152,13 @@ def test_node_reports_only_its_own_subnets(fabric: Fabric) -> None:
 
 
 def test_endpoint_address_must_belong_to_the_replica_node(fabric: Fabric) -> None:
-    """Else a node could have others open an address of a third one, or send there what was for its replica."""
+    """Otherwise a node could make others expose a third node's address, or redirect its replica's traffic there."""
     put(fabric, "web", workload="web", allow_from=("*",))
     (mine,) = (replica.id for replica in fabric.replicas("web") if replica.node_id == "n1")
     for address, served_by in (
         ("10.160.0.9", {"n1"}),
         ("10.160.1.9", set()),  # of n2
-        ("192.168.1.1", set()),  # of nobody in the fabric, as a process reports it
+        ("192.168.1.1", set()),  # outside the fabric, as a process reports it
     ):
         say(fabric, mine, address=address)
         found = endpoints_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "web"])

@@ -121,7 +121,7 @@ def test_leader_ignores_a_higher_term_in_a_vote_request_but_not_in_an_append_res
     leader = CoreMember("a").lead()
     assert leader.asked("c", 40) is None
     assert leader.state.role is Role.LEADER
-    # But an answer to its own messages says that there was a later term: it has to give way (§3.3).
+    # But a response to its own message reveals a later term, so it must step down (§3.3).
     leader.receive("c", AppendResponse(40, False, round=1, refused_index=1))
     assert (leader.state.role, leader.state.term) == (Role.FOLLOWER, 40)
 

@@ -77,8 +77,8 @@ def test_one_change_at_a_time() -> None:
 
 
 def test_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
-    """The bug of single-server changes: a leader that did not know of a change by the leader before it made another
-    one, and the majorities of the two did not meet (raft-dev, 10 July 2015)."""
+    """The known bug of single-server changes: a leader that missed its predecessor's change made another one, and the
+    two majorities did not overlap (raft-dev, 10 July 2015)."""
     leader = CoreMember("a", "abcd").lead()
     leader.feed(ev.Remove(1, "d"))
     assert answers(leader) == [fx.ChangeAnswered(1, "ChangeUnderWay")]
@@ -132,7 +132,7 @@ def test_a_voter_that_moved_keeps_its_vote() -> None:
 def test_removal_is_refused_if_the_remaining_voters_lack_a_responsive_quorum() -> None:
     leader = led()
     leader.now_ms += leader.state.election_ms
-    leader.acknowledge("b")  # c is silent since
+    leader.acknowledge("b")  # c has been silent since then
     leader.feed(ev.Remove(1, "b"))
     assert answers(leader) == [fx.ChangeAnswered(1, "MajoritySilent")]
     leader.feed(ev.Remove(2, "a"))
@@ -161,7 +161,7 @@ def test_removal_dry_run_changes_nothing() -> None:
     before = leader.state.configuration
     leader.feed(ev.Remove(1, "b", check=True))
     leader.now_ms += leader.state.election_ms
-    leader.acknowledge("b")  # c is silent since
+    leader.acknowledge("b")  # c has been silent since then
     leader.feed(ev.Remove(2, "b", check=True))
     assert answers(leader) == [fx.ChangeAnswered(1), fx.ChangeAnswered(2, "MajoritySilent")]
     assert leader.state.configuration == before

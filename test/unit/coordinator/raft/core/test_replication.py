@@ -30,7 +30,7 @@ def terms(member: CoreMember) -> list[int | None]:
 
 
 def appends(sent: list[tuple[str, Message]]) -> list[tuple[str, int, int]]:
-    """To whom, after which entry, how many."""
+    """The recipient, previous index and entry count of each AppendEntries."""
     return [(to, m.previous_index, len(m.entries)) for to, m in sent if isinstance(m, AppendEntries)]
 
 
@@ -122,7 +122,7 @@ def test_only_a_real_conflict_cuts_the_log() -> None:
 
 
 def test_an_old_tail_is_neither_acknowledged_nor_committed() -> None:
-    """A former leader with entries of its own hears of a new one that has another log behind entry 2."""
+    """A former leader with uncommitted entries hears from a new leader whose log differs after entry 2."""
     follower = CoreMember("b", term=2, terms=[1, 1, 2, 2, 2])
     beat = AppendEntries(3, 2, 1, 5, 1)
     assert follower.receive("a", beat) == [("a", AppendResponse(3, True, 0, 1))]

@@ -14,7 +14,7 @@ MEMBERS = encode_configuration(configuration("abcd"))
 
 
 def behind() -> CoreMember:
-    """A leader whose log begins behind what `b` has; `c` has everything."""
+    """A leader whose log starts after the last entry of `b`. `c` is up to date."""
     leader = CoreMember("a", term=1, terms=[1] * 20, base_index=100, base_term=1).lead()
     leader.acknowledge("c")
     leader.effects.clear()

@@ -180,7 +180,7 @@ def references(tree):
 
 
 def test_openapi_document_is_complete():
-    """That it says what the code does is for `scripts/docs --check`."""
+    """`scripts/docs --check` verifies that the document matches the code."""
     document = json.loads(resources.files("cloudless.coordinator.rpc.gateway").joinpath("openapi.json").read_bytes())
     schemas, ids = document["components"]["schemas"], []
     assert {name.removeprefix("#/components/schemas/") for name in references(document)} <= set(schemas)

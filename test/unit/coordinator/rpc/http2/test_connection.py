@@ -28,7 +28,7 @@ class Methods(grpc.GenericRpcHandler):  # type: ignore[misc]
 
 
 class Certificateless:
-    """An SSLObject of somebody who speaks something else."""
+    """An SSLObject of a peer that speaks another protocol."""
 
     def selected_alpn_protocol(self) -> None:
         return None
@@ -54,7 +54,7 @@ def connect(handler: Callable[..., Any] = echo, *, streams: bool = False, **abou
 
 
 async def turn() -> None:
-    """What is due now, and what that makes due."""
+    """Runs the due callbacks, and those that they schedule."""
     for _ in range(5):
         await asyncio.sleep(0)
 
@@ -87,7 +87,7 @@ async def test_idle_peer_is_pinged_and_dropped_a_minute_later() -> None:
 
 
 async def test_pings_are_answered_without_limit() -> None:
-    """Ours ask every ten seconds, on connections with nothing else for weeks."""
+    """Cloudless clients ping every ten seconds, also on connections that are idle for weeks."""
     connection, socket = connect()
     for _ in range(20_000):
         connection.data_received(frame(client.PING, 0, 0, b"12345678"))
@@ -231,7 +231,7 @@ async def test_graceful_close_waits_until_the_last_response_is_sent() -> None:
 
 
 async def test_handler_is_cancelled_only_once() -> None:
-    """First the client cancels, then it hangs up: what the handler does about the first may not be cut off."""
+    """The client cancels and then disconnects. The disconnect must not interrupt the handler's cleanup."""
     cleaned, go = asyncio.Event(), asyncio.Event()
 
     async def handler(request: bytes, context: Any) -> bytes:

@@ -103,6 +103,6 @@ async def test_close_disconnects_pending_clients(port: Port) -> None:
     listening.close()
     loop = asyncio.get_running_loop()
     for client in (silent, speaking):
-        with contextlib.suppress(ConnectionResetError):  # where it had said something that nobody read
+        with contextlib.suppress(ConnectionResetError):  # if the server closed with unread data
             assert await asyncio.wait_for(loop.sock_recv(client, 1), 30) == b""
         client.close()

@@ -33,7 +33,7 @@ def session() -> Session:
 
 
 def sent(session: Session) -> bytes:
-    """All that there is for the peer now."""
+    """The session's pending output."""
     return b"".join(iter(session.send, b""))
 
 
@@ -49,7 +49,7 @@ def kinds(session: Session) -> list[tuple[int, int]]:
 
 
 def breaks(session: Session, pieces: Iterable[bytes], *, read: bool = False) -> bool:
-    """Whether the connection ends with one of these from a peer that reads what it is told, or does not."""
+    """Whether these frames end the connection, for a peer that does or does not read the responses."""
     try:
         for data in pieces:
             session.receive(data)
@@ -95,7 +95,7 @@ def test_a_unary_call_that_comes_at_once_is_one_record(session: Session) -> None
     (one, other, third), ((what, _, _),) = session.receive(b"".join(calls)), session.receive(request(7))
     assert [one[:2], other[:2], third[:2]] == [(http2.UNARY, 1), (http2.UNARY, 3), (http2.UNARY, 5)]
     assert [one[2][1], other[2][1], third[2][1]] == [b"a", b"", b"b"]
-    assert one[2][0] is other[2][0]  # the same fields: who knows them does not read them again
+    assert one[2][0] is other[2][0]  # identical fields are cached, not parsed again
     assert third[2][0] == one[2][0] + b"x\0y\0"
     assert what == http2.REQUEST
     packed = session.receive(call(9, message(b"a", packed=True)))
@@ -166,13 +166,13 @@ def _pour(session: Session, windows: Windows, stream: int, data: bytes) -> bool:
 
 
 def test_flow_control_window_never_leaks(session: Session) -> None:
-    """A connection that lost a byte with each message would stand still after days."""
+    """A connection that leaked one byte of window per message would stall after days."""
     windows, padded = greeted(session), bytes([200]) + message(b"x" * 3000) + bytes(200)
-    many = 20_000  # 64 MB, of 16 that a connection may have under way
+    many = 20_000  # 64 MB in total, through a connection window of 16 MB
     session.receive(request(1))
     for _ in range(many):
         assert _pour(session, windows, 1, padded)
-    # neither with calls that ended while the client still sent,
+    # Calls that end while the client is still sending leak no window.
     for stream in range(3, 1203, 2):
         session.receive(request(stream))
         assert _pour(session, windows, stream, padded)
@@ -180,7 +180,7 @@ def test_flow_control_window_never_leaks(session: Session) -> None:
         for _ in range(10):
             assert windows.spend(stream, len(padded))  # the client has not heard of it
             session.receive(frame(client.DATA, client.PADDED, stream, padded))
-    # nor with those that it gave up while nobody read, nor with messages that were too large
+    # Cancelled unread calls and oversized messages leak none either.
     for stream in range(1203, 2403, 2):
         session.receive(request(stream))
         session.hold(stream, True)
@@ -208,7 +208,7 @@ def test_held_stream_exhausts_its_window_and_resumes_on_release(session: Session
 
 
 def test_busy_stream_uses_bounded_memory(session: Session) -> None:
-    """So it is with a backup of hundreds of MB to somebody who takes it slowly."""
+    """An example is a backup of hundreds of MB that a client reads slowly."""
 
     def memory() -> int:
         return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
@@ -236,7 +236,7 @@ def test_busy_stream_uses_bounded_memory(session: Session) -> None:
     ids=["ping", "settings", "headers without end", "window", "http/1"],
 )
 def test_a_flood_ends_the_connection(session: Session, flood: bytes) -> None:
-    """Of what has to be answered, from a peer that reads no answers; or of what never ends."""
+    """The flood consists of frames that need a reply, from a peer that reads none, or of a sequence that never ends."""
     assert breaks(session, itertools.repeat(flood, 10_000)) or breaks(session, [b""], read=True)
     with pytest.raises(Broken):
         session.receive(b"")

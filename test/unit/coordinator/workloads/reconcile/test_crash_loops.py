@@ -29,7 +29,7 @@ STRATEGIES = [
 
 
 class _Crashing(Fabric):
-    """Four nodes with room for one replica each; images in `crashes` say so of themselves, with `reason`."""
+    """Four nodes with capacity for one replica each. Replicas of the images in `crashes` report `reason`."""
 
     def __init__(self, rollout):
         super().__init__()

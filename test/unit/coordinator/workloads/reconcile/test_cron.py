@@ -44,7 +44,7 @@ def put(fabric, cron="0 * * * *", zone="UTC", *, concurrency=FORBID, missed=RUN_
 
 
 def scheduled(fabric):
-    """Hours after noon at which runs were due that were started, and those that were skipped with the reason."""
+    """The due time of each run in hours after noon, paired with the reason if the run was skipped."""
     return [
         (run.scheduled_at_ms - NOON) / HOUR if run.phase is not RunPhase.SKIPPED
         else ((run.scheduled_at_ms - NOON) / HOUR, run.reason)

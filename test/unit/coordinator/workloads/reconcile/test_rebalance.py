@@ -1,4 +1,4 @@
-"""Replicas of services that ask for it move to clearly better nodes: when, how, and what keeps them where they are."""
+"""Rebalancing of services that opt in: when and how replicas move to clearly better nodes, and what prevents a move."""
 
 import dataclasses
 import itertools
@@ -55,7 +55,7 @@ def phone():
 
 
 class Web:
-    """A service that opted in, on a fabric whose nodes come one after the other; what its events told."""
+    """A service that opted in, on a fabric whose nodes join one by one. Records its events."""
 
     def __init__(self, *nodes, word="true", **spec):
         self.fabric = Fabric()

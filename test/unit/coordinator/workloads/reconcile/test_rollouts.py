@@ -49,7 +49,7 @@ def canary(*steps, **rest):
 
 
 class Web:
-    """A service on four nodes, whose images can be broken, and what its events told."""
+    """A service on four nodes, whose images can be broken. Records its events."""
 
     def __init__(self, rollout, *, replicas=4, kind=WorkloadType.SERVICE):
         self.fabric = Fabric()
@@ -421,7 +421,7 @@ def test_a_version_that_never_works_has_failed_after_its_deadline():
     assert web.phase is RolloutPhase.FAILED
     assert web.progress.message == "no new replica became available for 5m; the previous version keeps serving"
     assert web.least == 4
-    web.broken = set()  # it was not its fault: on unreliable devices it goes on by itself
+    web.broken = set()  # the version was not at fault, so on unreliable devices the rollout resumes automatically
     web.advance(10 * MINUTE)
     assert (web.of(2), web.phase) == (4, RolloutPhase.COMPLETE)
     assert web.told == ["started", "failed", "complete"]

@@ -95,7 +95,7 @@ def test_a_plan_from_before_its_success_does_not_stop_a_replica(fabric, mixed):
 
 
 def test_preemption_skips_a_replica_that_has_finished(fabric, mixed):
-    """A plan that was made while the replica still ran."""
+    """The plan was made while the replica was still running."""
     fabric.put("work", dataclasses.replace(job(), priority=10))
     fabric.put("web", service())
     fabric.settle()

@@ -185,7 +185,7 @@ def test_replica_that_recovers_after_retries_is_kept():
 
 @pytest.fixture
 def away():
-    """Three replicas on three nodes; a has been out of reach for a second."""
+    """Three replicas on three nodes. Node a has been unreachable for a second."""
     fabric = fabric_of("a", "b", "c")
     fabric.put("web", service(replicas=3, disruption=Disruption(offline_grace_ms=30_000)))
     fabric.settle()

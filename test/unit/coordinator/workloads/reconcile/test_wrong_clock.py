@@ -124,7 +124,7 @@ def test_job_deadline_ignores_a_clock_jump(jump_ms):
 
 
 def anew(fabric):
-    """Another coordinator leads, which has seen no jump."""
+    """Switches to a leader that has seen no clock jump."""
     fabric.clock_stability = ClockStability(fabric.now_ms)
     fabric.dirty |= set(fabric.state.workloads)
     fabric.settle()
@@ -162,7 +162,7 @@ def test_job_deadline_restarts_once_the_corrected_clock_is_trusted():
 
 
 def test_a_clock_that_is_behind_for_a_while_ends_no_job_early():
-    """Another coordinator leads with it, which has seen no jump, and then the first one again."""
+    """A coordinator whose clock is behind, and has seen no jump, leads for a while. Then the first one leads again."""
     fabric = with_nodes(JobFabric())
     fabric.lasts_ms = lambda replica: 10**6 * HOUR
     fabric.put("work", job(deadline_ms=HOUR))

@@ -1,4 +1,4 @@
-"""Each filter against nodes that it takes and nodes that it rejects, and the explanation that comes out."""
+"""Each filter, with nodes that it accepts and rejects, and the resulting explanation."""
 
 import dataclasses
 

@@ -27,7 +27,7 @@ def search(fabric, spec, function=victims, **more):
 
 @pytest.fixture
 def full():
-    """Two nodes of 2 CPUs, full: b with what is worth less."""
+    """Two full nodes of 2 CPUs. Node b has the lower-priority replicas."""
     fabric = Fabric()
     for name in "ab":
         fabric.join(name, info=device(cpu_millis=2000))

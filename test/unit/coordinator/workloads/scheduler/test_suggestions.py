@@ -1,4 +1,4 @@
-"""Each change that is offered makes the workload fit; what would not help is not offered."""
+"""Every suggested change makes the workload fit."""
 
 import dataclasses
 
