@@ -92,7 +92,7 @@ def test_what_c_writes_is_what_protobuf_writes(message):
 @settings(max_examples=1500, deadline=None)
 @example(b"\x1a\x02\x3a\x00")
 @example(b"\x1a\x7f")
-def test_any_bytes_are_a_message_or_refused_in_words(data):
+def test_any_bytes_give_a_message_or_a_descriptive_error(data):
     refusal: Exception | None = None
     try:
         message = wire.decode(data)

@@ -317,7 +317,7 @@ def test_forbidden_operation_succeeds_only_when_granted(measured, row):
     assert measured.outcomes[row.refused_in][row.attempt] in row.refused
     outcome = measured.outcomes[row.allowed_in][row.attempt]
     if row.capability and f"CAP_{row.capability}" not in measured.host:
-        assert outcome in row.refused, "this host has not got the capability itself, so nobody gets it"
+        assert outcome in row.refused, "this host lacks the capability, so it cannot grant it"
     else:
         assert outcome in row.allowed
 
@@ -334,12 +334,12 @@ def test_an_exec_has_the_limits_of_its_container(measured):
     assert measured.limits["exec-free-fork-64"] == measured.limits["exec-free-allocate-96-mib"] == (False, "ok")
 
 
-def test_a_fork_bomb_ends_at_the_limit(measured):
+def test_a_fork_bomb_stops_at_the_pids_limit(measured):
     assert measured.limits["pids-32"] == (False, "EAGAIN")
     assert measured.limits["pids-512"] == (False, "ok")
 
 
-def test_memory_ends_at_the_limit(measured):
+def test_the_memory_limit_is_enforced(measured):
     assert measured.limits["memory-64"] == (True, "signal 9")
     assert measured.limits["memory-256"] == (False, "ok")
 
@@ -370,7 +370,7 @@ def test_egress_bandwidth_limit_is_enforced(measured):
 def test_a_volume_belongs_to_one_replica_and_is_shared_by_its_containers(measured):
     for replica in ("shared-1", "shared-2"):
         writer, reader = measured.shared[replica, "main"], measured.shared[replica, "reader"]
-        assert writer["look-into-volume"] == "empty", "nothing is left of another replica's"
+        assert writer["look-into-volume"] == "empty", "another replica's data is not visible"
         assert writer["leave-in-volume"] == "ok"
         assert "left-" in reader["look-into-volume"]
         assert reader["write-volume"] == "EROFS"

@@ -208,7 +208,7 @@ def test_bytes_that_are_no_message_are_refused():
         convert.decode(b"\x0a\x7fa", spec.Metadata, spec_pb2.Metadata)
 
 
-def test_threads_share_what_is_known():
+def test_the_codec_is_shared_safely_between_threads():
     """A snapshot is decoded in a thread while the event loop runs."""
     specs = [spec.WorkloadSpec(replicas=number % 1500) for number in range(3000)]
     wire = [written(each, spec_pb2.WorkloadSpec) for each in specs]

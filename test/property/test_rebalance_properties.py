@@ -152,7 +152,7 @@ def trust(fabric, name):
 @pytest.mark.slow
 @settings(deadline=None, max_examples=12)
 @given(FABRICS, SPECS)
-def test_a_fabric_whose_nodes_come_one_by_one_comes_to_rest(nodes, spec):
+def test_rebalancing_settles_as_nodes_join_one_by_one(nodes, spec):
     """Through the whole loop: never more than one move at a time, a minute apart, each replica once in an hour."""
     fabric = Fabric()
     began = []

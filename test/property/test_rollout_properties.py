@@ -330,7 +330,7 @@ def test_operations_during_a_move_keep_the_bounds(rollout, replicas, episodes):
     st.integers(1, 4),
     st.integers(0, 12),
 )
-def test_a_version_that_never_works_goes_away_and_the_old_one_serves_throughout(faults, strategy, replicas, when):
+def test_a_broken_version_is_rolled_back_while_the_old_one_serves(faults, strategy, replicas, when):
     """Whichever node is lost meanwhile, availability drops only until the lost replica is replaced."""
     steps = Canary((CanaryStep(50, 1_000),)) if strategy is RolloutStrategy.CANARY else None
     rollout = Rollout(strategy, 1, 0, replicas, 0, 60_000, True, steps)
@@ -397,7 +397,7 @@ def test_system_workload_rollouts_converge(unavailable, operations):
     st.booleans(),
     st.lists(NODE, max_size=3),
 )
-def test_on_reconnect_the_rule_says_which_copy_stays(rule, replicas, node, state, broken, flapped):
+def test_the_reconnect_rule_decides_which_copy_stays(rule, replicas, node, state, broken, flapped):
     """Ready copies are preferred, and then the rule decides. Replicas that were never unreachable stay, and the surplus
     ones stop gracefully."""
     fabric = Fabric()

@@ -31,7 +31,7 @@ def folder(tmp_path: Path, *files: str, begun: bool, engine: str = "raft") -> Co
     [(), (SNAPSHOT,), (SNAPSHOT, "wal/0000000000000002.tmp"), ("lock",)],
     ids=["all", "wal", "files", "folders"],
 )
-def test_a_log_that_is_gone_is_not_begun_anew(tmp_path: Path, files: tuple[str, ...]) -> None:
+def test_a_missing_log_is_not_recreated(tmp_path: Path, files: tuple[str, ...]) -> None:
     """A snapshot has neither the later entries nor the term and vote, so the member could vote twice."""
     for engine in ("raft", "single"):
         with pytest.raises(Corrupt, match="is missing") as caught:

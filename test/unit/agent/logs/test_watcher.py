@@ -100,7 +100,7 @@ async def test_a_log_is_rotated_and_followed_across(tmp_path: Path) -> None:
         ]
 
 
-async def test_a_log_that_cannot_be_indexed_is_rotated_all_the_same(tmp_path: Path) -> None:
+async def test_a_log_that_cannot_be_indexed_is_still_rotated(tmp_path: Path) -> None:
     """On a full disk: its writer must not stop the node."""
     path = tmp_path / "main.log"
     append(path, b"x" * 4096)

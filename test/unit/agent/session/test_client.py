@@ -600,7 +600,7 @@ def test_only_coordinator_gets_the_full_silence_timeout(on_world) -> None:
     on_world(story)
 
 
-def test_a_coordinator_without_a_leader_is_left_for_one_that_knows_it(on_world) -> None:
+def test_agent_leaves_a_leaderless_coordinator_for_one_with_a_leader(on_world) -> None:
     async def story(w: World) -> None:
         w.addresses = ("a", "b", "c")
         async with w.running():

@@ -179,9 +179,7 @@ def signed_by(coordinator: Coordinator, lease: bytes) -> pb.SignedLease:
 
 
 @pytest.mark.parametrize("unsigned", [True, False], ids=["unsigned", "another node's"])
-async def test_a_set_that_nobody_signed_for_this_node_is_read_as_none(
-    fabric: Fabric, tmp_path: Path, unsigned: bool
-) -> None:
+async def test_a_set_not_signed_for_this_node_is_ignored(fabric: Fabric, tmp_path: Path, unsigned: bool) -> None:
     if unsigned:
         await j.Journal(tmp_path, fabric="f").save_assignments(7, [WANTED])
     else:

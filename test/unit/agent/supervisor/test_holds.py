@@ -143,7 +143,7 @@ def test_held_replica_with_restart_policy_never_fails(on_node) -> None:
     on_node(story)
 
 
-def test_a_hold_before_the_agent_runs_keeps_it_from_starting_and_stops_what_it_finds(on_node) -> None:
+def test_a_hold_set_before_startup_blocks_starts_and_stops_running_replicas(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment()])

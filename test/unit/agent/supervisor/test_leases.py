@@ -53,7 +53,7 @@ def test_a_lease_that_is_not_stated_is_the_default(stated: int, meant: int) -> N
         ([LEASE_MS_MAX], HOUR_MS),
     ],
 )
-def test_renewals_come_often_enough_for_the_shortest(leases: list[int], interval: int | None) -> None:
+def test_renewals_are_frequent_enough_for_the_shortest_lease(leases: list[int], interval: int | None) -> None:
     replicas = [Assignment(f"r{n}", spec=_spec(lease)) for n, lease in enumerate(leases)]
     assert renewal_ms(replicas) == interval
     assert renewal_ms(replace(each, stopping=True) for each in replicas) is None

@@ -192,7 +192,7 @@ async def test_the_restored_fabric_forgets_the_lost_coordinators(lost: Path, tmp
         assert store.snapshot.state == before, "a repeat adds nothing"
 
 
-async def test_what_was_cut_off_behind_the_restore_is_done_by_the_next_start(lost: Path, tmp_path: Path) -> None:
+async def test_the_next_start_completes_steps_interrupted_after_the_restore(lost: Path, tmp_path: Path) -> None:
     path, data_dir = tmp_path / "f.backup", tmp_path / "new"
     async with opened(lost) as store:
         await announce(store, "c1", "c2")
@@ -254,7 +254,7 @@ def refused(config: CoordinatorConfig) -> CloudlessError:
     return caught.value
 
 
-async def test_the_folder_is_private_and_whole(good: Path, tmp_path: Path) -> None:
+async def test_the_directory_is_private_and_complete(good: Path, tmp_path: Path) -> None:
     config = asked(good, tmp_path / "new")
     restore.restore_if_asked(config)
     assert sorted(p.name for p in config.data_dir.iterdir()) == [
@@ -290,7 +290,7 @@ async def test_a_survivor_that_went_on_after_all_loses_nothing_later(lost: Path,
         assert "u7" in store.snapshot.state.users
 
 
-async def test_a_folder_in_use_is_left_alone(good: Path, tmp_path: Path) -> None:
+async def test_a_directory_in_use_is_left_alone(good: Path, tmp_path: Path) -> None:
     config = asked(good, tmp_path / "new")
     (config.data_dir / "log").mkdir()
     (config.data_dir / "log" / "something").write_bytes(b"dear")
@@ -316,7 +316,7 @@ def _flipped(data: bytes) -> bytes:
     return data[:middle] + bytes([data[middle] ^ 1]) + data[middle + 1 :]
 
 
-async def test_what_does_not_fit_the_settings_is_refused(good: Path, tmp_path: Path) -> None:
+async def test_a_mismatch_with_the_settings_is_refused(good: Path, tmp_path: Path) -> None:
     config = asked(good, tmp_path / "new")
     other = dataclasses.replace(config, identity=IdentityConfig(trust_domain="other.example"))
     error = refused(other)
@@ -324,7 +324,7 @@ async def test_what_does_not_fit_the_settings_is_refused(good: Path, tmp_path: P
     assert DOMAIN in error.remedy
 
 
-async def test_nobody_comes_back_under_the_id_of_one_that_was_removed(lost: Path, tmp_path: Path) -> None:
+async def test_the_id_of_a_removed_member_cannot_be_reused(lost: Path, tmp_path: Path) -> None:
     async with opened(lost) as store:
         await announce(store, "c1", "c3")
         await store.propose(c.RemoveCoordinator("c3"), actor="user/alice")
@@ -346,7 +346,7 @@ async def test_nobody_comes_back_under_the_id_of_one_that_was_removed(lost: Path
         ({}, "", "log", "BackupDamaged"),
     ],
 )
-async def test_what_this_version_cannot_continue_is_refused(
+async def test_data_that_this_version_cannot_use_is_refused(
     good: Path, tmp_path: Path, changes: dict[str, Any], dropped: str, added: str, reason: str
 ) -> None:
     info = backup.extract(good, tmp_path / "parts")

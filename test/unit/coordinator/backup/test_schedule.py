@@ -184,7 +184,7 @@ def test_restarts_make_no_more_of_them(data_dir: Path) -> None:
     simulate(data_dir, test)
 
 
-def test_old_ones_go_when_a_new_one_is_whole_and_nothing_else_does(data_dir: Path) -> None:
+def test_only_old_backups_are_deleted_once_a_new_one_is_complete(data_dir: Path) -> None:
     strangers = {
         "fabric-20200101T000000Z-c2.backup",  # of another coordinator
         "fabric-20200101T000000Z-c1.backup.gpg",
@@ -232,7 +232,7 @@ def counted(result: str) -> float:
     return REGISTRY.get_sample_value("cloudless_backup_scheduled_total", {"result": result}) or 0.0
 
 
-def test_no_room_is_said_and_tried_again(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lack_of_space_is_reported_and_retried(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     free = {"bytes": 2 * 10**9}
     monkeypatch.setattr(shutil, "disk_usage", lambda _: _Usage(10**12, 0, free["bytes"]))
 
@@ -296,7 +296,7 @@ def test_another_folder(data_dir: Path, tmp_path: Path) -> None:
     assert not (data_dir / "backups").exists()
 
 
-def test_what_is_cut_off_by_a_stop_leaves_nothing(tmp_path: Path) -> None:
+def test_work_interrupted_by_a_stop_leaves_no_files(tmp_path: Path) -> None:
     written: list[bytes] = []
 
     def pieces() -> Iterator[bytes]:

@@ -85,7 +85,7 @@ def test_without_the_root_key_it_warns_each_day_of_the_last_90(tmp_path: Path) -
     simulated(tmp_path, story)
 
 
-def test_a_root_key_that_cannot_be_used_is_told_of_at_once(tmp_path: Path) -> None:
+def test_an_unusable_root_key_is_reported_at_once(tmp_path: Path) -> None:
     async def story(rig: Rig) -> None:
         (rig.directory / "root.key").unlink()
         (rig.directory / "root.key").mkdir()
@@ -96,7 +96,7 @@ def test_a_root_key_that_cannot_be_used_is_told_of_at_once(tmp_path: Path) -> No
     simulated(tmp_path, story)
 
 
-def test_a_full_disk_is_told_of_and_keeps_nobody_from_starting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_full_disk_is_reported_and_does_not_prevent_a_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(rig: Rig) -> None:
         def no_room(path: Path, data: bytes) -> None:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -119,7 +119,7 @@ def test_a_clock_that_was_ahead_leaves_a_certificate_that_is_valid(tmp_path: Pat
     simulated(tmp_path, story)
 
 
-def test_another_copy_of_the_authority_is_followed_and_nobody_else(tmp_path: Path) -> None:
+def test_only_another_copy_of_the_same_ca_is_followed(tmp_path: Path) -> None:
     async def story(rig: Rig) -> None:
         copy = tmp_path / "copy"
         copy.mkdir()

@@ -73,7 +73,7 @@ async def test_a_flood_is_counted_and_recorded_in_part(tmp_path: Path) -> None:
     assert "it showed none" in last.description
 
 
-async def test_one_who_goes_on_knocking_is_recorded_once_a_minute(tmp_path: Path) -> None:
+async def test_a_repeatedly_rejected_peer_is_recorded_once_a_minute(tmp_path: Path) -> None:
     clock = Clock()
     store = await Store.open(tmp_path / "log", machine=FabricMachine("fabric.example"), clock=clock)
     refusals = MemberRefusals("c1", clock)

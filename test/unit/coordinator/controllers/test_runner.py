@@ -95,7 +95,7 @@ def all_wanted(state):
     return all(value == WANTED for value in state.values.values())
 
 
-def test_it_converges_from_what_is_there_and_from_what_comes():
+def test_it_converges_on_existing_and_new_keys():
     async def scenario(f):
         await f.put("before", 1)
         loop = f.loop()
@@ -169,7 +169,7 @@ def test_a_deadline_wakes_it():
     simulate(scenario)
 
 
-def test_a_far_deadline_survives_a_clock_jump_and_a_past_one_does_not_spin():
+def test_a_far_deadline_survives_a_clock_jump_and_a_past_deadline_does_not_spin():
     async def scenario(f):
         deadline = f.clock.now_ms() + 3_600_000
 
@@ -195,7 +195,7 @@ def test_a_far_deadline_survives_a_clock_jump_and_a_past_one_does_not_spin():
 
 
 @pytest.mark.parametrize("jump_ms", [-240_000, 240_000])
-def test_a_wall_clock_that_jumps_by_minutes_makes_no_deadline_much_earlier_or_later(jump_ms):
+def test_a_wall_clock_jump_barely_shifts_deadlines(jump_ms):
     async def scenario(f):
         due = f.store.now_ms() + 100_000
 
@@ -236,7 +236,7 @@ def test_a_refused_plan_is_repeated_with_growing_jittered_pauses():
     simulate(scenario)
 
 
-def test_a_bug_in_a_reconcile_does_not_stop_the_other_keys():
+def test_a_bug_in_one_reconcile_does_not_stop_the_other_keys():
     async def scenario(f):
         def broken_for_one(state, key, now_ms, seed):
             if key == "bad" and len(f.calls) < 10:
@@ -253,7 +253,7 @@ def test_a_bug_in_a_reconcile_does_not_stop_the_other_keys():
     simulate(scenario)
 
 
-def test_a_bug_in_what_a_commit_concerns_is_survived():
+def test_the_loop_survives_a_bug_in_finding_dirty_keys():
     async def scenario(f):
         loop = f.loop()
         dirty = loop._dirty_of
@@ -516,7 +516,7 @@ async def test_it_ends_quietly_when_the_store_closes(tmp_path):
     await loop.stop()
 
 
-def test_a_stale_leaders_plans_carry_its_term_and_are_given_up_quietly():
+def test_a_stale_leaders_plans_carry_its_term_and_are_dropped_quietly():
     async def scenario(f):
         await f.put("a", 1)
         await f.put("b", 1)
@@ -525,7 +525,7 @@ def test_a_stale_leaders_plans_carry_its_term_and_are_given_up_quietly():
 
         async def refused(command, *, term, **rest):
             proposed.append(term)
-            raise FailedPrecondition("it leads no more", reason="LeadershipLost")
+            raise FailedPrecondition("it is no longer the leader", reason="LeadershipLost")
 
         f.store.propose = refused
         loop = f.loop()

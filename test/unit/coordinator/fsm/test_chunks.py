@@ -45,7 +45,7 @@ def test_fields_of_a_later_version_are_passed_over():
 
 
 @given(st.binary(max_size=60), st.integers(1, 20))
-def test_whatever_the_bytes_they_are_split_or_refused(data, piece_bytes):
+def test_any_bytes_are_split_or_refused(data, piece_bytes):
     try:
         found = list(chunks.split(data, piece_bytes=piece_bytes))
     except ValueError:

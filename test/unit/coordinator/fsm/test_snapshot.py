@@ -61,7 +61,7 @@ def _record(name):
     return fabric.state.workloads["default", name]
 
 
-def test_the_hash_leaves_out_where_in_the_log_it_was_taken():
+def test_the_hash_excludes_the_log_position():
     state = State.empty("t")
     assert snapshot.encode(state, index=1, term=1) != snapshot.encode(state, index=2, term=1)
     assert snapshot.state_hash(state) == snapshot.state_hash(

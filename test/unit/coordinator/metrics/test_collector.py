@@ -51,14 +51,14 @@ async def test_the_leader_counts_nodes_amounts_and_replicas(store):
     assert told("cloudless_replicas", phase="Pending") == 2
 
 
-async def test_others_than_the_leader_tell_nothing(store):
+async def test_only_the_leader_exports_fabric_metrics(store):
     await collector.count(store, live)
     store.leading = False
     await collector.count(store, live)
     assert told("cloudless_nodes", state="Ready") is None
 
 
-async def test_a_large_fabric_names_only_what_lacks_something(store, monkeypatch):
+async def test_a_large_fabric_names_only_unhealthy_resources(store, monkeypatch):
     """Otherwise no alert could report there that a service or a reliable node is down."""
     monkeypatch.setattr(collector, "NAMED_MAX", 2)
     await collector.count(store, live)

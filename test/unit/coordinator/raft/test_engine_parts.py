@@ -287,7 +287,7 @@ def test_a_forwarded_proposal_gets_this_members_own_outcome_whichever_comes_firs
     simloop.run(main)
 
 
-def test_a_repeated_forward_is_taken_once():
+def test_a_repeated_forward_is_proposed_once():
     async def main(loop):
         pair = Pair(loop)
         pair.propose(b"a")

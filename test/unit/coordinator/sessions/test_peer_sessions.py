@@ -240,7 +240,7 @@ async def test_the_leader_judges_nodes_of_other_coordinators(rig):
 
 
 @scenario
-async def test_a_broken_session_elsewhere_is_noticed_and_a_goodbye_at_once(rig):
+async def test_a_remote_session_break_is_detected_and_a_goodbye_takes_effect_at_once(rig):
     agent, polite = Agent(rig, "n2", "c2"), Agent(rig, "n3", "c3")
     await rig.until_node(NodeState.READY, "n2")
     await rig.until_node(NodeState.READY, "n3")
@@ -346,7 +346,7 @@ def test_duplicate_agents_admitted_during_a_partition_are_resolved_after_it(firs
 
 
 @scenario
-async def test_of_two_agents_that_come_at_the_same_time_one_stays(rig):
+async def test_one_of_two_simultaneous_duplicate_agents_stays(rig):
     agents = [Agent(rig, "n1", "c1", instance="i2"), Agent(rig, "n1", "c2", instance="i1")]
     await rig.until(lambda: any(agent.serving.done() for agent in agents), limit_s=5)
     await asyncio.sleep(10)
@@ -450,7 +450,7 @@ async def test_every_coordinator_forgets_the_nodes_that_were_removed(rig):
 
 
 @scenario
-async def test_a_removed_node_that_takes_no_message_is_given_up_after_a_while(rig):
+async def test_unresponsive_removed_node_is_disconnected_after_a_timeout(rig):
     near, far = pair(1)
     serving = asyncio.ensure_future(rig.hubs["c1"].serve("n1", far))
     hello = pb.Hello(instance_id="i1", device=to_proto(DEVICE, DeviceMessage))
@@ -496,7 +496,7 @@ async def test_stopping_coordinator_does_not_report_its_nodes_as_gone(rig):
 
 
 @scenario
-async def test_a_coordinator_that_was_restarted_knows_of_no_node_and_none_is_lost(rig):
+async def test_restarted_coordinator_loses_no_node_despite_having_no_sessions(rig):
     agent = Agent(rig, "n1", "c2")
     await rig.until_node(NodeState.READY)
     await asyncio.sleep(5)

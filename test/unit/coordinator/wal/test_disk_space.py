@@ -96,7 +96,7 @@ def test_inspect_counts_the_records_alone(disk):
         assert segment.bytes == end_of_records(disk, DIR / segment.file)
 
 
-def test_a_file_that_is_written_no_more_ends_at_its_last_record(disk):
+def test_a_finished_segment_ends_at_its_last_record(disk):
     log = opened(disk, segment_bytes=2000)
     for entry in entries(1, 100):
         log.append([entry])

@@ -171,7 +171,7 @@ def test_a_file_that_cannot_be_removed_is_the_first_to_go_next_time(disk, monkey
     assert everything(open_log(disk, segment_bytes=200))[-1].index == 40
 
 
-def test_a_full_disk_that_removes_nothing_is_opened_all_the_same(disk, monkeypatch):
+def test_the_log_opens_on_a_full_disk_that_refuses_removals(disk, monkeypatch):
     log = open_log(disk, segment_bytes=200)
     for i in range(1, 9):
         log.append(entries(i, i))
@@ -323,7 +323,7 @@ def test_a_missing_segment_refuses(disk):
         open_log(disk, segment_bytes=200)
 
 
-def test_a_record_inside_a_command_is_not_taken_for_one(disk):
+def test_a_record_embedded_in_a_command_is_not_parsed_as_a_record(disk):
     """A client that can write commands must not be able to make a torn tail look like corruption."""
     log = open_log(disk)
     forged = record.encode(Kind.ENTRY, term=1, index=9, payload=b"x", synced=2**31, salt=0)

@@ -58,7 +58,7 @@ def test_power_loss_during_the_rewrite_is_safe(seed: int) -> None:
     assert len(entries(opened(disk))) == 5
 
 
-def test_a_full_disk_is_opened_all_the_same() -> None:
+def test_the_log_opens_on_a_full_disk() -> None:
     disk = SimDisk(random.Random(1).getrandbits(8))
     opened(disk).append([LogEntry(1, 1, b"one")])
     disk.restart()

@@ -16,7 +16,7 @@ def after(*syncs_s: float) -> SyncPolicy:
     return pace
 
 
-def test_a_new_disk_is_trusted_after_some_fast_syncs() -> None:
+def test_a_new_disk_is_trusted_after_several_fast_syncs() -> None:
     pace = SyncPolicy(LIMIT_S)
     assert not pace.quick
     for _ in range(8):

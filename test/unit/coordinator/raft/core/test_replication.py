@@ -259,7 +259,7 @@ def test_persist_of_a_truncated_tail_does_not_advance_the_durable_index() -> Non
     assert follower.state.durable_index == 3
 
 
-def test_a_proposal_is_taken_by_a_leader_alone() -> None:
+def test_only_a_leader_accepts_a_proposal() -> None:
     follower = CoreMember("b")
     follower.feed(ev.Propose(3))
     assert follower.state.log.last_index == 0

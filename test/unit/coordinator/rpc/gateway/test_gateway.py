@@ -30,7 +30,7 @@ def test_every_user_rpc_has_a_route_unless_it_is_client_streaming():
     assert {route.method.removeprefix(access.API) for route in ROUTES} == wanted - BOTH_WAYS - BEHIND_AIRFLOW
 
 
-def test_each_route_is_found_and_no_other_one():
+def test_each_path_matches_only_its_own_route():
     for route in ROUTES:
         path = route.path
         for variable in route.variables:

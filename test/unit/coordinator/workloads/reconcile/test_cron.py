@@ -103,7 +103,7 @@ def test_missed_run_policy_after_six_hours_without_a_leader(missed, concurrency,
     started = [run for run in fabric.runs() if run.phase is not RunPhase.SKIPPED]
     assert {run.phase for run in started} == {RunPhase.SUCCEEDED}
     fabric.advance(HOUR)
-    assert scheduled(fabric)[-1] == 7, "and on it goes"
+    assert scheduled(fabric)[-1] == 7, "the schedule continues"
 
 
 @pytest.mark.parametrize(("missed", "expected"), [(SKIP, [(5, "Missed"), 6]), (RUN_ONCE, [6]), (RUN_ALL, [5, 6])])
@@ -238,7 +238,7 @@ def test_resumed_cron_does_not_catch_up_on_suspended_time():
     assert fabric.wake_at_ms == {}
     fabric.put("work", spec)
     fabric.advance(HOUR)
-    assert scheduled(fabric) == [0, 6], "what was due while it was on hold was not missed"
+    assert scheduled(fabric) == [0, 6], "due times during the suspension do not count as missed"
     assert fabric.state.workloads[KEY].generation == 1
 
 

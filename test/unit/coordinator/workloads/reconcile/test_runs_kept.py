@@ -74,7 +74,7 @@ def test_node_removal_keeps_the_completion_count(fabric, mixed):
     assert (len(done) == 5) is not mixed
 
 
-def test_a_plan_from_before_its_success_does_not_stop_a_replica(fabric, mixed):
+def test_a_stale_plan_does_not_stop_a_replica_that_has_succeeded(fabric, mixed):
     done = successes(fabric)
     fabric.join("b")
     fabric.put("work", job())
