@@ -40,8 +40,9 @@ class Facts:
     now_ms: int  # wall clock
     coordinators: Sequence[Any] = ()  # the GetStatusResponse of each that answers
     nodes: Sequence[Any] | None = None  # NodeView
-    workloads: Sequence[Any] = ()
+    workloads: Sequence[Any] | None = None
     services: Sequence[Any] = ()
+    autoscalers: Sequence[Any] = ()
     volumes: Sequence[Any] = ()
     snapshots: Sequence[Any] = ()
     ingresses: Sequence[Any] = ()
@@ -77,6 +78,7 @@ SOURCES: Final = (
     Source("nodes", "Node", "ListNodes", "nodes"),
     Source("workloads", "Workload", "ListWorkloads", "workloads"),
     Source("services", "Discovery", "ListServices", "services"),
+    Source("autoscalers", "Autoscaler", "ListAutoscalers", "autoscalers"),
     Source("volumes", "Volume", "ListVolumes", "volumes"),
     Source("snapshots", "VolumeSnapshot", "ListVolumeSnapshots", "volumesnapshots"),
     Source("ingresses", "Ingress", "ListIngresses", "ingresses"),

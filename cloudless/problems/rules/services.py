@@ -15,12 +15,16 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _missing_workloads(facts: Facts) -> Iterator[Problem]:
+    """Also covers autoscalers, which name their workload in the same way."""
+    if facts.workloads is None:
+        return
     known = {(each.metadata.namespace, each.metadata.name) for each in facts.workloads}
-    for service in facts.services if known else ():  # an empty list may be one that could not be read
-        namespace, workload = service.metadata.namespace, service.spec.workload
-        if workload and (namespace, workload) not in known:
-            cause, step = f"its workload {workload} does not exist", "correct its workload, or delete the service"
-            yield Problem(Severity.WARNING, "service", service.metadata.name, "WorkloadMissing", cause, step, namespace)
+    for kind, items in (("service", facts.services), ("autoscaler", facts.autoscalers)):
+        for item in items:
+            namespace, workload = item.metadata.namespace, item.spec.workload
+            if workload and (namespace, workload) not in known:
+                cause, step = f"its workload {workload} does not exist", f"correct its workload, or delete the {kind}"
+                yield Problem(Severity.WARNING, kind, item.metadata.name, "WorkloadMissing", cause, step, namespace)
 
 
 def _missing_target_ports(facts: Facts) -> Iterator[Problem]:

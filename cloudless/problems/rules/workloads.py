@@ -16,7 +16,7 @@ _RUN_TYPES: Final = (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
-    for workload in facts.workloads:
+    for workload in facts.workloads or ():
         if not (workload.deleting or workload.stopped_by) and (found := _of_workload(workload, facts.now_ms)):
             namespace, name = workload.metadata.namespace, workload.metadata.name
             severity, reason, cause, step = found

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import (
+    autoscaler_pb2,
     control_pb2,
     ingress_pb2,
     run_pb2,
@@ -226,4 +227,16 @@ def test_a_service_whose_workload_does_not_exist(workload: str, missing: bool) -
     service = service_pb2.Service(metadata=NAMED, spec={"workload": workload})
     expected = {"service/shop/db/WorkloadMissing": "warning"} if missing else {}
     assert found(services=[service], workloads=[types_pb2.Workload(metadata=NAMED)]) == expected
-    assert found(services=[service]) == {}
+    assert found(services=[service]) == {}, "the workloads could not be read"
+
+
+def test_a_service_and_an_autoscaler_that_outlive_the_last_workload() -> None:
+    facts = {
+        "services": [service_pb2.Service(metadata=NAMED, spec={"workload": "db"})],
+        "autoscalers": [autoscaler_pb2.Autoscaler(metadata=NAMED, spec={"workload": "db"})],
+    }
+    assert found(**facts, workloads=[types_pb2.Workload(metadata=NAMED)]) == {}
+    assert found(**facts, workloads=[]) == {
+        "service/shop/db/WorkloadMissing": "warning",
+        "autoscaler/shop/db/WorkloadMissing": "warning",
+    }

@@ -175,7 +175,7 @@ def test_forbid_policy_skips_overlapping_runs():
 )
 def test_skipped_run_event_names_the_cause_once_every_coordinator_is_upgraded(schema, text):
     fabric, events = fabric_at(), []
-    fabric.apply(c.AnnounceCoordinator("c1", "1", schema), actor="coordinator/c1")
+    assert fabric.apply(c.AnnounceCoordinator("c2", "1", schema), actor="coordinator/c2").result.accepted
     fabric.observers.append(lambda applied: events.extend(applied.events))
     fabric.lasts_ms = lambda replica: 2 * HOUR
     put(fabric)
