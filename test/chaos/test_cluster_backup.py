@@ -151,7 +151,7 @@ def test_backups_under_load_restore_to_a_new_cluster(fabric, tmp_path):
     assert writers.failed == []
     refused = fabric.ctl("cluster", "backup", str(paths[-1]), check=False)
     assert refused.returncode != 0
-    assert "--force" in refused.stderr, "an existing file is not replaced by the way"
+    assert "--force" in refused.stderr, "an existing file is not overwritten"
     check_damaged_ones_are_refused(fabric, paths[-1], tmp_path)
 
     infos = [

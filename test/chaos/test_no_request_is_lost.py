@@ -224,7 +224,9 @@ def test_version_that_never_becomes_ready_is_rolled_back(fabric: LocalFabric, lo
     apply(fabric, "v5", f"{ROLLING}, progressDeadline: 4s, autoRollback: true", path="/missing")
     until(fabric, "ROLLED_BACK")
     assert load.answers["v5"] == 0
-    assert fabric.ctl("rollout", "status", "web", "--timeout", "60s", check=False).returncode, "that is no success"
+    assert fabric.ctl("rollout", "status", "web", "--timeout", "60s", check=False).returncode, (
+        "a rollback is not a success"
+    )
     fabric.ctl("wait", "workload/web", "--for", "available", "--timeout", "60s")
     served(fabric, load, "v1")
     history = fabric.ctl("rollout", "history", "web").stdout

@@ -238,7 +238,7 @@ def test_replicas_of_a_lost_node_are_rescheduled_within_seconds(devices: Devices
         after = identities(devices.ready("patient"))
         others = {i: row for i, row in before.items() if row[0] != victim}
         assert {i: row for i, row in after.items() if i in others} == others, "others were restarted"
-        assert set(after) == set(before), "a device that came back runs what it ran"
+        assert set(after) == set(before), "a device that returned keeps its replicas"
     told(f"device {how} to replacements ready", took, p50_s=LOSS_P50_S, p95_s=LOSS_P95_S)
 
 
@@ -249,7 +249,7 @@ def test_disconnected_node_keeps_running_and_one_copy_remains_after_reconnect(de
         running = {process.pid for process in devices.shims(victim)}
         devices.net.unplug(victim)
         devices.until(lambda victim=victim: len(devices.ready("hasty", without=victim)) == REPLICAS, "replacements")
-        assert {process.pid for process in devices.shims(victim)} >= running, "what runs there goes on"
+        assert {process.pid for process in devices.shims(victim)} >= running, "the device's replicas keep running"
         devices.net.plug(victim)
         devices.settled()
         assert identities(devices.ready("patient")) == patient

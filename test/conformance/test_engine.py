@@ -241,7 +241,7 @@ async def test_leadership_begins_with_true_and_ends_with_false(cluster: Cluster)
     assert told[leader] == [True, True]
     assert all(calls == [False, False] for member, calls in told.items() if member != leader)
     await cluster.stop(leader)
-    assert told[leader] == [True, True, False, False], "the role is the new one when the listener hears of it"
+    assert told[leader] == [True, True, False, False], "the role has changed before the listener is called"
     if cluster.stores:
         after = await cluster.leader()
         assert after.leader_id != leader
@@ -496,7 +496,7 @@ async def test_full_disks_refuse_or_delay_writes_and_recover_automatically(clust
     await cluster.start()
     state = await cluster.converge()
     assert {"before", "room"} <= set(state.values)
-    assert not set(refused) & set(state.results), "what was refused for want of space came back"
+    assert not set(refused) & set(state.results), "a write that was refused for lack of space reappeared"
 
 
 @on(local=True)

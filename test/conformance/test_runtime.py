@@ -607,7 +607,7 @@ async def test_stats_need_a_running_container(device, runtime):
 async def test_files_are_reached_while_the_container_runs(device, runtime):
     sandbox, _ = await running(device, runtime)
     access = await runtime.files(sandbox.replica_id, "main")
-    assert access == await runtime.files(sandbox.replica_id, "main"), "of one run it stays the same"
+    assert access == await runtime.files(sandbox.replica_id, "main"), "it is constant within one run"
     assert os.path.isdir(access.root)
     assert access.mounted_at.startswith("/")
     assert access.working_dir.startswith("/")

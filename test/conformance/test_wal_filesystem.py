@@ -68,7 +68,7 @@ def test_preallocated_space_reads_as_zeros(filesystem, folder):
     file.truncate(5)
     assert file.size_bytes() == 5
     file.reserve(8)
-    assert filesystem.read(folder / "x") == b"01234" + bytes(3), "nothing of before is behind it"
+    assert filesystem.read(folder / "x") == b"01234" + bytes(3), "no old data follows it"
     file.close()
     for at, expected in ((5, b"01234!" + bytes(2)), (None, b"01234!" + bytes(2) + b"!")):
         again = filesystem.open_append(folder / "x", at=at)
@@ -161,7 +161,7 @@ def test_a_full_disk_refuses_with_enospc_and_recovers(kind, tmp_path):
         file.truncate(20_000)
         file.append(b"c")
         file.reserve(10 * 2**20)
-        assert filesystem.free_bytes(folder) > 0, "it takes no room"
+        assert filesystem.free_bytes(folder) > 0, "it uses no space"
         with pytest.raises(OSError, match="No space left") as caught:
             file.append(b"d" * 200_000)
         assert caught.value.errno == errno.ENOSPC

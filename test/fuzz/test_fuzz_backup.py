@@ -56,7 +56,7 @@ def test_every_replaced_part_is_noticed(start: int, end: int, replacement: bytes
 
 @given(st.binary(max_size=200), st.binary(max_size=200))
 @settings(max_examples=500, deadline=None)
-def test_arbitrary_bytes_behind_a_good_start(head: bytes, tail: bytes) -> None:
+def test_arbitrary_bytes_after_a_valid_header(head: bytes, tail: bytes) -> None:
     refused(head)
     refused(GOOD[:16] + tail)
     header_end = 16 + len(backup.encode_header(INFO))

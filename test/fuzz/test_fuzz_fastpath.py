@@ -129,7 +129,7 @@ def test_any_packet_of_the_kernel_is_sent_or_left_to_python(sides, offload, ip, 
     st.integers(0, 10),
     st.integers(0, 2**32 - 1),
 )
-def test_a_tcp_packet_is_cut_sent_and_joined_again(sides, make, data, length, size, options, sequence):
+def test_a_tcp_packet_is_segmented_sent_and_reassembled(sides, make, data, length, size, options, sequence):
     one, two = sides
     data = data[: length + 1]
     tcp = struct.pack("!HHIIBBHHH", 1, 2, sequence, 3, (5 + options) << 4, 0x18, 4, 0, 0) + b"\x01" * 4 * options

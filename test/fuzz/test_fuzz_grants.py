@@ -125,7 +125,7 @@ replicas = st.lists(
 
 
 @given(assignments=replicas, issued=st.integers(1, 2**50), longest=st.integers(0, 2**50), later=st.integers(0, 2**51))
-def test_every_lease_ends_and_is_renewed_well_before(
+def test_every_lease_expires_and_is_renewed_well_before_that(
     assignments: list[Assignment], issued: int, longest: int, later: int
 ) -> None:
     lease = Lease(1, b"", issued, issued + longest)

@@ -96,7 +96,7 @@ def check(records, begun):
 @given(
     st.lists(steps, max_size=40), st.integers(1, 200), st.sampled_from([PREFACE + frame(client.SETTINGS), PREFACE, b""])
 )
-def test_any_bytes_in_any_pieces_between_any_answers(made, size, hello):
+def test_any_bytes_in_any_chunks_interleaved_with_responses(made, size, hello):
     session, begun = http2.begin(message_bytes_max=MESSAGE_MAX), set()
     with contextlib.suppress(Broken):
         check(session.receive(hello), begun)

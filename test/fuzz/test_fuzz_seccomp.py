@@ -83,7 +83,7 @@ def test_any_document(document):
         optional={"archMap": documents, "architectures": documents},
     )
 )
-def test_any_document_that_looks_like_one(document):
+def test_any_document_shaped_like_a_profile(document):
     outcome(json.dumps(document))
 
 

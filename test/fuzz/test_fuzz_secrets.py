@@ -51,7 +51,7 @@ def test_accepted_registry_secret_can_be_sent_to_a_node(values):
 
 @FUZZ
 @given(st.binary(max_size=80), st.binary(max_size=80))
-def test_bytes_that_nobody_sealed_never_open(sealed, data_key):
+def test_forged_ciphertext_never_decrypts(sealed, data_key):
     refused = False
     try:
         ENVELOPE.open(SecretRecord(SECRET, SealedData(sealed, data_key, 0)))

@@ -56,7 +56,7 @@ def test_a_segment_head_is_good_or_bad(data):
 
 @given(some_bytes, st.integers(0, 3))
 @settings(max_examples=400, deadline=None)
-def test_a_log_with_anything_behind_its_head_opens_or_is_corrupt(tail, good):
+def test_a_log_with_any_bytes_after_its_header_opens_or_is_corrupt(tail, good):
     disk = SimDisk()
     log = Log.open(disk, DIR, segment_bytes=2**20, salt=lambda: SALT, seconds=disk.seconds)
     written = [LogEntry(i, 1, b"x") for i in range(1, good + 1)]

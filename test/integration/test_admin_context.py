@@ -58,7 +58,7 @@ async def test_owner_with_an_expired_certificate_regains_access(tmp_path: Path) 
     assert (shown.code, shown.out) == (0, f"{made}: context 'fabric.example' of user/admin\n"), shown.err
     assert "# not verified, because no coordinator answers" in shown.err
     assert stat.S_IMODE(made.stat().st_mode) == 0o600
-    assert {path: path.stat().st_mtime_ns for path in data.rglob("*")} == before, "the folder stays as it is"
+    assert {path: path.stat().st_mtime_ns for path in data.rglob("*")} == before, "the directory is unchanged"
     assert (await ctl(tmp_path, *command)).err.startswith(f"error: {made} already exists\n")
 
     async with running_coordinator(tmp_path, listen__api=api):

@@ -78,7 +78,7 @@ async def test_without_an_address_the_enrolment_is_repeated_with_the_token(
     assert [token.uses for token in fabric.state.tokens.values()] == [1], "the repeat costs nothing"
 
 
-async def test_a_repeat_that_is_refused_leaves_the_credentials(fabric: RunningCoordinator, config: AgentConfig) -> None:
+async def test_a_refused_repeat_keeps_the_credentials(fabric: RunningCoordinator, config: AgentConfig) -> None:
     credentials, _ = await _obtain(config)
     (config.data_dir / "identity" / enrollment.ADDRESSES_FILE).unlink()
     config.join_token_file.write_text(await fabric.token(node_pattern="other"))
@@ -157,7 +157,7 @@ async def test_device_offline_past_certificate_expiry_is_readmitted(tmp_path: Pa
             await fabric.token(node_pattern="n2")  # for another node
             await asyncio.sleep(1.5)
             assert state() is not NodeState.READY
-            assert asked() == 1, "it is told once"
+            assert asked() == 1, "it is reported once"
             await fabric.token(node_pattern="n1")
             await eventually(lambda: state() is NodeState.READY, what="the node to be back")
         assert {token.node_pattern: token.uses for token in fabric.state.tokens.values()} == {"n*": 1, "n1": 1, "n2": 0}

@@ -172,7 +172,7 @@ async def test_user_certificate_cannot_act_as_a_node(c: RunningCoordinator) -> N
             assert _status(failure) == ("PERMISSION_DENIED", "NotForThisCaller")
 
 
-async def test_enrolment_is_not_served_to_those_with_a_certificate(c: RunningCoordinator) -> None:
+async def test_enrolment_is_not_served_to_clients_with_a_certificate(c: RunningCoordinator) -> None:
     async with c.channel() as channel:
         failure = await _call(channel, "/cloudless.api.v1.EnrollmentService/Enroll")
         assert _status(failure)[0] == "UNIMPLEMENTED"
@@ -241,7 +241,7 @@ async def test_who_am_i_and_a_renewed_certificate(c: RunningCoordinator) -> None
             control_pb2.RenewUserCertificateRequest(csr_der=make_csr(key, vera.spiffe_id))
         )
         assert vera.expires_at_ms - 1000 <= answer.expires_at_ms <= vera.expires_at_ms + 30_000, (
-            "its life stays a minute"
+            "its lifetime is still a minute"
         )
         posing = make_csr(key, SpiffeId(TRUST_DOMAIN, "user", "admin"))
         with pytest.raises(grpc.aio.AioRpcError) as caught:

@@ -198,7 +198,7 @@ async def test_a_failed_start_leaves_nothing_running(tmp_path: Path) -> None:
                 async with running_coordinator(tmp_path, **{setting: address}):
                     pass
             assert caught.value.reason == "PortInUse", setting
-            assert not coordinator_config(tmp_path).data_dir.exists(), "and no data folder behind it"
+            assert not coordinator_config(tmp_path).data_dir.exists(), "no data directory is left behind"
     async with running_coordinator(tmp_path) as c:  # the folder is free again
         assert await _who_am_i(c)
 
@@ -330,7 +330,7 @@ async def test_second_process_on_the_data_directory_is_refused(tmp_path: Path) -
     assert code == program.EXIT_DIRECTORY_IN_USE
     assert log[-1]["reason"] == "DataDirectoryInUse"
     assert log[-1]["remedy"]
-    assert (first.data / "listen.json").exists(), "and does the first one no harm"
+    assert (first.data / "listen.json").exists(), "the first process is unaffected"
     first.signal(signal.SIGTERM)
     assert (await first.end())[0] == 0
 

@@ -145,7 +145,7 @@ async def test_single_engine_refuses_membership_changes(single: RunningCoordinat
 async def test_leadership_is_not_transferred_without_a_candidate(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 1) as cluster, Api(cluster.members["c1"]) as api:
         error = await failure_of(api.TransferLeadership(control_pb2.TransferLeadershipRequest()))
-        assert (type(error), error.reason) == (FailedPrecondition, "NoOtherVoter"), "nothing to try again"
+        assert (type(error), error.reason) == (FailedPrecondition, "NoOtherVoter"), "a retry cannot help"
         answer = await api.TransferLeadership(control_pb2.TransferLeadershipRequest(id="c1"))
         assert answer.leader_id == "c1"
 
@@ -190,7 +190,7 @@ async def test_a_backup_of_a_running_coordinator(single: RunningCoordinator, tmp
         assert (tmp_path / "parts" / name).read_bytes() == (data_dir / name).read_bytes()
 
 
-async def test_a_restored_fabric_goes_on_under_the_same_identity(tmp_path: Path) -> None:
+async def test_a_restored_fabric_keeps_its_identity(tmp_path: Path) -> None:
     path, data_dir = tmp_path / "f.backup", tmp_path / "new"
     async with running_coordinator(tmp_path / "old", store__engine="single") as lost:
         n1, admin = await lost.node("n1"), lost.admin

@@ -171,7 +171,7 @@ def test_exec_and_cp_reach_a_non_root_container(cluster, hello, tmp_path):
     cluster.ctl("delete", "workload/plain", "--volumes")
 
 
-def test_an_s3_client_on_the_machine_stores_on_three_devices_with_nothing_configured(cluster, tmp_path):
+def test_an_s3_client_stores_on_three_devices_with_default_settings(cluster, tmp_path):
     wait_for(lambda: len(cluster.ready()) == 3, "three ready nodes")
     cluster.ctl("bucket", "create", "photos")
     exports = cluster.ctl("bucket", "credentials", "photos", "-o", "env", "--request-timeout", "120s")

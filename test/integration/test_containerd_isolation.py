@@ -246,7 +246,7 @@ async def test_unshare_is_refused_by_the_filter_with_eperm(runtime):
     assert "Operation not permitted" in output
     free = SecurityContext(seccomp_profile=SecurityProfile("Unconfined"))
     _, output = await run(runtime, "busybox unshare -U true && echo made", name="r2", security_context=free)
-    assert "made" in output, "without the filter this kernel allows it: it was the filter"
+    assert "made" in output, "this kernel allows it without the filter, so the filter denied it"
 
 
 async def test_a_strict_filter_still_runs_a_shell(runtime):
@@ -303,7 +303,7 @@ async def test_run_as_user_and_the_refusal_of_root(runtime):
     assert refused.value.reason == "RunAsNonRoot"
 
 
-async def test_a_capability_that_was_asked_for_by_name_reaches_a_user_that_is_not_root(runtime):
+async def test_an_explicitly_added_capability_reaches_a_non_root_user(runtime):
     context = SecurityContext(run_as_user=4242, capabilities=Capabilities(drop=("ALL",), add=("CHOWN",)))
     view, output = await run(
         runtime, "cp /bin/busybox /tmp/x; chown 1:1 /tmp/x && echo owned", security_context=context

@@ -150,7 +150,7 @@ def test_process_identity_is_pid_and_start_time(tmp_path):
     assert process.alive()
     assert not ProcessId(child.pid, process.started_ticks + 1).alive()
     assert end(ProcessId(child.pid, process.started_ticks + 1), grace_ms=10)
-    assert process.alive(), "another process with this pid is not ours to end"
+    assert process.alive(), "another process with this pid must not be killed"
     assert end(process, grace_ms=5000)
     child.wait()
     assert ProcessId.of(child.pid) is None

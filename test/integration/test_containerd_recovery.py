@@ -187,7 +187,7 @@ async def test_an_exec_outlives_a_killed_containerd(machine, runtime):
     await session.close()
 
 
-async def test_an_exec_is_as_restricted_as_the_attempt_that_runs(runtime):
+async def test_an_exec_is_as_restricted_as_the_running_attempt(runtime):
     for attempt in range(2):
         await launch(runtime, make(env=(EnvVar("ATTEMPT", str(attempt)),)), attempt=attempt)
         for _ in range(2):

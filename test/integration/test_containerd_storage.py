@@ -320,7 +320,7 @@ async def test_secrets_in_the_environment_are_in_memory_alone(machine, place, ru
     assert place.replica_leftovers() == []
 
 
-def test_containers_that_bring_the_same_secret_share_the_first(tmp_path):
+def test_containers_with_the_same_secret_share_the_first_copy(tmp_path):
     storage = Storage(tmp_path)
     try:
         storage.keep_secret("r1", "db", {"key": b"1" * 60_000})

@@ -130,7 +130,7 @@ async def test_one_address_cannot_exhaust_the_shared_limit(c: RunningCoordinator
         await enroll(jwt, "n3")
 
 
-async def test_a_call_that_ends_without_its_request_is_refused_and_no_internal_error(c: RunningCoordinator) -> None:
+async def test_a_call_that_ends_without_a_request_is_refused_without_an_internal_error(c: RunningCoordinator) -> None:
     credentials, options = grpc.ssl_channel_credentials(c.admin.bundle_pem), channel_options(c.trust_domain)
     async with grpc.aio.secure_channel(c.enroll_address, credentials, options=options) as channel:
         with capture_logs() as lines, pytest.raises(grpc.aio.AioRpcError) as refused:

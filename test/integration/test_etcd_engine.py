@@ -91,7 +91,7 @@ async def test_several_stores_share_one_log(stores):
     await until(lambda: {store.leader_id for store in opened} == {leader.status().member})
 
 
-async def test_a_reopened_store_has_everything_and_a_repeat_has_no_second_effect(stores):
+async def test_a_reopened_store_has_all_data_and_a_retry_has_no_second_effect(stores):
     first = await stores("c1")
     answer = await put(first, "alice", request_id="r1")
     await first.close()
@@ -126,7 +126,7 @@ async def test_metrics_report_the_leader_and_write_latency(stores):
 
     changes, writes = shown("leader_changes_total"), shown("commit_duration_seconds_count")
     store = await stores("c1")
-    assert shown("state", state="leader") is not None, "an alert sees that nobody leads, too"
+    assert shown("state", state="leader") is not None, "an alert can also see that there is no leader"
     await leader_of(store)
     await put(store, "alice")
     assert (shown("state", state="leader"), shown("state", state="follower")) == (1, 0)

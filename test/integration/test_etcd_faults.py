@@ -162,7 +162,7 @@ async def test_unverifiable_write_refused_for_space_is_retried_idempotently(stor
     assert store.snapshot.index == 2, "the repetition is an entry without an effect"
 
 
-async def test_a_write_refused_for_space_whose_place_was_snapshotted_is_of_unknown_outcome(stores, etcd, request):
+async def test_a_write_refused_for_space_has_an_unknown_outcome_if_its_index_was_snapshotted(stores, etcd, request):
     """The log position can no longer be inspected, so the write must not be reported as rejected."""
     store, client = await stores("c1")
     engine = store._engine

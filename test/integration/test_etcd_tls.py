@@ -52,7 +52,7 @@ class Authority:
         (self.directory / f"{file}.key").write_bytes(pem)
 
 
-async def test_a_renewed_certificate_is_taken_up_without_a_restart(tmp_path):
+async def test_a_renewed_certificate_is_used_without_a_restart(tmp_path):
     authority = Authority(tmp_path)
     authority.issue("server", "etcd")
     authority.issue("client", "cloudless")

@@ -97,7 +97,7 @@ async def test_old_events_are_dropped_and_lagging_watchers_are_notified(small: P
             live.cancel()
     async with running_coordinator(small, store__engine="single") as c, Stub(c) as events:
         again = (await events.list()).events
-        assert len(again) == KEPT, "a restart keeps neither more nor fewer"
+        assert len(again) == KEPT, "a restart retains the same events"
         assert (await events.refusal(early)).reason == "EventsCompacted"
         assert await events.after(again[0].index, count=KEPT - 1) == [place(e) for e in again[1:]]
 
@@ -119,7 +119,7 @@ async def test_a_watch_is_resumed_within_an_entry(tmp_path: Path) -> None:
         ]
         for position, (index, sequence, _) in enumerate(seen[:3]):
             assert await events.after(index, sequence, count=3 - position) == seen[position + 1 :]
-        assert await events.after(entry, count=1) == seen[3:], "without a sequence: behind the whole entry"
+        assert await events.after(entry, count=1) == seen[3:], "without a sequence, it resumes after the whole entry"
 
 
 async def test_watch_cannot_resume_before_a_partly_dropped_entry(small: Path) -> None:

@@ -73,7 +73,7 @@ async def test_a_manifest_is_applied_as_it_is_written(coordinator):
         assert "body:4: spec.containers[0].nam: unknown field 'nam'; did you mean 'name'?" in refused["message"]
 
 
-async def test_a_kubernetes_body_takes_its_config_map_along_and_gets_warnings(coordinator):
+async def test_a_kubernetes_body_includes_its_config_map_and_gets_warnings(coordinator):
     config = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: site}\ndata: {PRICE: $5}\n"
     pod = """apiVersion: v1
 kind: Pod

@@ -201,7 +201,7 @@ def test_the_copier_is_in_the_containers_cgroups_and_has_only_its_rights(
         assert pid
         own = status(pid)
         assert own["Uid"].split() == ["10001"] * 4
-        assert own["Groups"].split() == ["50", "10001"], "those that the image gives its user"
+        assert own["Groups"].split() == ["50", "10001"], "the groups that the image gives its user"
         assert int(own["CapEff"], 16) == 0
         assert own["NoNewPrivs"] == "1"
         replica = next(r["id"] for r in items(fabric, "replicas") if r["workload"] == "user")

@@ -164,10 +164,10 @@ async def test_a_token_admits_the_coordinator_that_it_names(first: RunningCoordi
     assert refusal.reason == "CoordinatorNotAllowed"
     assert "--id c2" in refusal.remedy
     assert first.state.tokens["jt-c2"].uses == 0
-    assert await _join(first, _config(tmp_path, token)), "the folder is not spoilt by the wrong id"
+    assert await _join(first, _config(tmp_path, token)), "the wrong id does not damage the directory"
 
 
-async def test_tokens_of_nodes_and_of_coordinators_are_not_exchanged(first: RunningCoordinator, tmp_path: Path) -> None:
+async def test_node_and_coordinator_tokens_are_not_interchangeable(first: RunningCoordinator, tmp_path: Path) -> None:
     for_node = await _token(first, tmp_path, coordinator_id="")
     assert (await _refusal(first, _config(tmp_path, for_node))).reason == "TokenForNodes"
     for_coordinator = await _token(first, tmp_path)
@@ -188,7 +188,9 @@ async def test_bad_tokens(first: RunningCoordinator, tmp_path: Path) -> None:
     assert (await _refusal(first, elsewhere)).reason == "WrongTrustDomain"
     engine = _config(tmp_path, tmp_path / "jt-c2.token", store__engine="etcd")
     assert (await _refusal(first, engine)).reason == "WrongEngine"
-    assert await _join(first, _config(tmp_path, tmp_path / "jt-c2.token")), "the same folder, with what was wrong set"
+    assert await _join(first, _config(tmp_path, tmp_path / "jt-c2.token")), (
+        "the same directory works with corrected settings"
+    )
 
 
 async def test_the_trust_domain_is_that_of_the_token(first: RunningCoordinator, tmp_path: Path) -> None:

@@ -150,7 +150,7 @@ def test_logs_of_previous_attempts_and_deleted_replicas(fabric: LocalFabric) -> 
     assert here(fabric, "logs", restarted["id"]).stdout == "first\nlast words\nsecond\n"
     assert here(fabric, "logs", "-f", "-p", restarted["id"], check=False).returncode == 2
     other = here(fabric, "logs", restarted["id"], "-n", "other", check=False)
-    assert (other.returncode, other.stdout) == (3, ""), "a log of another namespace is nobody's business"
+    assert (other.returncode, other.stdout) == (3, ""), "logs of another namespace are not accessible"
 
 
 def test_attach_shows_only_new_output(fabric: LocalFabric) -> None:

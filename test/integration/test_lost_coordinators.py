@@ -76,7 +76,7 @@ async def test_quorum_recovery_keeps_the_survivors_whole_log(cluster: Cluster) -
     )
     await survivor.put_workload("after", replicas=0)
     (left,) = data_dir.glob(f"{quorum_recovery.LEFT}*")
-    assert (left / "log" / "wal").is_dir(), "what was there is kept"
+    assert (left / "log" / "wal").is_dir(), "the previous contents are kept"
 
     # The lost members return, and form a majority of the old membership.
     cluster.members.pop("c2")
@@ -111,7 +111,7 @@ async def test_quorum_recovery_is_refused_while_other_members_run(cluster: Clust
     forced = await cluster.start("c3")
     await asyncio.wait_for(forced.coordinator.wait_ready(), 60)
     assert {name for _, name in forced.state.workloads} == {"kept"}
-    assert not (data_dir / backup.FORCE_FILE).exists(), "it is good for once"
+    assert not (data_dir / backup.FORCE_FILE).exists(), "the request is used only once"
 
 
 async def test_a_member_restored_from_an_old_copy_exits_with_log_outdated(tmp_path: Path) -> None:

@@ -103,7 +103,7 @@ async def refusal(work):
     return refused.value
 
 
-async def test_a_module_is_pulled_runs_and_is_there_without_its_registry(device, tmp_path):
+async def test_a_pulled_module_runs_and_stays_available_without_its_registry(device, tmp_path):
     registry = DebianRegistry(tmp_path / "registry")
     with running(registry):
         artifact = make_module(program(3))

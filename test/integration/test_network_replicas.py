@@ -193,7 +193,7 @@ async def test_a_new_network_has_loopback_and_one_link_with_a_route(network):
     assert any(line.split()[:2] == ["eth0", "00000000"] for line in routes.splitlines())
 
 
-async def test_ensure_is_repeatable_and_many_at_once_are_distinct(network):
+async def test_ensure_is_idempotent_and_concurrent_networks_are_distinct(network):
     names = [f"r{n}" for n in range(12)]
     first = await asyncio.gather(*(network.ensure(name, []) for name in names))
     again = await asyncio.gather(*(network.ensure(name, []) for name in names))
@@ -362,7 +362,7 @@ async def test_udp_host_port_client_moves_to_the_next_replica(network, unused_ud
             with serving(network, "old", 5353, kind=socket.SOCK_DGRAM):
                 assert asked() == b"old"
                 await network.set_serving(frozenset({"new"}))
-                assert asked() == b"old", "what has begun is not interrupted"
+                assert asked() == b"old", "open connections are not interrupted"
             await network.remove("old")
             assert asked() == b"new"
 
@@ -928,7 +928,7 @@ async def test_network_policies_have_the_semantics_of_kubernetes(clean, tmp_path
         await network.close()
 
 
-async def test_a_node_port_moves_between_addresses_by_changes_alone(dual, unused_tcp_port):
+async def test_a_node_port_moves_between_addresses_with_incremental_updates(dual, unused_tcp_port):
     web = str(await dual.ensure("web", [], owner="shop/web"))
     endpoints = (ServiceEndpoint("web", "n", "", web, (80,)),)
     here, entrances, before = IPv4Network("10.199.1.0/24"), NodePorts(), {}

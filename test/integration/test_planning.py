@@ -130,7 +130,7 @@ async def test_unschedulable_workload_is_explained_and_the_suggested_change_work
         await fabric.apply("big", cpu="3", more="placement: {regions: [home], required: true}")
 
 
-async def test_placed_replica_is_explained_as_decided_and_as_of_now(fabric: Fabric) -> None:
+async def test_placed_replica_is_explained_at_decision_time_and_now(fabric: Fabric) -> None:
     await fabric.apply("web", replicas=2)
     await fabric.placed("web", 2)
     replica = fabric.running.state.replicas_of("default", "web")[0].id

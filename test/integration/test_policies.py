@@ -285,7 +285,7 @@ async def test_no_write_racing_a_policy_bypasses_it(c: RunningCoordinator, workl
     assert all(revision < put_at for at, revision in enumerate(results) if at != 20)
 
 
-async def test_a_repeat_gets_the_first_answer_though_policies_changed(
+async def test_a_retry_gets_the_first_result_although_policies_changed(
     c: RunningCoordinator, workloads: Any, policies: Any
 ) -> None:
     metadata = ((REQUEST_ID_METADATA, "once"),)

@@ -112,7 +112,7 @@ async def test_policies_and_secrets_are_deleted_by_their_labels(ctl: Run) -> Non
     out, _ = await ctl("apply", "-n", "shop", "-f", "-", stdin=LABELLED)
     assert out.splitlines() == ["policy/few created", "secret/db created", "secret/mail created"]
     _, errors = await ctl("delete", "policies", "--all", code=2)
-    assert "this would remove policy/deny-" in errors, "the policies that hold for everybody"
+    assert "this would remove policy/deny-" in errors, "the fabric-wide policies"
     out, _ = await ctl("delete", "policies,secrets", "-l", "app=web", "-n", "shop")
     assert out.splitlines() == ["policy/few deleted", "secret/db deleted"]
     out, _ = await ctl("get", "secrets", "-n", "shop", "-o", "name")

@@ -191,7 +191,7 @@ def test_slow_reader_applies_backpressure(fabric: LocalFabric, work: Path, forwa
         while (now := int(sent.read_text() or 0)) != last:
             last = now
             time.sleep(0.3)
-        assert last < 40 * 2**20, "64 MiB were not swallowed for a reader that does not read"
+        assert last < 40 * 2**20, "64 MiB must not be buffered for a stalled reader"
         assert len(everything(connection)) == 64 * 2**20
     assert forwarding.rss_bytes() < 160 * 2**20
 

@@ -153,7 +153,7 @@ async def test_exit_while_the_agent_is_down_is_recorded(device):
 
 
 @pytest.mark.parametrize("delay_ms", [0, 5, 10, 15, 20, 25, 30, 40, 60])
-async def test_an_agent_killed_while_it_starts_a_container_leaves_one_or_none(device, delay_ms):
+async def test_an_agent_killed_during_a_start_leaves_at_most_one_container(device, delay_ms):
     agent = device.agent(f"exec /bin/busybox sleep 1000.{device.mark}")
     assert agent.stdout.readline() == "starting\n"
     await asyncio.sleep(delay_ms / 1000)
@@ -164,7 +164,7 @@ async def test_an_agent_killed_while_it_starts_a_container_leaves_one_or_none(de
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
     async with asyncio.timeout(60):
-        while True:  # a shim that is just starting holds the lock: the agent repeats, as it does after any failure
+        while True:  # a starting shim holds the lock, so the agent retries, as after any failure
             try:
                 view = await runtime.start_container(sandbox, container, attempt=0)
                 break
@@ -186,7 +186,8 @@ async def test_a_container_that_appears_during_a_start_is_not_waited_for(device,
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
     running = await runtime.start_container(sandbox, container, attempt=0)
-    monkeypatch.setattr(state.ReplicaDirectory, "attempt", lambda *_: monkeypatch.undo())  # not found, once
+    # the first lookup finds nothing
+    monkeypatch.setattr(state.ReplicaDirectory, "attempt", lambda *_: monkeypatch.undo())
     async with asyncio.timeout(3):
         with pytest.raises(Unavailable, match="has just started"):
             await runtime.start_container(sandbox, container, attempt=0)
@@ -344,8 +345,8 @@ async def test_an_agent_that_is_not_root_has_fewer_features_and_says_so(tmp_path
         shutil.rmtree(directory)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="nobody else can have made networks")
-async def test_a_device_that_never_had_nftables_can_be_left(tmp_path, monkeypatch):
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can have created networks")
+async def test_purge_works_on_a_device_that_never_had_nftables(tmp_path, monkeypatch):
     device = Device(tmp_path / "process")
     agent = device.agent(f"sleep 1000; : {device.mark}")
     assert [agent.stdout.readline() for _ in range(2)] == ["starting\n", "started\n"]

@@ -136,7 +136,7 @@ async def test_replica_user_id_is_stable_and_released_on_removal(device):
     assert user_of(await device.start("one", attempt=1)) == users["one"]
     await device.runtime.remove_sandbox("one")
     again = {name: device.runtime._users.allocate(name) for name in ("one", "two")}
-    assert again == users, "the first is free again, the second as it was"
+    assert again == users, "the first id is free again, and the second is unchanged"
 
 
 async def test_on_a_device_with_few_user_ids_replicas_share_one(device, monkeypatch, tmp_path):
@@ -172,7 +172,9 @@ async def test_a_replica_of_an_earlier_version_gets_its_own_user_and_keeps_its_f
 
     await device.runtime.stop_container("old", "main", grace_ms=0)
     more = "echo 2 >> kept/file && id -u"
-    assert await device.finish("old", more, attempt=1) == (0, str(SHARED)), "as the other container, which runs still"
+    assert await device.finish("old", more, attempt=1) == (0, str(SHARED)), (
+        "the same user as the other container, which is still running"
+    )
     await device.runtime.stop_container("old", "side", grace_ms=0)
     code, user = await device.finish("old", more, attempt=2)
     assert (code, int(user)) == (0, device.folder("old").user)

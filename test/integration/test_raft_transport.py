@@ -538,7 +538,7 @@ async def test_a_renewed_certificate_is_used_for_the_next_connection(members, fa
     await b.sent(a, TimeoutNow(1))
 
 
-async def test_a_connection_ends_with_the_certificate_and_the_renewed_one_follows(members, fabric):
+async def test_a_connection_ends_when_its_certificate_expires_and_reopens_with_the_new_one(members, fabric):
     a, b = members("a"), members("b", credentials=fabric.member(COORDINATOR, "b", ttl_ms=3_000))
     a.start(b)
     b.start(a)

@@ -183,7 +183,7 @@ def shell(script: str, *, timeout_ms: int = 5_000, period_ms: int = 100, failure
     return Probe(exec=command, timeout_ms=timeout_ms, period_ms=period_ms, failure_threshold=failures)
 
 
-async def test_startup_gates_readiness_and_a_failed_liveness_check_starts_it_again(node):
+async def test_startup_gates_readiness_and_a_failed_liveness_check_restarts_the_container(node):
     wanted = assignment(
         "rm -f /tmp/sick; sleep 0.3; touch /tmp/up; " + POLITE,
         startup_probe=shell("test -e /tmp/up", failures=100),
@@ -226,7 +226,7 @@ async def test_a_grpc_check_reaches_the_replicas_address(node):
         await node.until(lambda: node.gone(wanted))
 
 
-async def test_a_containerd_killed_under_checked_replicas_stops_none_of_them(machine, node):
+async def test_killing_containerd_during_health_checks_stops_no_replica(machine, node):
     """Checks are in progress when containerd dies, become due while it is down, and resume when it returns. A failed
     check would restart its replica."""
     check = shell("busybox usleep 50000", timeout_ms=30_000, period_ms=300)

@@ -209,7 +209,7 @@ async def test_a_slow_client_slows_the_node_down(c: RunningCoordinator) -> None:
         while sent != last:  # until the node is held up
             last = sent
             await asyncio.sleep(0.2)
-        assert sent < 300, "100 MiB were not swallowed for a reader that does not read"
+        assert sent < 300, "100 MiB must not be buffered for a stalled reader"
         while (chunk := await call.read()) is not grpc.aio.EOF:
             received += len(chunk.data)
         assert received == 400 * 256 * 1024
@@ -396,7 +396,7 @@ async def test_pings_and_a_diagnosis_come_from_the_node_itself(c: RunningCoordin
         answers = [each async for each in nodes.DiagnoseNetwork(control_pb2.DiagnoseNetworkRequest())]
         one, two = ({each.check: each.level for each in answer.findings} for answer in answers)
         assert one == {"nat": "ok", "clock": "ok"}
-        assert two == {"session": "warning"}, "a device that is off is no trouble"
+        assert two == {"session": "warning"}, "an offline device is not an error"
         assert list(asked[-1].diagnose.away) == ["n2"]
         (named,) = [each async for each in nodes.DiagnoseNetwork(control_pb2.DiagnoseNetworkRequest(id="n2"))]
         assert [each.level for each in named.findings] == ["problem"], "unless it is asked for"

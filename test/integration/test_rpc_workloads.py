@@ -212,7 +212,7 @@ async def test_two_callers_with_one_request_id_get_answers_of_their_own(c: Runni
     assert {name for _, name in c.state.workloads} == {"a", "b"}
 
 
-async def test_lists_have_pages_and_watches_go_on_from_them(c: RunningCoordinator, workloads: Any) -> None:
+async def test_lists_are_paged_and_watches_resume_from_them(c: RunningCoordinator, workloads: Any) -> None:
     await workloads.ApplyWorkloads(_apply(*(f"w{number}" for number in range(7))))
     options = control_pb2.ListOptions(page_size=3)
     names: list[str] = []
@@ -294,7 +294,7 @@ async def test_replicas_are_listed_by_workload_and_found_by_prefix(c: RunningCoo
     )
     assert selected.replicas == listed.replicas
     one = listed.replicas[0]
-    assert one.placement.summary, "it says why it is nowhere"
+    assert one.placement.summary, "it reports why it is unplaced"
     got = await workloads.GetReplica(control_pb2.GetReplicaRequest(id=one.id))
     assert got.replica == one
     assert (

@@ -39,7 +39,7 @@ async def test_each_coordinator_makes_and_reports_its_own_backup(tmp_path: Path)
             assert made.name.endswith(f"Z-{name}.backup")
             info = backup.verify(made)
             assert info.trust_domain == member.trust_domain
-            assert info.index > 0, "it has what the others had before it came"
+            assert info.index > 0, "it has the writes from before it joined"
             async with asyncio.timeout(60):  # a thread writes the file, and the status follows
                 while not (status := await status_of(member)).last_backup_at_ms:
                     await asyncio.sleep(0.02)
@@ -52,7 +52,7 @@ async def test_each_coordinator_makes_and_reports_its_own_backup(tmp_path: Path)
         assert "backup///NoRemoteCopy" in await problems_of(cluster.members["c2"]), "all three are on one machine"
 
 
-async def test_a_survivor_makes_one_without_a_leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_survivor_makes_a_backup_without_a_leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(assembly, "LEADER_PATIENCE_S", 0.1)
     async with running_coordinators(tmp_path, 3, backup__interval_ms=0) as cluster:
         leader = await cluster.leader()
@@ -78,7 +78,7 @@ async def problems_of(member: RunningCoordinator, credentials: Any = None, **req
         return [each.id for each in (await stub.ListProblems(problem_pb2.ListProblemsRequest(**request))).problems]
 
 
-async def test_a_download_counts_on_another_machine_until_the_fabric_changes(tmp_path: Path) -> None:
+async def test_a_download_counts_as_an_off_machine_backup_until_the_fabric_changes(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path, backup__interval_ms=0) as c, c.channel() as channel:
 
         async def download(machine: str) -> list[str]:

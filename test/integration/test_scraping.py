@@ -48,7 +48,7 @@ async def test_only_cluster_wide_viewers_may_read_metrics(coordinator):
         assert "cloudless_" not in answer
     await coordinator.user("prometheus", (Role.VIEWER, "shop"))
     answer, _ = await scrape(coordinator, contexts["prometheus"])
-    assert answer.startswith("HTTP/1.1 403"), "the same certificate, without the right"
+    assert answer.startswith("HTTP/1.1 403"), "the same certificate, without the permission"
 
 
 async def test_untrusted_clients_fail_the_handshake(coordinator):

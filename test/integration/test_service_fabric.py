@@ -222,7 +222,7 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
     fabric.ctl("delete", "-f", str(manifest))
 
 
-def test_a_service_by_name_and_address_wherever_its_replicas_are(fabric: LocalFabric, tmp_path: Path) -> None:
+def test_a_service_is_reached_by_name_and_address_on_any_node(fabric: LocalFabric, tmp_path: Path) -> None:
     manifest = tmp_path / "echo.yaml"
     manifest.write_text(MANIFEST)
     fabric.ctl("apply", "-f", str(manifest), "--wait", "--timeout", "60s")

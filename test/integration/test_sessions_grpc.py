@@ -137,7 +137,7 @@ async def test_a_session_and_a_channel_both_ways(coordinator):
         assert coordinator.hub.live("n1").heartbeat_age_ms < 5000
 
 
-async def test_a_killed_agent_is_noticed_by_its_streams(tmp_path):
+async def test_a_killed_agent_is_detected_through_its_streams(tmp_path):
     # A break counts as one only within two intervals of the last heartbeat.
     running = running_coordinator(tmp_path, session__heartbeat_interval_ms=4000)
     async with running as coordinator, connected(coordinator) as node:

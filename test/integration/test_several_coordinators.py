@@ -309,7 +309,7 @@ async def test_clients_and_agents_learn_of_a_new_coordinator(tmp_path: Path) -> 
         client.close()
 
 
-async def test_only_coordinators_are_told_of_each_others_nodes(cluster: Cluster) -> None:
+async def test_only_coordinators_receive_each_others_node_observations(cluster: Cluster) -> None:
     member = cluster.members["c2"]
     node = await member.node("n1")
     for credentials in (member.admin, node):

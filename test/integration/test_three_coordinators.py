@@ -105,7 +105,7 @@ async def test_all_coordinators_restart_at_once(cluster: Cluster) -> None:
     for coordinator_id in ids:
         await cluster.kill(coordinator_id)
     first = await cluster.start("c1")
-    assert not first.coordinator.presence.ready, "one of three decides nothing"
+    assert not first.coordinator.presence.ready, "one of three is not a quorum"
     assert first.coordinator.healthy()
     assert not first.store.leading
     await cluster.start("c2")

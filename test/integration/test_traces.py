@@ -114,7 +114,7 @@ def test_one_trace_from_the_command_to_the_ready_replica(fabric: LocalFabric, co
     assert not [span for span in collector.spans if span.trace_id == started.trace_id and span.failed]
 
 
-def test_lines_of_the_log_name_the_trace_and_spans_hold_no_secrets(fabric: LocalFabric, collector: Collector) -> None:
+def test_log_lines_name_the_trace_and_spans_hold_no_secrets(fabric: LocalFabric, collector: Collector) -> None:
     fabric.ctl("apply", "-f", "-", "--wait", stdin=MANIFEST % "logged")
     replica = replica_of(fabric, "logged")
     started = found(fabric, collector, "replica.start", replica=replica)

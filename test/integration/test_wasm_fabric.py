@@ -72,7 +72,7 @@ def test_one_manifest_uses_the_runtime_available_on_each_device(fabric: LocalFab
     assert not replicas(fabric, "hello")
 
 
-def test_where_no_device_has_the_runtime_the_reason_names_it(fabric: LocalFabric) -> None:
+def test_a_missing_runtime_is_named_in_the_placement_reason(fabric: LocalFabric) -> None:
     fabric.ctl("apply", "-f", "-", stdin=MANIFEST.format(name="only", source="image: web:1"))
 
     def explained() -> str:

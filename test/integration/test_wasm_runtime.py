@@ -164,10 +164,10 @@ async def test_looping_module_is_cpu_limited_and_stops_at_once(device, tmp_path)
     began = time.monotonic()
     await asyncio.sleep(1.0)
     used_us = (await runtime.stats(sandbox.replica_id, "main")).cpu_usage_us - before
-    assert used_us / (time.monotonic() - began) < 260_000, "of a processor's second, with a limit of 200m"
+    assert used_us / (time.monotonic() - began) < 260_000, "the share of one CPU, with a limit of 200m"
     began = time.monotonic()
     await runtime.stop_container(sandbox.replica_id, "main", grace_ms=60_000)
-    assert time.monotonic() - began < 50, "it did not take SIGKILL"
+    assert time.monotonic() - began < 50, "SIGKILL was not needed"
     assert (await view_of(runtime, sandbox)).exit_code == 143
 
 

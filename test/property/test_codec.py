@@ -82,7 +82,7 @@ def test_bytes_and_objects_are_the_same(cls, message_type, data):
     codec = convert.codec_of(cls, message_type)
     wire = written(value, message_type)
     assert codec.encode(value) == wire  # without falling back
-    assert codec.encode(value) == wire, "from what is known by now"
+    assert codec.encode(value) == wire, "from the cache"
     assert codec.decode(wire) == value == by_field.from_proto(message_type.FromString(wire), cls)
 
 
@@ -203,7 +203,7 @@ def test_unknown_fields_do_not_make_the_codec_fall_back():
     assert convert.codec_of(spec.Metadata, spec_pb2.Metadata).decode(b"\x0a\x7fa") is None
 
 
-def test_bytes_that_are_no_message_are_refused():
+def test_invalid_bytes_are_refused():
     with pytest.raises(DecodeError):
         convert.decode(b"\x0a\x7fa", spec.Metadata, spec_pb2.Metadata)
 
@@ -227,7 +227,7 @@ def test_the_codec_is_shared_safely_between_threads():
     assert wrong == []
 
 
-def test_without_the_part_in_c_everything_works(monkeypatch):
+def test_everything_works_without_the_c_extension(monkeypatch):
     monkeypatch.setattr(convert, "codec_of", lambda cls, message_type: None)
     put = commands.PutWorkload(spec.Metadata("a", labels={"a": "b"}), spec.WorkloadSpec(replicas=3))
     entry = log_entry.Entry(1, "r", 5, "user/a", put)

@@ -65,7 +65,7 @@ def test_any_kill_leaves_a_whole_set(point: int, sets: int) -> None:
 
 
 @given(st.binary(max_size=300), st.text("abc", max_size=5))
-def test_frames_hold_what_was_put_in(payload: bytes, fabric: str) -> None:
+def test_frames_round_trip(payload: bytes, fabric: str) -> None:
     assert unframe(frame(payload, fabric=fabric), fabric=fabric) == payload
 
 

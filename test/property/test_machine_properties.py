@@ -165,7 +165,7 @@ def check_step(before, applied, index):
         assert result.reason
         assert (applied.changes, applied.events) == ((), ())
         assert dataclasses.replace(after, results=before.results) == before
-    assert versions.level(after) >= versions.level(before), "what all understand never becomes less"
+    assert versions.level(after) >= versions.level(before), "the common schema never decreases"
     for name, coordinator in before.coordinators.items():
         assert not coordinator.removed or after.coordinators[name] == coordinator, "an id is used once"
     for position, event in enumerate(applied.events):

@@ -52,7 +52,7 @@ def test_sustained_pressure_is_reported_and_later_cleared(short: list[int], well
     above=st.integers(0, 10),
     levels=st.lists(st.integers(-1, 100), max_size=100),
 )
-def test_a_battery_changes_sides_only_at_its_two_levels(floor: int, above: int, levels: list[int]) -> None:
+def test_battery_state_changes_only_at_its_two_thresholds(floor: int, above: int, levels: list[int]) -> None:
     terms = owner.Terms(battery_floor_percent=floor, battery_resume_percent=floor + above)
     low = False
     for level in levels:

@@ -96,7 +96,7 @@ def decided(policies, spec):
 @given(policies=POLICIES, spec=SPECS, data=st.data())
 def test_neither_the_order_of_policies_nor_that_of_rules_decides(policies, spec, data):
     first = decided(policies, spec)
-    assert decided(data.draw(st.permutations(policies)), spec) == first, "and what is told is the same, too"
+    assert decided(data.draw(st.permutations(policies)), spec) == first, "the report is the same too"
     turned = [
         dataclasses.replace(p, spec=dataclasses.replace(p.spec, rules=tuple(data.draw(st.permutations(p.spec.rules)))))
         for p in policies
@@ -154,7 +154,7 @@ def test_rule_that_cannot_be_evaluated_denies(policies, spec, broken):
 @pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(policies=POLICIES, spec=SPECS)
-def test_audits_alone_let_everything_pass(policies, spec):
+def test_audit_rules_alone_deny_nothing(policies, spec):
     audits = [
         dataclasses.replace(
             p,

@@ -122,7 +122,7 @@ def test_rebalancing_terminates(nodes, specs, data):
 
 @settings(deadline=None, max_examples=60)
 @given(FABRICS, SPECS, st.integers(0, 3), st.data())
-def test_a_move_is_never_taken_back(nodes, spec, after, data):
+def test_a_move_is_never_reversed(nodes, spec, after, data):
     """If nothing else changes, the node that a replica left is never clearly better than its new one."""
     fabric, usage = build(nodes)
     fabric.put("web", spec)

@@ -355,7 +355,7 @@ def test_a_broken_version_is_rolled_back_while_the_old_one_serves(faults, strate
     assert rollouts.is_complete(record.rollout)
     generation = record.generation
     fabric.advance(3_600_000)
-    assert scene.record.generation == generation, "what was rolled back is not tried again"
+    assert scene.record.generation == generation, "a version that was rolled back is not retried"
 
 
 @settings(deadline=None, max_examples=40)

@@ -82,7 +82,7 @@ class Watched(JobFabric):
         for run in record.runs:
             assert self.due.setdefault(run.number, run.scheduled_at_ms) == run.scheduled_at_ms
             if not is_unfinished(run):
-                assert self.ends.setdefault(run.number, run) == run, "what ended stays as it is"
+                assert self.ends.setdefault(run.number, run) == run, "a finished run never changes"
                 assert run.finished_at_ms
             assert run.scheduled_at_ms <= record.scheduled_until_ms
         due = [at_ms for at_ms in self.due.values() if at_ms]
@@ -139,7 +139,7 @@ LASTS = st.lists(st.sampled_from([1, SECOND, 40 * SECOND, 15 * MINUTE]), min_siz
 
 @settings(deadline=None, max_examples=60)
 @given(SCHEDULES, COMPLETIONS, LIMITS, OUTCOMES, LASTS, st.lists(st.one_of(CALM), min_size=4, max_size=12))
-def test_bounds_hold_while_nodes_are_there(schedule, completion, limits, outcomes, lasts, operations):
+def test_bounds_hold_while_nodes_are_available(schedule, completion, limits, outcomes, lasts, operations):
     """Whatever fails, drains, is missed or is started by hand: never more at once than the manifest says."""
     fabric = Watched(outcomes, lasts)
     spec = job(schedule=schedule, **completion, **limits)
@@ -162,7 +162,7 @@ def test_bounds_hold_while_nodes_are_there(schedule, completion, limits, outcome
     st.lists(st.one_of(CALM + FAULTS), min_size=3, max_size=15),
     st.data(),
 )
-def test_a_cron_goes_on_after_the_faults(schedule, completion, limits, outcomes, lasts, operations, data):
+def test_a_cron_resumes_after_the_faults(schedule, completion, limits, outcomes, lasts, operations, data):
     fabric = Watched(outcomes, lasts)
     disruption = Disruption(
         data.draw(st.sampled_from([SECOND, 30 * SECOND])), data.draw(st.sampled_from(ReconnectRule))
@@ -181,7 +181,7 @@ def test_a_cron_goes_on_after_the_faults(schedule, completion, limits, outcomes,
     fabric.settle()
     fabric.advance(10 * MINUTE)
     newest = [run for run in fabric.runs() if run.scheduled_at_ms >= due_ms]
-    assert newest, "what is due is decided"
+    assert newest, "every due time is decided"
     ended = [run for run in fabric.runs() if run.finished_at_ms]
     assert any(run.phase is RunPhase.SUCCEEDED for run in ended), fabric.runs()
     assert fabric.state.workloads[KEY].scheduled_until_ms >= due_ms
@@ -210,7 +210,7 @@ def test_a_job_ends_after_the_faults(completion, limits, outcomes, lasts, operat
     entries = len(fabric.log)
     fabric.dirty.add(KEY)
     fabric.settle()
-    assert len(fabric.log) == entries, "what is done is left alone"
+    assert len(fabric.log) == entries, "a finished job is left alone"
 
 
 @settings(deadline=None, max_examples=80)

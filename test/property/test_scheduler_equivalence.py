@@ -78,7 +78,7 @@ def test_the_same_decisions_on_many_nodes(seed):
 
 @settings(deadline=None, max_examples=30)
 @given(SEEDS)
-def test_states_that_branched_off_do_not_mix(seed):
+def test_diverged_states_do_not_mix(seed):
     """Forecasts continue from a snapshot while the real state diverges."""
     rng = random.Random(seed)
     branches = [cluster(rng)] * 3

@@ -61,7 +61,7 @@ def crowded(rng):
 @pytest.mark.slow
 @settings(deadline=None, max_examples=120)
 @given(SEEDS)
-def test_a_preemption_is_enough_necessary_and_only_of_lower_priority(seed):
+def test_a_preemption_is_sufficient_necessary_and_only_of_lower_priorities(seed):
     rng = random.Random(seed)
     state = crowded(rng)
     spec = replace(service(cpu_millis=rng.choice([500, 1500, 3000, 4000])), priority=rng.choice([20, 50, 70]))
@@ -69,7 +69,7 @@ def test_a_preemption_is_enough_necessary_and_only_of_lower_priority(seed):
     found = victims(state, record, **COMMON)
     stopping = [replica.id for replica in state.replicas.values() if replica.stopping]
     if fits(without(state, stopping), record):
-        assert found is None, "there is room, or will be"
+        assert found is None, "capacity is free or being freed"
         return
     lower = [r.id for r in state.replicas.values() if priority(state, r) <= spec.priority - PRIORITY_GAP]
     if not fits(without(state, {*lower, *stopping}), record):
@@ -84,7 +84,7 @@ def test_a_preemption_is_enough_necessary_and_only_of_lower_priority(seed):
     assert fits(without(state, [*leaving, *found.replica_ids]), record)
     for spared in found.replica_ids:
         others = [i for i in found.replica_ids if i != spared]
-        assert not fits(without(state, [*leaving, *others]), record), "one of them need not have ended"
+        assert not fits(without(state, [*leaving, *others]), record), "one of the victims was unnecessary"
     second = victims(state, record, stopping=found.replica_ids, ahead=1, **COMMON)
     if second is not None:
         gone = {*stopping, *found.replica_ids, *second.replica_ids}

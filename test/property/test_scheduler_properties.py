@@ -262,7 +262,7 @@ def commit(state: State, record: WorkloadRecord, decision: PlacementDecision, nu
 @pytest.mark.slow
 @settings(deadline=None, max_examples=100)
 @given(clusters())
-def test_placing_many_is_placing_one_after_another(cluster):
+def test_batch_placement_equals_sequential_placement(cluster):
     state, record, usage = cluster
     together = place(state, record, 4, weights=Weights(), usage=usage, now_ms=NOW_MS)
     for number, expected in enumerate(together):

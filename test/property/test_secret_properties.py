@@ -38,7 +38,7 @@ WRITES = st.lists(
 
 @settings(max_examples=80, deadline=None)
 @given(WRITES)
-def test_no_entry_no_snapshot_and_no_journal_has_a_value(writes: list) -> None:
+def test_no_entry_snapshot_or_journal_contains_a_secret_value(writes: list) -> None:
     state = State.empty("fabric.example").with_node(Node(id="n1"))
     written: list[bytes] = []
     model: dict[str, dict[str, bytes]] = {}
@@ -78,4 +78,4 @@ def test_no_entry_no_snapshot_and_no_journal_has_a_value(writes: list) -> None:
         for value in values:
             assert value not in data
             assert base64.b64encode(value)[:-4] not in data
-            assert hashlib.sha256(value).digest() not in data, "a hash can be guessed against"
+            assert hashlib.sha256(value).digest() not in data, "a hash would allow guessing the value"

@@ -98,7 +98,7 @@ def _run(history: list[Life], *, has_clock: bool) -> None:
 @pytest.mark.slow
 @settings(max_examples=8, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(history=lives)
-def test_a_lease_is_kept_to_the_second_where_there_is_a_clock(history: list[Life]) -> None:
+def test_a_lease_is_exact_to_the_second_with_a_working_clock(history: list[Life]) -> None:
     _run(history, has_clock=True)
 
 

@@ -134,7 +134,7 @@ def prepare(log: Log, disk: SimDisk, model: Model, step, term: int) -> tuple[Cal
     room_bytes=st.sampled_from([wal_log.ROOM_BYTES, 400]),
 )
 @settings(max_examples=1000, deadline=None)
-def test_acknowledged_is_durable_whatever_happens(steps, seed, cuts, make_disk, room_bytes):
+def test_acknowledged_entries_survive_any_crash(steps, seed, cuts, make_disk, room_bytes):
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(wal_log, "ROOM_BYTES", room_bytes)
         check_history(steps, seed, cuts, make_disk)

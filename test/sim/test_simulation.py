@@ -42,7 +42,7 @@ def test_volumes_have_one_writer_and_are_not_lost(seed):
     assert counts["writers started"] > counts["volumes created"] > 0
 
 
-def test_moves_lose_no_data_and_failovers_only_writes_after_the_snapshot():
+def test_moves_lose_no_data_and_failovers_lose_only_writes_after_the_snapshot():
     counts = Counter(dict(run_seed(3, volumes=True).counts)) + Counter(dict(run_seed(1, profile=FAILOVERS).counts))
     happened = ("moves", "automatic failovers", "writes lost by failovers", "snapshots pruned", "transfers failed")
     assert not [name for name in happened if not counts[name]], counts

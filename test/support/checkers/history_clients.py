@@ -103,7 +103,7 @@ class Clients:
             self._plain[0].read_all(name)
         told = {name: workload_events(self, name) for name in self.fabric.coordinators()}
         events = next(iter(told.values()))
-        assert all(each == events for each in told.values()), "coordinators tell different events"
+        assert all(each == events for each in told.values()), "coordinators report different events"
         for watcher in self.watchers:
             self.history.broken += watcher.check(events)
         self.history.check([event for event in events if event.resource.rpartition("/")[2] in self.names])

@@ -66,7 +66,7 @@ def check(config: CoordinatorConfig) -> None:
     state, index, term = states.decode(stored.body)
     assert (index, term) == (stored.index, stored.term) == (info.index + restore.REVISION_GAP, info.term)
     assert states.state_hash(state) == info.state_hash
-    assert restore.restore_if_asked(config) == info, "and again, until its last step is done"
+    assert restore.restore_if_asked(config) == info, "repeat until the last step completes"
 
 
 def prepare(source: Path, data_dir: Path) -> CoordinatorConfig:

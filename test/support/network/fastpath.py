@@ -99,7 +99,7 @@ class Side:
             taken += packets_at(self.kernel)
             if self._marks <= 0:
                 return left, taken
-            assert select.select([self.udp.fileno()], [], [], _PATIENCE_S)[0], "what was sent does not come"
+            assert select.select([self.udp.fileno()], [], [], _PATIENCE_S)[0], "a sent packet did not arrive"
 
     def carries(self, *packets: bytes) -> list[bytes]:
         """Injects packets as the kernel would, each with its `struct virtio_net_hdr`. Returns those passed to

@@ -18,7 +18,7 @@ from cloudless.testing.sim.scenario import Outcome, SimulationFailed, result_of,
 
 _REPORT_EVERY: Final = 100  # seeds
 
-# A seed and what came of it; the error's text where a check did not hold.
+# A seed, its outcome, and the error text if a check failed.
 Result = tuple[int, Outcome | None, str]
 
 
@@ -94,7 +94,7 @@ def _results(work: list[tuple[int, int]], jobs: int, *, volumes: bool, apps: boo
     """In the order of the seeds."""
     jobs = min(jobs, os.cpu_count() or 1)
     run = partial(result_of, volumes=volumes, apps=apps)
-    gc.freeze()  # the program itself is not looked through after each seed
+    gc.freeze()  # so that the collection after each seed skips the program's own objects
     if jobs <= 1:
         yield map(run, work)
         return

@@ -65,7 +65,7 @@ class SimCoordinator(Host):
         self._doors: tuple[Authentication, Authorization] | None = None
 
     def found(self, names: Sequence[str]) -> None:
-        """Its log begins with the entry that says who the members are, as if each had been added."""
+        """Bootstraps its log with an entry that lists all members, as if each had been added."""
         voters = tuple(Member(name, name) for name in names)
         config = self.world.store_config
         log = Log.open(self.disk, DATA / "wal", segment_bytes=config.segment_bytes, salt=lambda: 1, seconds=lambda: 0.0)
@@ -76,7 +76,7 @@ class SimCoordinator(Host):
     def leading(self) -> bool:
         return self.store is not None and self.store.leading
 
-    # The process's life
+    # Process lifecycle
 
     def start(self) -> None:
         if self.process is None:
@@ -175,7 +175,7 @@ class SimCoordinator(Host):
             self.disk.restart()
 
     async def stop(self) -> None:
-        """SIGTERM, in the order of `main`; killed where it takes too long."""
+        """Shuts down in the same order as `main` does on SIGTERM. The process is killed if that takes too long."""
         process, store = self.process, self.store
         if process is None or store is None:
             self.end()
@@ -205,7 +205,7 @@ class SimCoordinator(Host):
         self.store = self.hub = None
         await store.close()
 
-    # Who dials; within the process
+    # Incoming connections, handled within the process
 
     async def connect(self, certificate: CertificateInfo, stream: SimStream) -> None:
         """One session, as the gRPC server runs it."""
@@ -293,7 +293,7 @@ class _Peers:
 
 
 class _WatchedHost(StateHost):
-    """The store, as the engine sees it; the ledger sees every entry that it applies."""
+    """The store as the engine sees it. Reports every applied entry to the ledger."""
 
     def __init__(self, ledger: Ledger, name: str, host: StateHost) -> None:
         self._ledger = ledger

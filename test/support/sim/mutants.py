@@ -23,7 +23,7 @@ from cloudless.testing.sim.profile import Profile, draw
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 from cloudless.testing.sim_raft import mutants as texts
 
-# One coordinator, so that nothing but the rules is at work, and no faults but those that a rule is about.
+# One coordinator, and only the faults that concern the mutated rule.
 CALM: Final = Profile(
     coordinators=1,
     agents=5,
@@ -62,8 +62,9 @@ RESTORES: Final = replace(MOVES, restores=True)
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """`function`, `edits`: as in `sim_raft.mutants`; `constants`: module, name, value, below `cloudless.`. `found`: a
-    part of what the check says that finds it. `first`: the seed to begin with. `profile` None: each seed's own."""
+    """`function` and `edits` are as in `sim_raft.mutants`. Each of `constants` is a module under `cloudless.`, a name
+    and a value. `found` is part of the expected failure message. `first` is the first seed to try. If `profile` is
+    None, each seed draws its own."""
 
     name: str
     found: str
@@ -381,7 +382,7 @@ def _exchanged(module: Any, name: str, value: Any) -> Iterator[None]:
 
 
 def hunt(mutant: Mutant, *, seeds_max: int) -> tuple[int, str]:
-    """Runs seeds until one fails; returns that one, and what the check said. An empty text: none failed."""
+    """Runs seeds until one fails. Returns that seed and the failure message, which is empty if none failed."""
     with applied(mutant):
         for seed in range(mutant.first, mutant.first + seeds_max):
             try:
@@ -392,7 +393,7 @@ def hunt(mutant: Mutant, *, seeds_max: int) -> tuple[int, str]:
 
 
 def main() -> int:
-    """How many seeds each takes, for those whose name has the first argument in it."""
+    """Prints how many seeds it takes to detect each mutant whose name contains the first argument."""
     wanted = sys.argv[1] if len(sys.argv) > 1 else ""
     missed = 0
     for mutant in MUTANTS:

@@ -47,25 +47,30 @@ OF_SEVERAL: Final[dict[str, float]] = {
 }
 
 
-# What people do to nodes; as faults, each undoes itself.
+# Operator actions on nodes. Like the faults, each is undone after a while.
 OF_PEOPLE: Final[dict[str, float]] = {"drain": 2.5, "cordon": 0.7, "taint": 1.0}
 ALL: Final = {**OF_AGENTS, **OF_COORDINATORS, **OF_SEVERAL, **OF_PEOPLE}
 
-# Drawn apart by `widened`.
+# `widened` draws these separately.
 LATER: Final[dict[str, float]] = {"share": 0.7, "remove_node": 1.0}
 
-_AGENTS_MAX_OF_NETWORKS: Final = 8  # each of them hears of every change at all others
+_AGENTS_MAX_OF_NETWORKS: Final = 8  # each agent receives every change of all the others
 JUMP_MS: Final = 4_000  # the most by which a wall clock jumps at once
 
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """`faults`: weights by name; `pause_s`: the mean time between two of them. `told`: how many coordinators' addresses
-    an agent is enrolled with; of the others it learns. `skewed`: wall clocks differ. `begins_ms`: how far into a minute
-    the run begins, for what is due each minute. `cpu_millis`: of each device; what is asked for is in `asked_millis`.
-    `think_s`: the mean time between two wishes of people. `twins`: now and then a second
-    device has the identity of one. `network`: there are services, whose replicas have addresses. `successors`: the
-    name of a node that was removed may go to another device, while the first one goes on."""
+    """The settings of one run.
+
+    - `faults`: weights by name. `pause_s`: the mean time between faults.
+    - `told`: how many coordinator addresses an agent is enrolled with. It discovers the others.
+    - `skewed`: wall clocks differ. `begins_ms`: the start's offset within a minute, for schedules.
+    - `cpu_millis`: each device's capacity. `asked_millis`: the workloads' requests.
+    - `think_s`: the mean time between user requests.
+    - `twins`: a second device sometimes has a node's identity.
+    - `network`: there are services, whose replicas have addresses.
+    - `successors`: another device may take a removed node's name while the first one keeps running.
+    """
 
     coordinators: int = 3
     agents: int = 10
@@ -108,11 +113,12 @@ class Profile:
 
 
 def draw(rng: random.Random, *, coordinators: int = 0) -> Profile:
-    """`coordinators` other than 0 says how many. Each run gets about two thirds of the faults, so that what each of
-    them hides from the others shows too.
+    """Draws a profile. A nonzero `coordinators` fixes their number.
 
-    Most runs are short and small, so that many can be made: what needs time (leases that end, schedules, long silence)
-    has a few long ones, and what needs many devices a few wide ones."""
+    Each run gets about two thirds of the fault types, because one fault can mask the effects of another. Most runs are
+    short and small, so that many fit. A few are long, for lease expiry, schedules and long outages, and a few have many
+    devices.
+    """
     drawn = 1 if rng.random() < 0.15 else 3
     coordinators = coordinators or drawn
     chosen = {name: weight for name, weight in ALL.items() if rng.random() < 0.65}
@@ -152,8 +158,8 @@ def draw(rng: random.Random, *, coordinators: int = 0) -> Profile:
 
 
 def widened(profile: Profile, seed: int) -> Profile:
-    """With what came to be simulated later. It has a generator of its own, so that all else in a seed's history stays
-    what it was."""
+    """Adds the features that were simulated later. They use a separate generator, so that the rest of a seed's history
+    is unchanged."""
     rng = random.Random(f"widened-{seed}")
     faults = [item for item in LATER.items() if rng.random() < 0.5]
     return replace(

@@ -45,17 +45,17 @@ class Outcome:
     virtual_s: float
     faults: int
     coordinators: int
-    counts: tuple[tuple[str, int], ...]  # of what happened, for people
+    counts: tuple[tuple[str, int], ...]  # statistics for the report
 
 
 class SimulationFailed(AssertionError):
-    """A check did not hold; the message names the seed that shows it again."""
+    """A check failed. The message names the seed that reproduces it."""
 
 
 def result_of(work: tuple[int, int], *, volumes: bool = False, apps: bool = False) -> tuple[int, Outcome | None, str]:
-    """For workers of a pool: seed and number of coordinators in; the seed, its outcome, and what failed out. Garbage is
-    collected in between, never within."""
-    gc.disable()  # for good: switched on at its end, it would first look through all that the run still holds
+    """For pool workers. Takes a seed and a coordinator count, and returns the seed, its outcome and any failure.
+    Garbage is collected only between runs."""
+    gc.disable()  # never enabled again, because the next collection would scan everything that the run still holds
     seed, coordinators = work
     try:
         return seed, run_seed(seed, coordinators=coordinators, volumes=volumes, apps=apps), ""
@@ -149,7 +149,7 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
 
     await until(missing)
     index = -1
-    while index != world.ledger.last_index:  # nothing is under way any more
+    while index != world.ledger.last_index:  # until no write is in flight
         index = world.ledger.last_index
         await asyncio.sleep(2)
         look()
@@ -161,7 +161,7 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     await until(lambda: "" if reader.seen == newest else f"the reader of events is at {reader.seen}, not {newest}")
     index = world.ledger.last_index
     live = world.ledger.hash_of(world.ledger.states[index])
-    # What a restart of all reads from the disks is what they held.
+    # After a restart of all coordinators, each must recover the state that it had.
     world.ledger.expect(index)
     for host in (*world.agents, *world.coordinators.values()):
         host.end(silently=True)
@@ -192,8 +192,8 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
 
 @contextmanager
 def listening(world: World, level: int = logging.ERROR) -> Iterator[list[str]]:
-    """Log lines go nowhere but into the trace; those that tell of a bug are kept. No garbage is collected at odd
-    moments; and nothing is frozen, as the store does with a large state: what is frozen is never collected."""
+    """Sends log lines only to the trace, and keeps those that indicate a bug. Disables automatic garbage collection,
+    and also the store's `gc.freeze`, because frozen objects are never collected."""
     before = structlog.get_config()
     bugs: list[str] = []
 

@@ -34,14 +34,14 @@ from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop, outside
 
 ZONES: Final = 3
 _WRITE_S: Final = 5.0
-_SYN_S: Final = 3.0  # who dials a machine without power waits so long for nothing
+_SYN_S: Final = 3.0  # the timeout of a connection attempt to a machine without power
 _LOOK_S: Final = 0.5
 
 Answer = Callable[[SimCoordinator, SimStream], Coroutine[Any, Any, None]]
 
 
 class World:
-    """Everything of one run. Randomness comes from `rng` alone, so that a seed fixes it all."""
+    """The state of one run. All randomness comes from `rng`, so the seed determines the run."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class World:
         self.loop = loop
         self.rng = random.Random(rng.getrandbits(64))
         self.profile = profile
-        self.failures: list[BaseException] = []  # of checks and of background tasks: errors of the run
+        self.failures: list[BaseException] = []  # errors of checks and background tasks, which fail the run
         self._trace = trace
         self._closed = False
         self.session_config = SessionConfig(
@@ -83,7 +83,7 @@ class World:
         self.coordinators = {name: SimCoordinator(self, name) for name in names}
         self.agents = [SimAgent(self, f"n{i:02}", scratch=scratch) for i in range(profile.agents)]
         self.twins: dict[str, SimAgent] = {}  # second devices of an identity, by identity
-        self.former: list[SimAgent] = []  # devices that were removed, and whose names others have
+        self.former: list[SimAgent] = []  # removed devices whose names were reused
         loop.set_exception_handler(self._unhandled)
 
     async def start(self) -> None:
@@ -105,7 +105,7 @@ class World:
             agent.start()
 
     def close(self) -> None:
-        """What is left of dead processes cleans up from now on, and proves nothing."""
+        """Ends the checks. Dead processes may clean up from now on."""
         self._closed = True
 
     def note(self, text: str) -> None:
@@ -116,7 +116,7 @@ class World:
 
     @contextmanager
     def checking(self) -> Iterator[None]:
-        """A check that fails in here is noted, and not raised into the process that happens to run."""
+        """Records a failed check instead of raising it in the current simulated process."""
         try:
             yield
         except AssertionError as error:
@@ -152,16 +152,16 @@ class World:
                 if self.profile.volumes:
                     self.volumes.look()
 
-    # Who is there
+    # Members and devices
 
     def devices(self) -> Iterator[SimAgent]:
-        """All that there are, the second ones of an identity among them."""
+        """All devices, including those with a duplicate identity."""
         yield from self.agents
         yield from self.twins.values()
         yield from self.former
 
     async def enrol(self, agent: SimAgent) -> None:
-        """Makes the device, with the key that it has, the node whose name it bears."""
+        """Enrols the device under its name, with its current key."""
         key = agent.certificate.public_key_sha256
         token = f"join-{int(agent.identity[1:]) % ZONES}"
         enrolment = commands.EnrollNode(token_id=token, node_id=agent.identity, public_key_sha256=key)
@@ -176,23 +176,23 @@ class World:
         return successor
 
     def add_twin(self, identity: str) -> SimAgent:
-        """Another device that says to be this node. It is not started yet."""
+        """Adds another device with this node's identity, without starting it."""
         number = len(self.twins)
         twin = SimAgent(self, f"{identity}-twin-{number}", scratch=self._scratch, identity=identity)
         self.twins[identity] = twin
         return twin
 
     def up(self) -> list[SimCoordinator]:
-        """Those that take calls."""
+        """The coordinators that accept calls."""
         return [coordinator for coordinator in self.coordinators.values() if coordinator.store is not None]
 
     def leader(self) -> SimCoordinator | None:
-        """The one that leads in the newest term, as far as it knows itself."""
+        """The coordinator with the highest term among those that believe they lead."""
         leading = [coordinator for coordinator in self.up() if coordinator.leading]
         return max(leading, key=lambda coordinator: coordinator.store.term, default=None)  # type: ignore[union-attr]
 
     def majority(self) -> list[str]:
-        """The coordinators that reach, both ways, so many others that they can be of a majority."""
+        """The coordinators that have two-way links to enough others to form a majority."""
         ready = [name for name, coordinator in self.coordinators.items() if coordinator.hub and coordinator.responsive]
         needed = len(self.coordinators) // 2 + 1
         return [name for name in ready if sum(name == other or self._hears(name, other) for other in ready) >= needed]
@@ -204,13 +204,13 @@ class World:
         return not self.network.is_cut(one, other) and not self.network.is_cut(other, one)
 
     def linked(self, one: str, other: str) -> bool:
-        """Whether two coordinators hear each other in every respect."""
+        """Whether two coordinators exchange both log entries and observations."""
         return self._hears(one, other) and self.both_ways(one, other)
 
-    # Who calls whom
+    # Calls
 
     async def dial(self, source: str, address: str, answer: Answer) -> SimStream:
-        """Within the process that dials. Raises Unavailable."""
+        """Call from within the dialing process. Raises Unavailable."""
         near, far = await self.network.connect(source, address)
         there = self.coordinators[address]
         process = there.process
@@ -223,8 +223,8 @@ class World:
         return near
 
     async def write(self, command: Any, *, request_id: str) -> None:
-        """Repeats a write under its id, at any coordinator, until it is acknowledged, as clients do. Raises what it is
-        refused with. From outside."""
+        """Retries a write with the same id at any coordinator until it is acknowledged, as clients do. Raises its
+        rejection. Call from outside any simulated process."""
         while True:
             candidates = self.up()
             there = self.rng.choice(candidates) if candidates else None
@@ -245,7 +245,7 @@ class World:
 
 
 class _Timers:
-    """What the member network needs of an event loop; what is under way outlives its sender."""
+    """The event loop methods that the member network needs. Messages in flight outlive their sender."""
 
     def __init__(self, loop: ProcessLoop) -> None:
         self._loop = loop

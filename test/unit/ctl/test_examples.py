@@ -18,7 +18,7 @@ _CALL = re.compile(r"\bcloudlessctl ((?:'[^']*'|\"[^\"]*\"|[^|<>&)'\"\n])+)")
 
 
 def commands(group: Group, path: tuple[str, ...] = ()) -> Iterator[tuple[str, Command]]:
-    """Every command that does something, hidden ones left out, with its words."""
+    """Every visible leaf command, with the words that invoke it."""
     context = typer.Context(group)
     for name in group.list_commands(context):
         command = group.get_command(context, name)
@@ -30,13 +30,13 @@ def commands(group: Group, path: tuple[str, ...] = ()) -> Iterator[tuple[str, Co
 
 
 def examples(command: Command) -> list[str]:
-    """The calls in the blocks of its help that are shown as they are."""
+    """The example command lines in the verbatim blocks of its help."""
     blocks = [part for part in inspect.cleandoc(command.help or "").split("\n\n") if part.startswith("\b")]
     return [call for block in blocks for call in _CALL.findall(block)]
 
 
 def parse(call: str) -> Command:
-    """The command that it is a call of. Raises Typer's UsageError, or the program's own, where it is none."""
+    """The command that this line invokes. Raises Typer's or the program's UsageError if the line is invalid."""
     words = shlex.split(call, comments=True)
     context = typer.Context(root, info_name="cloudlessctl", obj=App(environment={}))
     command: Command | Group = root

@@ -79,7 +79,7 @@ def test_systemd_restarts_only_on_recoverable_failures(program, final: set[int])
 @pytest.mark.slow
 @pytest.mark.parametrize("module", ["cloudless.agent.main", "cloudless.coordinator.main"])
 @pytest.mark.parametrize(("given", "expected"), [(None, "NONE"), ("DEBUG", "DEBUG")])
-def test_grpcs_own_lines_stay_out_of_the_log_unless_asked_for(module: str, given: str | None, expected: str) -> None:
+def test_grpc_log_lines_are_omitted_unless_requested(module: str, given: str | None, expected: str) -> None:
     environment = {key: value for key, value in os.environ.items() if key != "GRPC_VERBOSITY"}
     if given is not None:
         environment["GRPC_VERBOSITY"] = given

@@ -115,7 +115,7 @@ def test_archives_from_other_tar_programs_are_read(source: Path, tmp_path: Path,
     assert tree(out / "source") == tree(source)
 
 
-def test_the_contents_alone_and_a_single_file(source: Path, tmp_path: Path) -> None:
+def test_directory_contents_and_a_single_file_can_be_archived(source: Path, tmp_path: Path) -> None:
     data, _ = packed(source / "a", contents=True)
     out = tmp_path / "out"
     out.mkdir()

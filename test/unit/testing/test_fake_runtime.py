@@ -111,7 +111,7 @@ def test_missing_images_can_be_imported(tmp_path):
     simulated(tmp_path / "device", scenario, images={})
 
 
-def test_oom_and_sudden_ends(tmp_path):
+def test_oom_kills_and_sudden_exits(tmp_path):
     async def scenario(runtime, device, loop):
         await launch(runtime)
         device.exit("r1", "main", code=137, oom_killed=True)

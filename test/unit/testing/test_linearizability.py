@@ -174,7 +174,7 @@ def test_a_search_that_takes_too_long_is_given_up() -> None:
         check(Register(), history, steps_max=1000)
 
 
-def test_unanswered_writes_that_nobody_saw_cost_nothing() -> None:
+def test_unobserved_unanswered_writes_do_not_slow_the_search() -> None:
     history = [op("write", i, at=(i, None)) for i in range(40)]
     history += [op("read", at=(100 + i, 100.5 + i), gives=None) for i in range(10)]
     verdict = check(Register(), history)

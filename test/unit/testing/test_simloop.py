@@ -69,7 +69,7 @@ def _exchange(seed, *, cut=False):
     return simloop.run(main)
 
 
-def test_streams_keep_their_order_under_loss_and_repeat_for_a_seed():
+def test_streams_keep_their_order_under_loss_and_are_deterministic():
     got, _ = _exchange(7)
     assert got == list(range(50))
     assert _exchange(7) == _exchange(7)
@@ -84,7 +84,7 @@ def test_partition_is_silent_then_breaks_the_stream():
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_streams_keep_their_order_over_a_cut_that_ends(seed):
+def test_streams_keep_their_order_across_a_healed_cut(seed):
     async def main(_loop):
         network = simnet.SimNetwork(random.Random(seed), quality=simnet.LinkQuality(loss=0.2))
         near, far = await network.connect("a", "b")

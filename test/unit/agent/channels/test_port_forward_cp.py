@@ -244,7 +244,7 @@ async def test_each_direction_has_its_own_flow_control_window(node: Node) -> Non
             await reader.readexactly(2**19)
             assert (await pipe.next()).received_bytes
         pipe.say(received_bytes=came)
-        assert (await pipe.next()).data, "acknowledged: it goes on"
+        assert (await pipe.next()).data, "it continues after the acknowledgement"
         writer.transport.abort()
 
 

@@ -265,7 +265,7 @@ async def test_memory_pressure_evicts_one_replica_at_a_time(node: Node) -> None:
     assert "50Mi of memory available, 100Mi needed" in message
     assert "it uses 500Mi of memory, 10Mi requested" in message
     await node.after(2 * EVICTION_INTERVAL_MS)
-    assert len(node.evicted) == 1, "the first one still ends"
+    assert len(node.evicted) == 1, "the first one is still terminating"
     node.report("greedy", ReplicaPhase.FAILED, "Evicted", state="exited")
     await node.after(1_000)
     assert [each[0] for each in node.evicted] == ["greedy", "modest"]
@@ -340,7 +340,7 @@ async def test_next_disk_eviction_waits_for_the_previous_cleanup(node: Node) -> 
     assert len(node.evicted) == 1
     node.holding = set()
     await node.after(1_000)
-    assert len(node.evicted) == 1, "what it gave back shows at the next look"
+    assert len(node.evicted) == 1, "the freed space shows at the next check"
     await node.after(1_000)
     assert len(node.evicted) == 2
 

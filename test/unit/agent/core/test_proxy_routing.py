@@ -38,11 +38,11 @@ BOTH = ["web-a@n1 10.160.0.5:8080", "web-b@n2 10.160.1.5:8081"]
 
 
 @pytest.mark.parametrize("host", ["web", "WEB.", "web.shop", "web.shop.svc.cloudless", "10.192.0.1"])
-def test_a_service_has_the_names_that_it_has_in_containers(host: str) -> None:
+def test_the_proxy_resolves_the_same_service_names_as_containers_do(host: str) -> None:
     assert found(WEB, host) == BOTH
 
 
-def test_one_replica_and_those_of_a_headless_service_are_reached_at_their_own_ports() -> None:
+def test_single_replicas_and_headless_services_are_reached_at_their_own_ports() -> None:
     assert found(WEB, "web-b.web.shop.svc.cloudless", 9000) == ["web-b@n2 10.160.1.5:9000"]
     assert found(EACH, "each", 9000) == ["web-a@n1 10.160.0.5:9000", "web-b@n2 10.160.1.5:9000"]
     assert found(EACH, "each.shop", 8081, namespace="billing") == ["web-b@n2 10.160.1.5:8081"]

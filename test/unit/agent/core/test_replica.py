@@ -323,7 +323,7 @@ def test_a_liveness_stop_outlives_the_agent_and_the_container_is_started_again()
     assert status_of(h.state).containers[0].last_reason == "LivenessProbeFailed"
 
 
-def test_a_hold_is_no_failure_even_if_the_agent_dies_in_it() -> None:
+def test_a_hold_is_not_a_failure_even_if_the_agent_dies_during_it() -> None:
     h = settled(assignment(K.ALWAYS, retries=1))
     for _ in range(3):
         h.post(m.Held("OwnerTerms", ""))

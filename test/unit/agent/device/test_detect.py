@@ -217,7 +217,7 @@ def test_owner_can_set_the_device_class_and_an_unknown_class_is_refused(make, tm
         detect(dataclasses.replace(config, device_class="toaster"), system=make(LAPTOP))
 
 
-def test_cgroup_limits_above_count_too(make):
+def test_limits_of_parent_cgroups_count_too(make):
     pi = make(RASPBERRY_PI, machine="aarch64")
     assert capacity.cpu_millis(pi) == 1500
     assert capacity.memory_limit(pi) == (3_884_000 * 1024, "")
@@ -533,7 +533,7 @@ def test_memory_stall_is_read_from_psi_when_available(make, tmp_path):
     assert sampler_of(tmp_path, make(VPS), Clock()).memory_stall_percent() == 0.0
 
 
-def test_memory_of_a_limited_agent_is_its_cgroups(make, tmp_path):
+def test_an_agent_in_a_limited_cgroup_reports_that_memory_limit(make, tmp_path):
     sampler = sampler_of(tmp_path, make(VPS), Clock())
     assert sampler.sample().memory_bytes == GIB - GIB // 4
 

@@ -237,7 +237,7 @@ def test_credentials_file(tmp_path):
     assert registry_credentials.parse(b"x" * 2**21) is None
 
 
-def test_a_workloads_own_credentials_win_and_are_for_their_registry_alone():
+def test_a_workloads_own_credentials_win_and_apply_only_to_their_registry():
     import asyncio
 
     class Node:

@@ -231,7 +231,7 @@ def test_cache_keeps_signatures_for_each_required_key():
         ({"registry": Unavailable("away", reason="RegistryUnavailable", remedy="x")}, "RegistryUnavailable"),
     ],
 )
-def test_signatures_come_from_the_first_host_that_satisfies_the_demand(places, reason):
+def test_signatures_come_from_the_first_host_that_meets_the_requirement(places, reason):
     assert verify(SignatureVerifier(Shelf(), Remote(**places)), demand(OURS)) == reason
 
 

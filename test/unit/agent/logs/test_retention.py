@@ -86,7 +86,7 @@ async def test_previous_run_lost_to_rotation_is_reported(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("damage", [b"", b"x", b"\xff" * 16, b"\0" * 40, bytes(range(256)) * 4], ids=range(5))
-def test_damaged_marks_are_left_out(tmp_path: Path, damage: bytes) -> None:
+def test_damaged_marks_are_ignored(tmp_path: Path, damage: bytes) -> None:
     path = tmp_path / "main.log"
     run_index.mark(path, 0)
     run_index.mark(path, 1)
@@ -220,7 +220,7 @@ def test_lines_of_several_logs_come_in_order(follow: bool, timestamps: bool) -> 
     assert [line[1] for line in lines] == ["a", "b", "b", "b", "a", "a", "b"]
 
 
-def test_one_log_that_is_followed_does_not_hold_up_the_others() -> None:
+def test_an_idle_followed_log_does_not_block_the_others() -> None:
     quiet, busy = Log("[q] ", open_=True), Log("[b] ", open_=True)
     out: list[bytes] = []
     shown = threading.Event()

@@ -112,7 +112,7 @@ async def test_a_log_that_cannot_be_indexed_is_still_rotated(tmp_path: Path) -> 
     assert files.rotated(path).stat().st_size == 4096
 
 
-async def test_a_log_of_a_byte_at_a_time_does_not_grow_an_endless_index(tmp_path: Path) -> None:
+async def test_single_byte_writes_do_not_grow_the_index_without_bound(tmp_path: Path) -> None:
     path = tmp_path / "main.log"
     watcher = LogWatcher(max_bytes=2048)
     watcher.watch([path])

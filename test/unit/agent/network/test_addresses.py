@@ -110,7 +110,7 @@ def test_a_port_belongs_to_one_replica_and_is_free_again_afterwards(unused_tcp_p
     other_agent.close()
 
 
-def test_a_port_that_a_program_uses_is_refused_and_none_of_the_others_is_taken(unused_tcp_port_factory):
+def test_a_port_in_use_is_refused_and_no_other_port_is_reserved(unused_tcp_port_factory):
     free, taken = unused_tcp_port_factory(), unused_tcp_port_factory()
     with socket.socket() as program:
         program.bind(("127.0.0.1", taken))
@@ -124,7 +124,7 @@ def test_a_port_that_a_program_uses_is_refused_and_none_of_the_others_is_taken(u
         held.close()
 
 
-def test_replicas_of_one_owner_share_a_port_until_the_last_of_them_goes(unused_tcp_port):
+def test_replicas_of_one_owner_share_a_port_until_the_last_one_leaves(unused_tcp_port):
     held = ports.HostPorts("br0", NETWORK)
     claim(held, "one", unused_tcp_port, owner="d/web")
     claim(held, "two", unused_tcp_port, owner="d/web")
@@ -167,7 +167,7 @@ def test_host_port_is_exclusive_without_kernel_support_for_sharing(unused_tcp_po
     held.close()
 
 
-async def test_a_new_node_waits_to_be_given_a_subnet_and_keeps_what_is_in_use():
+async def test_a_new_node_waits_for_a_subnet_and_keeps_one_that_is_in_use():
     subnets, told = Subnets(), []
     unwatch = subnets.watch(lambda: told.append(subnets.own))
     waiting = asyncio.ensure_future(subnets.first())
@@ -176,7 +176,9 @@ async def test_a_new_node_waits_to_be_given_a_subnet_and_keeps_what_is_in_use():
     assert await waiting == IPv4Network("10.160.3.0/24")
     subnets.give([IPv4Network("10.160.4.0/24"), IPv4Network("10.160.3.0/24")], subnets.fabric)
     assert subnets.of(IPv4Address("10.160.3.9")) == IPv4Network("10.160.3.0/24")
-    assert subnets.of(IPv4Address("10.88.7.9")) == IPv4Network("10.88.7.0/24"), "of a time before the coordinators said"
+    assert subnets.of(IPv4Address("10.88.7.9")) == IPv4Network("10.88.7.0/24"), (
+        "it predates the coordinators' assignment"
+    )
     unwatch()
     subnets.use(frozenset({IPv4Network("10.160.3.0/24")}))
     assert len(told) == 2

@@ -139,7 +139,7 @@ async def test_the_copy_outlives_the_agent(tmp_path: Path) -> None:
     assert stranger.services == cut.services == {}
 
 
-def test_a_copy_that_a_full_disk_refused_is_kept_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_copy_that_a_full_disk_refused_is_saved_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path, full = tmp_path / "catalogue", [True]
     write = copied.write_private
 

@@ -53,7 +53,7 @@ def test_addresses_are_read_from_records_of_any_name() -> None:
     assert dns.read_addresses(dns.answer(query, code=dns.NO_SUCH_NAME))[1] == frozenset()
 
 
-def test_addresses_of_both_families_are_opened_each_in_its_table() -> None:
+def test_addresses_of_each_family_are_opened_in_their_own_table() -> None:
     query = dns.read_query(b"\0\7\1\0\0\1\0\0\0\0\0\0" + dns.name(("api", "example", "com")) + b"\0\x1c\0\1")
     told = dns.answer(query, [dns.aaaa("2001:db8::7", ttl_s=60), dns.a("192.0.2.1", ttl_s=60)])
     assert dns.read_addresses(told) == ("api.example.com", {"2001:db8::7", "192.0.2.1"})

@@ -54,7 +54,7 @@ def test_backends_share_by_weight_and_each_shares_among_its_replicas() -> None:
     ((_, found),) = backends_of([service]).items()
     assert Counter(address for address, _ in found.targets) == {"10.160.0.2": 9, "10.160.0.3": 9, "10.160.0.4": 2}
     alone = dataclasses.replace(service, endpoints=endpoints[3:])
-    assert backends_of([alone]) == {}, "a weight of 0 is nothing, also where there is nobody else"
+    assert backends_of([alone]) == {}, "weight 0 gets no traffic, even without another backend"
 
 
 def test_prefer_close_selects_only_the_nearest_endpoints() -> None:
@@ -67,7 +67,7 @@ def test_prefer_close_selects_only_the_nearest_endpoints() -> None:
         service = CatalogueService("x", "s", "10.192.0.1", ports, endpoints=tuple(endpoints), prefer_close=True)
         ((_, found),) = backends_of([service], distance).items()
         assert found.targets == ((endpoints.pop(0).address, 80),), first
-    assert len(closest(endpoints, distance)) == 3, "beyond its region all are alike"
+    assert len(closest(endpoints, distance)) == 3, "all endpoints outside its region are equal"
     # Of each backend, so that weights hold wherever it runs.
     split = [dataclasses.replace(endpoints[0], node_id="n1"), dataclasses.replace(endpoints[1], backend=1)]
     assert closest(split, distance) == split
@@ -145,8 +145,8 @@ def test_udp_flows_to_removed_endpoints_are_flushed() -> None:
     through = stale_flows(network, open_, is_own=is_own)
     assert through(Flow((node, 3053), IPv4Address("10.160.0.2")))
     assert not through(Flow((node, 3053), IPv4Address("10.160.1.2")))
-    assert not through(Flow((elsewhere, 3053), elsewhere)), "somebody else's server, at the same port"
-    assert through(Flow((node, 3053), node)), "it began while nobody served"
+    assert not through(Flow((elsewhere, 3053), elsewhere)), "another server uses the same port"
+    assert through(Flow((node, 3053), node)), "the flow began while no endpoint served"
     closed = stale_flows(network, {}, open_, is_own=is_own)
     assert closed(Flow((node, 3053), IPv4Address("10.160.1.2"))), "the last one has gone"
     assert not closed(Flow((node, 3053), node))

@@ -86,7 +86,7 @@ def test_each_fault_is_diagnosed_with_a_remedy(change, level, check, words):
     ("skew_ms", "level"),
     [(0, OK), (-4_900, OK), (120_000, WARNING), (-120_000, WARNING), (-400_000, PROBLEM), (9 * 3_600_000, PROBLEM)],
 )
-def test_a_clock_matters_once_certificates_look_invalid(skew_ms, level):
+def test_clock_skew_is_reported_once_certificates_look_invalid(skew_ms, level):
     assert diagnosis.of_clock(skew_ms).level == level
 
 

@@ -90,7 +90,7 @@ async def test_sent_and_lost_packets_are_counted(pair):
 
 
 @pytest.mark.parametrize("updates", [1, 2])
-async def test_new_keys_are_taken_over_by_both_sides(pair, updates):
+async def test_both_sides_adopt_new_keys(pair, updates):
     one, two = pair
     for update in range(updates):
         session(one, "b").connection.request_key_update()

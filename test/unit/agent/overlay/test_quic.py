@@ -100,7 +100,7 @@ async def test_simultaneous_dials_connect(pair):
         assert await two.sends(one, b"%d" % number)
 
 
-async def test_a_peer_sends_from_its_own_subnet_alone(pair):
+async def test_a_peer_may_send_only_from_its_own_subnet(pair):
     one, two = pair
     assert await one.sends(two)
     session = one.mesh._roster.neighbours["b"].current

@@ -34,7 +34,7 @@ TRANSACTION = b"transaction!"
 @pytest.mark.parametrize(
     ("answer", "host"), [(ANSWER_V4, "192.0.2.1"), (ANSWER_V6, "2001:db8:1234:5678:11:2233:4455:6677")]
 )
-def test_addresses_are_read_and_written_as_the_standard_has_them(answer, host):
+def test_addresses_are_encoded_as_the_standard_specifies(answer, host):
     found = stun.decode(answer)
     assert stun.mapped(found) == (host, 32853)
     assert stun.mapped_address((host, 32853), found.transaction) == found.attributes[stun.XOR_MAPPED_ADDRESS]
@@ -69,7 +69,7 @@ def asks(to, source, *, now=0.0, **attributes):
     request = stun.encode(Message(stun.REQUEST, TRANSACTION, {getattr(stun, k): v for k, v in attributes.items()}))
     answer, where = to.take(request, source, now=now)
     assert where == source
-    assert len(answer) <= len(request) + 24, "nobody is sent much more than was asked with"
+    assert len(answer) <= len(request) + 24, "a reply is not much larger than its request"
     found = stun.decode(answer)
     assert stun.mapped(found) == source
     return found.attributes
@@ -85,7 +85,7 @@ def send(to, source, name, payload=b"packet", *, now=0.0):
     return to.take(relay.wrap(payload, relay.alias(name)), source, now=now)
 
 
-def test_members_are_relayed_to_each_other_and_nobody_else():
+def test_only_members_are_relayed():
     to = made()
     assert list(asks(to, STRANGER)) == [stun.XOR_MAPPED_ADDRESS]
     assert joins(to, A, "a")
@@ -115,7 +115,7 @@ def test_relay_forgets_silent_removed_and_moved_members():
     assert send(to, A, "b")[1] == STRANGER
     assert send(to, B, "a") is None
     assert send(to, STRANGER, "a", now=100.0)[1] == A
-    assert send(to, STRANGER, "a", now=130.0) is None, "a has said nothing for so long"
+    assert send(to, STRANGER, "a", now=130.0) is None, "a has been silent for too long"
     members.remove("b")
     assert joins(to, A, "a", now=131.0)
     assert send(to, STRANGER, "a", now=131.0) is None
@@ -129,7 +129,7 @@ def test_relay_bandwidth_is_limited_per_member_and_in_total():
     assert [send(to, A, "b", bytes(900)) is not None for _ in range(4)] == [True, True, True, False]
     assert [send(to, B, "a", bytes(900)) is not None for _ in range(3)] == [True, False, False]
     assert joins(to, A, "a")
-    assert send(to, A, "b", bytes(900), now=0.01) is None, "to come anew gives nothing"
+    assert send(to, A, "b", bytes(900), now=0.01) is None, "rejoining does not reset the limit"
     sent = sum(send(to, A, "b", bytes(991), now=1 + number / 1000) is not None for number in range(2000))
     assert 40 <= sent <= 43, "a thousand bytes each, for two seconds"
     assert not joins(made(bytes_per_s=0), A, "a")
@@ -237,7 +237,7 @@ async def test_relay_admits_members_by_their_enrolled_key(apart):
     assert await is_admitted()
 
 
-async def test_other_stun_servers_tell_the_address_and_never_relay(tmp_path):
+async def test_other_stun_servers_report_the_address_and_never_relay(tmp_path):
     credentials = Fabric(tmp_path / "ca").member("node", "a")
     known = {"a": SimpleNamespace(public_key_sha256=read_certificate(credentials.chain_pem).public_key_sha256)}
     here, there = UdpSocket("127.0.0.1", 0), UdpSocket("127.0.0.1", 0)

@@ -66,7 +66,7 @@ def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path)
         member.learn(message)
     assert [(each["event"], each["node"], each["subnets"]) for each in logs] == [
         ("network.subnet_left_out", "evil", ["192.168.1.0/29", "9.9.9.0/24"])
-    ], "it is said once"
+    ], "it is reported once"
     assert {name: peer.subnets for name, peer in member.peers.items()} == {
         "evil": ("10.160.1.0/24",),
         "good": ("10.201.2.0/24",),

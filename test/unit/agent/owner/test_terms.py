@@ -151,7 +151,7 @@ def test_hours_follow_local_time_across_daylight_saving_changes(zone: str) -> No
         assert {abs(night - 8 * 60) for night in nights} & {30, 60}, nights
 
 
-def test_the_devices_own_zone_is_the_one_it_has_now(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_devices_current_time_zone_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
     noon = int(datetime(2026, 7, 6, 12, tzinfo=UTC).timestamp() * 1000)
     for zone, expected in (("UTC", (0, 720)), ("Asia/Tokyo", (0, 21 * 60)), ("Pacific/Kiritimati", (1, 120))):
         monkeypatch.setenv("TZ", zone)
@@ -445,7 +445,7 @@ async def test_privileged_and_host_access_need_the_owners_consent(tmp_path: Path
     rules = OwnerRules(watch, supervisor)
     device.file.write_text("allow_privileged: true\n")
     await watch.poll()
-    assert watch.limits.allow_privileged, "what the device's features are made of"
+    assert watch.limits.allow_privileged, "the inputs of the device's features"
     rules.apply()
     assert supervisor.calls == [("hold", "OwnerTerms", "only")], "host paths and devices are still refused"
     supervisor.assign("plain")

@@ -1,4 +1,4 @@
-"""The proxy on real sockets: both protocols, who gets in, half-closed and slow connections, limits, the end."""
+"""The proxy on real sockets: both protocols, authentication, half-closed and slow connections, limits, and shutdown."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ async def echo_to_the_end(reader: asyncio.StreamReader, writer: asyncio.StreamWr
     writer.close()
 
 
-async def test_a_tunnel_is_half_closed_as_tcp_is(tmp_path: Path) -> None:
+async def test_a_tunnel_supports_half_close(tmp_path: Path) -> None:
     async with running(tmp_path, echo_to_the_end) as node:
         reader, writer = await node.tunnel("web:80")
         assert await reader.readuntil(b"\r\n\r\n") == b"HTTP/1.1 200 Connection established\r\n\r\n"
@@ -90,7 +90,7 @@ async def test_a_tunnel_is_half_closed_as_tcp_is(tmp_path: Path) -> None:
         assert await reader.read() == b"got hello"
 
 
-async def test_a_plain_request_gets_to_the_service_without_the_password(tmp_path: Path) -> None:
+async def test_a_plain_request_reaches_the_service_without_the_password(tmp_path: Path) -> None:
     heads: list[bytes] = []
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -106,7 +106,7 @@ async def test_a_plain_request_gets_to_the_service_without_the_password(tmp_path
     assert heads == [b"POST /a?b=c HTTP/1.1\r\nHost: web\r\nContent-Length: 4\r\nConnection: close\r\n\r\n"]
 
 
-async def test_socks_with_the_name_resolved_here(tmp_path: Path) -> None:
+async def test_socks_request_with_a_name_that_the_proxy_resolves(tmp_path: Path) -> None:
     async with running(tmp_path, echo_to_the_end) as node:
 
         async def ask(replica: str, password: str, name: bytes) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
@@ -223,7 +223,7 @@ async def test_port_and_passwords_outlive_the_agent(tmp_path: Path) -> None:
         reader, _ = await node.tunnel("web:80")
         await reader.readuntil(b"\r\n\r\n")
     with contextlib.suppress(ConnectionError):
-        assert await reader.read() == b"", "what was open has ended with it"
+        assert await reader.read() == b"", "open connections ended with the agent"
     async with running(tmp_path, echo_to_the_end) as node:
         assert node.proxy.environment("job-1") == told
     assert (tmp_path / "proxy").stat().st_mode & 0o777 == 0o600

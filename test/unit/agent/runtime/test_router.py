@@ -53,7 +53,7 @@ async def test_images_and_processes_are_routed_to_their_runtimes(two) -> None:
         await router.stop_container("r2", "main", grace_ms=100)
 
 
-async def test_a_restarted_agent_finds_the_holder_by_listing(two) -> None:
+async def test_a_restarted_agent_finds_each_replicas_runtime_by_listing(two) -> None:
     router, one, other = two
     await router.ensure_sandbox(sandbox("r2", PROCESS))
     again = RouterRuntime([FakeRuntime(one, name="containerd"), FakeRuntime(other, name="process")])

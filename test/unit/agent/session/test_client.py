@@ -354,7 +354,7 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
 
 
 @pytest.mark.slow
-def test_links_that_ended_leave_nothing_to_the_garbage_collector(on_world) -> None:
+def test_ended_links_leave_no_reference_cycles(on_world) -> None:
     """Their connections would stay open on both sides until a collection, which may take days on an idle agent."""
 
     def links() -> int:
@@ -587,7 +587,7 @@ def test_a_silent_coordinator_is_left_before_the_node_counts_as_unreachable(on_w
     on_world(story)
 
 
-def test_only_coordinator_gets_the_full_silence_timeout(on_world) -> None:
+def test_a_sole_coordinator_gets_the_full_silence_timeout(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
             await w.until(lambda: w.session.connected)

@@ -131,7 +131,7 @@ async def test_cancelled_write_finishes_before_a_newer_one(tmp_path: Path, monke
     assert await asyncio.to_thread(card.begun.wait, 30)
     older.cancel()
     await asyncio.wait([older], timeout=60)
-    assert older.cancelled(), "who leaves does not wait for the card"
+    assert older.cancelled(), "a cancelled caller does not wait for the disk"
     newer = asyncio.create_task(journal.save_assignments(12, ()))
     await asyncio.wait([newer], timeout=0.2)
     card.go.set()
@@ -140,7 +140,7 @@ async def test_cancelled_write_finishes_before_a_newer_one(tmp_path: Path, monke
     assert j.Journal(tmp_path, fabric="f").load().revision == 12
 
 
-async def test_facts_that_wait_for_another_write_are_kept_at_the_end(tmp_path: Path, monkeypatch) -> None:
+async def test_facts_queued_behind_another_write_are_saved_at_shutdown(tmp_path: Path, monkeypatch) -> None:
     journal, card = j.Journal(tmp_path, fabric="f"), SlowCard(monkeypatch)
     journal.load()
     saving = asyncio.create_task(journal.save_assignments(7, WANTED))
@@ -156,7 +156,7 @@ async def test_facts_that_wait_for_another_write_are_kept_at_the_end(tmp_path: P
     assert j.Journal(tmp_path, fabric="f").load().facts == {"r1": FACTS}
 
 
-async def test_facts_that_were_being_written_at_the_end_are_not_lost(tmp_path: Path, monkeypatch) -> None:
+async def test_facts_being_written_at_shutdown_are_not_lost(tmp_path: Path, monkeypatch) -> None:
     journal, card = j.Journal(tmp_path, fabric="f"), SlowCard(monkeypatch)
     journal.load()
     journal.remember("r1", FACTS)
@@ -170,7 +170,7 @@ async def test_facts_that_were_being_written_at_the_end_are_not_lost(tmp_path: P
     assert j.Journal(tmp_path, fabric="f").load().facts == {"r1": FACTS, "r2": FACTS}
 
 
-async def test_facts_of_a_newer_version_are_read_without_what_is_unknown(tmp_path: Path) -> None:
+async def test_unknown_fields_in_newer_facts_are_ignored(tmp_path: Path) -> None:
     payload = j.encode_facts({"r1": FACTS}, ()).replace(b'"attempt": 3', b'"attempt": 3, "colour": "red"')
     assert j.decode_facts(payload)[0] == {"r1": FACTS}
 

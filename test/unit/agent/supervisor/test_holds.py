@@ -109,13 +109,13 @@ def test_held_replica_stops_gracefully_and_restarts_on_release(on_node) -> None:
             began = asyncio.get_running_loop().time()
             await node.until_phase("web-1", ReplicaPhase.READY)
             await node.until_phase("web-2", ReplicaPhase.READY)
-            assert asyncio.get_running_loop().time() - began < 1, "what was held owes no backoff"
+            assert asyncio.get_running_loop().time() - began < 1, "a held replica restarts without backoff"
             assert status(node).reason == ""
 
     on_node(story)
 
 
-def test_a_hold_for_some_leaves_the_others_running_and_may_change(on_node) -> None:
+def test_a_partial_hold_leaves_other_replicas_running_and_can_change(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment(), assignment("web-2")])

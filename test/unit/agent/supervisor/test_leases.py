@@ -255,7 +255,7 @@ def test_power_cuts_cause_no_restart_backoff(on_node) -> None:
     on_node(story)
 
 
-def test_a_clean_end_saves_the_time(on_node) -> None:
+def test_a_clean_shutdown_saves_the_time(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         node.clock.skew_ms = -node.clock.EPOCH_MS
         async with node.agent():
@@ -290,7 +290,7 @@ def test_wall_clock_jump_does_not_affect_leases(on_node, days: int) -> None:
     on_node(story)
 
 
-def test_a_wall_clock_that_is_ahead_at_a_reboot_starts_nothing_until_a_coordinator_is_there(on_node) -> None:
+def test_a_wall_clock_ahead_at_reboot_starts_nothing_until_a_coordinator_connects(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         wanted = assignment()
         async with node.agent():
@@ -400,7 +400,7 @@ def test_unsigned_set_never_expires_and_is_not_journaled(on_node) -> None:
     on_node(story)
 
 
-def test_an_agent_that_was_down_for_longer_than_the_lease_stops_what_it_finds(on_node) -> None:
+def test_a_restarted_agent_stops_replicas_whose_lease_expired_meanwhile(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         async with node.agent(settled=False):
             await _started(node, leased(assignment(), 600_000))

@@ -186,10 +186,10 @@ async def test_exec(tmp_path: Path) -> None:
     assert (await check(Probe(exec=ExecProbe(("x", "0"))), runtime=runtime))[0] is None
     device.reachable = True
     device.exit("r1", "main", code=1)
-    assert (await check(Probe(exec=ExecProbe(("x", "0"))), runtime=runtime))[0] is None, "its end is seen by looking"
+    assert (await check(Probe(exec=ExecProbe(("x", "0"))), runtime=runtime))[0] is None, "a resync detects its exit"
 
 
-async def test_a_check_that_hangs_is_killed_and_holds_no_other_up(tmp_path: Path) -> None:
+async def test_a_hanging_check_is_killed_and_blocks_no_other(tmp_path: Path) -> None:
     running: set[FakeExec] = set()
     all_run = asyncio.Event()
 

@@ -132,7 +132,7 @@ def test_stuck_cleanup_stops_blocking_evictions(on_node) -> None:
             await asyncio.sleep(300)
             assert not supervisor.clear_evicted()
             await asyncio.sleep(3_600)
-            assert not node.device.sandboxes, "it is tried all the same"
+            assert not node.device.sandboxes, "it is tried anyway"
 
     on_node(story)
 

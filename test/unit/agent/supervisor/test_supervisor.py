@@ -233,7 +233,7 @@ def test_permanently_failed_container_stops_the_other_containers(on_node) -> Non
     on_node(story)
 
 
-def test_stopping_gives_grace_removes_and_reports_gone_until_released(on_node) -> None:
+def test_a_stopped_replica_gets_its_grace_and_is_reported_gone_until_released(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(term_delay_ms=3_000)
         async with node.agent() as supervisor:
@@ -419,7 +419,7 @@ def test_an_agents_restart_does_not_take_a_ready_replica_out_of_traffic(on_node)
     on_node(story)
 
 
-def test_fifty_start_four_at_a_time_and_slow_stops_do_not_hold_starts_up(on_node) -> None:
+def test_fifty_replicas_start_four_at_a_time_and_slow_stops_do_not_block_starts(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(
             start_delay_ms=100, ignores_sigterm=s.replica_id.startswith("old")

@@ -274,7 +274,7 @@ async def test_without_a_request_nothing_happens(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_a_survivor_that_went_on_after_all_loses_nothing_later(lost: Path, good: Path) -> None:
+async def test_an_abandoned_recovery_loses_no_later_writes(lost: Path, good: Path) -> None:
     """A recovery was interrupted before it changed anything, and then abandoned."""
     config = CoordinatorConfig(data_dir=lost, identity=IdentityConfig(trust_domain=DOMAIN))
     (lost / "survivor.backup").write_bytes(good.read_bytes())
@@ -332,7 +332,7 @@ async def test_the_id_of_a_removed_member_cannot_be_reused(lost: Path, tmp_path:
     config = asked(tmp_path / "f.backup", tmp_path / "new", id="c3")
     error = refused(config)
     assert (type(error), error.reason) == (InvalidArgument, "CoordinatorIdUsed")
-    assert restore.restore_if_asked(dataclasses.replace(config, id="c4")), "the folder is not spoilt by it"
+    assert restore.restore_if_asked(dataclasses.replace(config, id="c4")), "the directory is not damaged"
 
 
 @pytest.mark.parametrize(

@@ -99,7 +99,7 @@ def simulate(data_dir: Path, test: Callable[[Scheduled], Any], **settings: Any) 
 
 
 @pytest.mark.slow
-def test_one_each_interval_while_something_changes(data_dir: Path) -> None:
+def test_one_backup_is_made_per_interval_while_the_state_changes(data_dir: Path) -> None:
     async def test(c1: Scheduled) -> None:
         async with c1.running():
             await asyncio.sleep(3600)
@@ -135,7 +135,7 @@ def test_a_changed_identity_is_a_change(data_dir: Path) -> None:
     simulate(data_dir, test)
 
 
-def test_an_older_state_does_not_follow_a_newer_one(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_older_state_is_not_backed_up_after_a_newer_one(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A coordinator that restarted without a leader has applied only its last snapshot."""
 
     async def test(c1: Scheduled) -> None:
@@ -150,12 +150,12 @@ def test_an_older_state_does_not_follow_a_newer_one(data_dir: Path, monkeypatch:
                 assert len(c1.names()) == 1
                 patched.setattr(Store, "leader_id", "c1")
                 await asyncio.sleep(12 * 3600)
-                assert len(c1.names()) == 2, "what the leader says is so"
+                assert len(c1.names()) == 2, "the leader's report counts"
 
     simulate(data_dir, test)
 
 
-def test_a_damaged_newest_one_is_replaced(data_dir: Path) -> None:
+def test_a_damaged_newest_backup_is_replaced(data_dir: Path) -> None:
     async def test(c1: Scheduled) -> None:
         async with c1.running():
             await asyncio.sleep(3600)
@@ -167,7 +167,7 @@ def test_a_damaged_newest_one_is_replaced(data_dir: Path) -> None:
     simulate(data_dir, test)
 
 
-def test_restarts_make_no_more_of_them(data_dir: Path) -> None:
+def test_restarts_cause_no_extra_backups(data_dir: Path) -> None:
     async def test(c1: Scheduled) -> None:
         for number in range(10):
             await c1.put(f"u{number}")
@@ -208,7 +208,7 @@ def test_only_old_backups_are_deleted_once_a_new_one_is_complete(data_dir: Path)
     simulate(data_dir, test, keep=2)
 
 
-def test_a_clock_that_was_wrong_neither_stops_nor_multiplies_them(data_dir: Path) -> None:
+def test_a_wrong_clock_neither_stops_nor_multiplies_backups(data_dir: Path) -> None:
     async def test(c1: Scheduled) -> None:
         c1.folder.mkdir(mode=0o700)
         (c1.folder / "fabric-20380101T000000Z-c1.backup").write_bytes(b"x")
@@ -251,7 +251,9 @@ def test_lack_of_space_is_reported_and_retried(data_dir: Path, monkeypatch: pyte
     simulate(data_dir, test)
 
 
-def test_an_error_ends_nothing_and_leaves_nothing(data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_error_does_not_stop_the_schedule_and_leaves_no_file(
+    data_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The disk fills while the second one is written."""
     write = backup.BackupWriter.write
 
@@ -266,7 +268,7 @@ def test_an_error_ends_nothing_and_leaves_nothing(data_dir: Path, monkeypatch: p
             await c1.put("later")
             monkeypatch.setattr(backup.BackupWriter, "write", full)
             await asyncio.sleep(24 * 3600)
-            assert c1.names() == first, "no half file, and the old one is kept"
+            assert c1.names() == first, "no partial file remains, and the old backup is kept"
             assert "No space left" in c1.backups.status.failure
             monkeypatch.undo()
             await asyncio.sleep(3600)
@@ -276,7 +278,7 @@ def test_an_error_ends_nothing_and_leaves_nothing(data_dir: Path, monkeypatch: p
     simulate(data_dir, test, keep=1)
 
 
-def test_none_are_made_where_they_are_off(data_dir: Path) -> None:
+def test_no_backups_are_made_when_disabled(data_dir: Path) -> None:
     async def test(c1: Scheduled) -> None:
         async with c1.running():
             await asyncio.sleep(48 * 3600)
@@ -286,7 +288,7 @@ def test_none_are_made_where_they_are_off(data_dir: Path) -> None:
     simulate(data_dir, test, interval_ms=0)
 
 
-def test_another_folder(data_dir: Path, tmp_path: Path) -> None:
+def test_backups_go_to_the_configured_directory(data_dir: Path, tmp_path: Path) -> None:
     async def test(c1: Scheduled) -> None:
         async with c1.running():
             await asyncio.sleep(3600)

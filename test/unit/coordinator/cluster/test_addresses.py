@@ -32,12 +32,14 @@ def test_own_addresses_are_known_before_the_log_knows_them() -> None:
     assert directory.others() == ()
 
 
-def test_own_first_then_the_others_by_id() -> None:
+def test_own_addresses_come_first_and_then_the_others_by_id() -> None:
     log = Log()
     for name in ("c3", "c1", "c2"):
         log.put(name, api_addresses=(f"{name}:1", "shared:1"), enroll_addresses=(f"{name}:2",))
     directory = _directory(log)
-    assert directory.api_addresses() == ("b:1", "c1:1", "shared:1", "c3:1"), "each once; what the log has of c2 is old"
+    assert directory.api_addresses() == ("b:1", "c1:1", "shared:1", "c3:1"), (
+        "each appears once, and the log's address of c2 is outdated"
+    )
     assert directory.enroll_addresses() == ("b:2", "c1:2", "c3:2")
     assert [other.id for other in directory.others()] == ["c1", "c3"]
 

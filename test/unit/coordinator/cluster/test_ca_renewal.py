@@ -53,7 +53,7 @@ def simulated(directory: Path, story: Callable[[Rig], Awaitable[None]]) -> None:
     run(main, limit_s=2 * DAY_MS / 1000)
 
 
-def test_it_is_renewed_in_time_without_a_restart(tmp_path: Path) -> None:
+def test_issuing_certificate_is_renewed_in_time_without_a_restart(tmp_path: Path) -> None:
     async def story(rig: Rig) -> None:
         assert await rig.at(ISSUING_TTL_MS // 2) == []
         assert (rig.told, rig.authority.issuing_expires_at_ms) == (0, SimClock.EPOCH_MS + ISSUING_TTL_MS)
@@ -69,7 +69,7 @@ def test_it_is_renewed_in_time_without_a_restart(tmp_path: Path) -> None:
     simulated(tmp_path, story)
 
 
-def test_without_the_root_key_it_warns_each_day_of_the_last_90(tmp_path: Path) -> None:
+def test_without_the_root_key_it_warns_daily_for_the_last_90_days(tmp_path: Path) -> None:
     async def story(rig: Rig) -> None:
         key = (rig.directory / "root.key").rename(tmp_path / "safe")
         warning = "authority.issuing_not_renewed: ca/root.key is missing"

@@ -39,7 +39,7 @@ def _count(reason: str) -> float:
     return REFUSED.labels(reason)._value.get()
 
 
-async def test_a_flood_is_counted_and_recorded_in_part(tmp_path: Path) -> None:
+async def test_a_flood_is_fully_counted_but_only_partly_recorded(tmp_path: Path) -> None:
     clock = Clock()
     store = await Store.open(tmp_path / "log", machine=FabricMachine("fabric.example"), clock=clock)
     refusals = MemberRefusals("c1", clock)

@@ -374,7 +374,7 @@ def test_leadership_starts_and_stops_it_at_once():
     simulate(scenario)
 
 
-def test_marks_from_outside():
+def test_keys_can_be_marked_dirty_from_outside():
     async def scenario(f):
         for name in ("a", "b"):
             await f.put(name, 1)
@@ -558,7 +558,7 @@ class Slow:
         return self._reconcile(state, key, now_ms, seed)
 
 
-def test_a_long_plan_that_found_nothing_delays_only_its_own_key():
+def test_a_slow_empty_plan_delays_only_its_own_key():
     async def scenario(f):
         loop = f.loop(Slow(f, lambda *_: Plan()))
         loop.start()

@@ -42,7 +42,7 @@ def changed(state, **changes):
     return state.with_replica(after), (Change("replica", before.id, NAMESPACE, workload="web"),), before
 
 
-def test_a_report_concerns_no_node(state):
+def test_a_report_notifies_no_node(state):
     status = next(iter(state.replicas.values())).status
     after, changes, _ = changed(state, status=dataclasses.replace(status, phase=ReplicaPhase.FAILED), revision=99)
     assert nodes_to_notify(state, after, changes) == ()
@@ -72,7 +72,7 @@ def test_pending_replica_notifies_no_node(state):
     assert nodes_to_notify(before, fabric.state, changes) == ()
 
 
-def test_a_workload_concerns_the_nodes_of_its_replicas(state):
+def test_a_workload_change_notifies_the_nodes_of_its_replicas(state):
     nodes = tuple(sorted({replica.node_id for replica in state.replicas.values()}))
     record, changes = state.workloads[NAMESPACE, "web"], (Change("workload", "web", NAMESPACE),)
     labelled = dataclasses.replace(record, metadata=dataclasses.replace(record.metadata, labels={"tier": "front"}))

@@ -71,7 +71,8 @@ def test_a_command_without_fields_survives_the_wire():
         (b"\xff\xff\xff", "not a log entry"),
         (log_pb2.RaftEntry(schema=schemas.SCHEMA + 1).SerializeToString(), f"schema {schemas.SCHEMA + 1}"),
         (log_pb2.RaftEntry(schema=1, actor="a").SerializeToString(), "no command"),
-        (log_pb2.RaftEntry(schema=1).SerializeToString() + b"\xca\x3e\x01x", "no command"),  # field 1001 of a later one
+        # field 1001, from a later version
+        (log_pb2.RaftEntry(schema=1).SerializeToString() + b"\xca\x3e\x01x", "no command"),
         (encode(Entry(1, "", 0, "", ScaleWorkload("ns", "web", 3)))[:-1], "not a log entry"),
     ],
 )

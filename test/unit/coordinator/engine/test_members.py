@@ -135,10 +135,10 @@ def test_newest_configuration_determines_the_other_members() -> None:
     assert other_members("c1", StoredSnapshot(3, 1, b"", three), log) == ("c3",)
     assert other_members("c1", StoredSnapshot(8, 1, b"", one), log) == ()
     assert other_members("c1", StoredSnapshot(8, 1, b"", three), []) == ("c2", "c3")
-    assert other_members("c1", StoredSnapshot(8, 1, b""), log) == ("c3",), "this engine's snapshots name nobody"
+    assert other_members("c1", StoredSnapshot(8, 1, b""), log) == ("c3",), "this engine's snapshots list no members"
 
 
 @pytest.mark.parametrize("data", [b"", b"{}", b"[1]", b'{"members": [1]}', b'{"members": 3}', b"\xff"])
-def test_a_configuration_that_cannot_be_read_is_damage(data: bytes) -> None:
+def test_an_unreadable_configuration_is_corruption(data: bytes) -> None:
     with pytest.raises(Corrupt, match="unreadable member configuration"):
         other_members("c1", None, [LogEntry(1, 1, b"\x00c" + data)])

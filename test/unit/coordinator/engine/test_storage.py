@@ -77,7 +77,7 @@ def append(storage, found) -> None:
 # The log
 
 
-def test_where_terms_begin(disk):
+def test_term_boundaries(disk):
     log = open_storage(disk).wal
     assert log.term_runs() == ()
     for found in (entries(1, 5), entries(6, 6, term=4), entries(7, 20, term=5)):
@@ -106,7 +106,7 @@ def test_where_terms_begin(disk):
     assert (log.base_index, log.base_term, log.last_index, log.term_runs()) == (50, 11, 50, ())
 
 
-def test_the_engines_own_entries_are_noticed_as_far_as_they_are_still_there(disk):
+def test_engine_entries_are_tracked_while_they_remain_in_the_log(disk):
     storage = open_storage(disk)
     own = [LogEntry(i, t, b"\x00" + bytes([65 + i])) for i, t in ((2, 1), (5, 2), (30, 3))]
     append(
@@ -179,10 +179,10 @@ def test_a_log_with_another_leaders_entries_below_an_installed_snapshot(disk, te
     storage = open_storage(disk, host, installs=installs, notice=noticed.append)
     assert (storage.wal.base_index, storage.wal.base_term, storage.wal.last_index) == (20, term, 20)
     assert host.applied_index == 20
-    assert noticed == [], "they are of the part of the log that is void"
+    assert noticed == [], "they belong to the discarded part of the log"
 
 
-def test_another_entry_of_a_later_term_below_an_installed_snapshot_was_never_committed(disk):
+def test_an_uncommitted_entry_of_a_later_term_below_an_installed_snapshot_is_discarded(disk):
     """Figure 3.7 of the dissertation: this member led in term 3 and wrote entry 2 alone. The others committed another
     one, of term 2, in term 4, and sent a snapshot of it; the power went before the log followed."""
     storage = open_storage(disk)
@@ -227,7 +227,7 @@ def test_missing_segment_is_harmless_if_a_snapshot_covers_it(disk, covered):
     storage.replay(host, to_index=storage.wal.last_index)
     assert (host.applied_index, storage.wal.first_index) == (40, first_behind)
     assert storage.wal.hard_state == HardState(3, "c2")
-    assert disk.list_names(DIR / "wal") == names[3:], "what stood before the gap counts no more"
+    assert disk.list_names(DIR / "wal") == names[3:], "entries before the gap no longer count"
 
 
 # Chunked snapshots
@@ -347,7 +347,7 @@ def test_format_2_writes_and_reads_the_golden_bytes():
             snapshot_files.decode(golden[:end])
 
 
-def test_a_large_snapshot_is_read_and_written_without_its_configuration_getting_lost(disk, monkeypatch):
+def test_a_large_snapshot_round_trips_with_its_configuration(disk, monkeypatch):
     monkeypatch.setattr(snapshot_files, "_FIRST_READ_BYTES", 70)
     monkeypatch.setattr(snapshot_files, "_PIECE_BYTES", 100)
     for length in (0, 20, 25, 26, 27, 40, 5000):

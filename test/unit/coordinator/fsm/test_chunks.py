@@ -24,7 +24,7 @@ def message(users: int, text: int) -> log_pb2.StateSnapshot:
 
 @pytest.mark.parametrize("piece_bytes", [1, 10, 300, 10**6])
 @pytest.mark.parametrize(("users", "text"), [(0, 0), (1, 127), (50, 128), (400, 20_000)])
-def test_the_pieces_are_messages_that_make_up_the_whole(users, text, piece_bytes):
+def test_the_chunks_are_messages_that_add_up_to_the_whole(users, text, piece_bytes):
     whole = message(users, text)
     data = whole.SerializeToString()
     found = list(chunks.split(data, piece_bytes=piece_bytes))
@@ -99,7 +99,7 @@ def test_a_state_of_many_pieces_keeps_its_bytes_and_its_indexes():
     data = snapshot.encode(state, index=8, term=3)
     assert len(list(chunks.split(data, piece_bytes=64 * 2**10))) > 2
     whole = log_pb2.StateSnapshot.FromString(data)
-    assert whole.SerializeToString(deterministic=True) == data, "as one message with everything is written"
+    assert whole.SerializeToString(deterministic=True) == data, "the bytes equal those of one complete message"
     assert [len(whole.nodes), len(whole.replicas), len(whole.results)] == [90, 700, 500]
     assert snapshot.decode(data) == (state, 8, 3)
     assert snapshot.decode(data)[0].reserved == state.reserved

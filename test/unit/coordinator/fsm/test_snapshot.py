@@ -69,7 +69,7 @@ def test_the_hash_excludes_the_log_position():
     )
 
 
-def test_old_events_and_answers_leave_at_the_same_entry_after_a_restart():
+def test_events_and_results_are_evicted_at_the_same_entry_after_a_restart():
     state = State.empty("t")
     state = _limited(state)
     restarted = state

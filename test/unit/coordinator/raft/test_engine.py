@@ -28,7 +28,7 @@ def scenario(test):
 
 
 @scenario
-async def test_a_member_alone_leads_when_it_is_open_and_has_applied_its_log(members: Members):
+async def test_a_single_member_leads_once_it_has_applied_its_log(members: Members):
     (only,) = await members.form(1)
     assert only.running.leading
     assert only.led == [True]
@@ -76,7 +76,7 @@ async def test_joining_with_a_log_of_its_own_is_refused(members: Members):
 
 
 @scenario
-async def test_writes_on_every_member_are_applied_there_when_they_return(members: Members):
+async def test_a_write_is_applied_on_its_member_before_it_returns(members: Members):
     three = await members.form(3)
     for number, member in enumerate(three * 5):
         committed = await member.put(f"k{number}", b"x")
@@ -424,7 +424,7 @@ async def test_a_member_that_fell_behind_the_log_gets_a_snapshot(members: Member
 
 
 @scenario
-async def test_a_leader_learns_that_its_log_begins_later(members: Members):
+async def test_a_leader_tracks_the_start_of_its_compacted_log(members: Members):
     """This happens after a snapshot is installed: compacted entries can no longer be sent."""
     await members.form(1, snapshot_entries=8)
     leader = await members.leader()
@@ -476,7 +476,7 @@ async def test_a_leader_that_restarted_serves_the_snapshot_it_finds(members: Mem
 
 
 @scenario
-async def test_followers_that_are_a_little_behind_get_entries(members: Members):
+async def test_slightly_lagging_followers_get_entries(members: Members):
     await members.form(3)
     leader = await members.leader()
     away = members.others(leader)[0]
@@ -542,7 +542,7 @@ async def test_a_leader_with_a_full_disk_hands_over(members: Members):
 
 @pytest.mark.slow
 @scenario
-async def test_writes_that_come_after_the_leaders_disk_refused_one_wait_for_the_next_leader(members: Members):
+async def test_writes_after_the_leaders_disk_refused_one_wait_for_the_next_leader(members: Members):
     await members.form(3)
     leader = await members.leader()
     fail_transfers(leader, 0.5)

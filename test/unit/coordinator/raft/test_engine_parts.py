@@ -266,7 +266,7 @@ class Pair:
         return made
 
 
-def test_a_forwarded_proposal_gets_this_members_own_outcome_whichever_comes_first():
+def test_a_forwarded_proposal_returns_the_local_outcome_in_either_arrival_order():
     async def main(loop):
         pair = Pair(loop)
         first, second = pair.propose(b"a"), pair.propose(b"b")
@@ -386,7 +386,7 @@ def test_oversized_forward_is_refused_as_a_whole():
 # Former leaders
 
 
-def test_an_entry_of_a_later_term_settles_everything_before_it():
+def test_an_entry_of_a_later_term_settles_all_earlier_proposals():
     async def main(loop):
         proposals = Proposals(seconds=loop.time)
         futures = []
@@ -551,7 +551,7 @@ def test_tail_latency_is_a_high_percentile_of_recent_samples():
     few = TailLatency()
     for value in (1, 2, 6000, 3):
         few.add(value)
-    assert few.value_ms == 3, "somebody who stood still once"
+    assert few.value_ms == 3, "one stall does not count"
 
 
 def test_round_trips_take_one_sample_at_a_time():

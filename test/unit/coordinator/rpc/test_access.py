@@ -56,7 +56,7 @@ def test_every_rpc_is_declared() -> None:
     rows = {*METHODS, *OPEN_METHODS}
     missing = [path(method) for method in every_rpc() if path(method) not in rows]
     assert missing == []
-    assert rows == {path(method) for method in every_rpc()}, "and no row is for nothing"
+    assert rows == {path(method) for method in every_rpc()}, "every row belongs to an RPC"
 
 
 def test_no_rpc_is_declared_twice() -> None:
@@ -169,7 +169,7 @@ async def test_role_grants_access_only_in_its_namespace(method: str, request_: A
             else:
                 denied = await world.refusal(alice, API + method, request_)
                 assert denied.reason == "RoleRequired"
-                assert f"role {role} or higher" in denied.message, "it says what is needed"
+                assert f"role {role} or higher" in denied.message, "the error names the required role"
                 assert ("every namespace" if namespace == "*" else f"namespace {namespace}") in denied.message
 
 
@@ -202,7 +202,7 @@ async def test_a_batch_needs_the_role_in_each_namespace_that_it_names() -> None:
     assert "namespace b" in denied.message
 
 
-async def test_a_list_of_all_namespaces_needs_a_role_in_some() -> None:
+async def test_a_list_of_all_namespaces_needs_a_role_in_at_least_one() -> None:
     world = World()
     request = control_pb2.ListWorkloadsRequest(options=control_pb2.ListOptions(all_namespaces=True))
     assert await world.call(world.user(RoleBinding(VIEWER, "a")), API + "WorkloadService/ListWorkloads", request)
@@ -441,7 +441,7 @@ async def test_a_nodes_stream_outlives_its_first_certificate_when_that_was_renew
     assert (await stream.refusal()).reason == "CertificateExpired"
 
 
-async def test_a_stream_that_was_ended_leaves_nothing_to_the_garbage_collector() -> None:
+async def test_an_ended_stream_leaves_no_reference_cycles() -> None:
     """Its call counts as open while anything refers to it, and a coordinator rarely runs a full garbage collection."""
     world = World()
     alice, request = world.user(RoleBinding(VIEWER, "default")), control_pb2.WatchWorkloadsRequest()
@@ -502,7 +502,7 @@ async def test_a_stream_without_a_first_message_is_refused() -> None:
     assert caught.value.reason == "FirstMessageMissing"
 
 
-def test_grpc_knows_every_option_by_its_name() -> None:
+def test_every_option_name_is_known_to_grpc() -> None:
     """An option that is spelled wrongly is silently ignored."""
     library = Path(cygrpc.__file__).read_bytes()
     names = {name for name, _ in {*server._API_OPTIONS, *server._ENROLL_OPTIONS} - set(SERVER_OPTIONS)}

@@ -109,7 +109,7 @@ async def test_unexpected_exception_details_do_not_reach_the_caller(served: Any)
     assert dict(error.trailing_metadata())["cloudless-request-id"] == "r-1"
 
 
-async def test_a_long_message_with_many_violations_is_cut_not_lost(served: Any) -> None:
+async def test_a_long_message_with_many_violations_is_truncated(served: Any) -> None:
     server, channel = served
 
     async def handler(request: bytes, context: Any) -> bytes:

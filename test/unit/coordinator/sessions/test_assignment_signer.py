@@ -42,7 +42,7 @@ from cloudless.testing.simloop import SimClock, run
 WANTED = Assignment("r1", "web", "default", 4, WorkloadSpec(containers=(Container("main", "image"),)))
 
 
-def test_the_certificates_go_out_once_and_again_when_they_change(tmp_path: Path) -> None:
+def test_certificates_are_sent_once_and_again_when_they_change(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         clock = SimClock(loop)
         fabric = Fabric(tmp_path, clock=clock)
@@ -317,7 +317,7 @@ def test_agent_ignores_assignments_that_fail_verification(tmp_path: Path) -> Non
     run(story)
 
 
-def test_a_journal_that_was_altered_is_an_event_once_the_node_is_back(tmp_path: Path) -> None:
+def test_a_tampered_journal_causes_an_event_when_the_node_reconnects(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         session, store = await _session(loop, tmp_path, lease_ms=120_000)
         node = session.node

@@ -834,7 +834,7 @@ async def test_node_gets_a_subnet_and_the_peer_map(rig):
     assert (news.full, [list(peer.subnets) for peer in news.peers]) == (False, [["10.160.1.0/24"]])
     assert "overlaps with the subnet of node n1" in rig.node("n2").network.refused
     first = await two.until("network")
-    assert (first.full, first.digest) == (False, news.digest), "it knew the map but for the last change"
+    assert (first.full, first.digest) == (False, news.digest), "it lacked only the last change of the map"
     await rig.propose(c.RemoveNode("n2", force=True))
     gone = await one.until("network", lambda message: message.removed)
     assert list(gone.removed) == ["n2"]

@@ -93,7 +93,7 @@ def test_stale_status_in_the_log_is_corrected_from_the_live_session():
         assert phase() is ReplicaPhase.READY
         settled = store.snapshot.index
         await asyncio.sleep(10)
-        assert store.snapshot.index == settled, "the same is said again and again"
+        assert store.snapshot.index == settled, "the same status is reported repeatedly"
         await hub.close()
         for task in tasks:
             task.cancel()

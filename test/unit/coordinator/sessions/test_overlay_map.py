@@ -40,7 +40,7 @@ def test_incremental_map_updates_match_a_full_map(steps, heard_at):
     assert set(known) == {name for name, node in nodes.items() if node.network}
     other = NetworkMaps("10.160.0.0/11")
     other.follow(nodes)
-    assert other.digest == maps.digest, "another coordinator that came to the same map names it alike"
+    assert other.digest == maps.digest, "the same map has the same version on every coordinator"
 
 
 def test_node_too_far_behind_gets_the_full_map(monkeypatch):

@@ -630,13 +630,13 @@ async def test_refusals_of_relayed_channels_keep_their_reason(rig):
     agent = Agent(rig, "n2", "c2")
     await rig.until(lambda: "n2" in rig.hubs["c3"].connected(), limit_s=2)
     with pytest.raises(Unavailable) as caught:
-        await rig.hubs["c3"].open_channel("n2", LOGS)  # it does not dial
+        await rig.hubs["c3"].open_channel("n2", LOGS)  # the node never dials the channel
     assert caught.value.reason == "ChannelNotOpened"
     assert "did not open" in caught.value.message
     with pytest.raises(FailedPrecondition) as refused:
         await rig.hubs["c3"].open_channel("n1", LOGS)
     assert refused.value.reason == "NodeNotConnected"
-    # It left a moment ago, and c3 has not heard of it.
+    # The node disconnected a moment ago, and c3 does not know that yet.
     opening = asyncio.ensure_future(rig.hubs["c3"].open_channel("n2", LOGS))
     agent.vanish()
     with pytest.raises(FailedPrecondition) as refused:

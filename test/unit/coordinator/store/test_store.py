@@ -128,7 +128,7 @@ async def test_small_groups_on_a_fast_disk_stay_on_the_event_loop(tmp_path):
     )
     for i in range(100):
         await put(store, "a", i)
-    assert 0 < len(threads) < 60, "trust in the disk comes with its speed"
+    assert 0 < len(threads) < 60, "the disk is trusted once it proves fast"
     trusted = len(threads)
     disk.sync_delay_s = lambda _: 0.2
     await put(store, "a", 1)

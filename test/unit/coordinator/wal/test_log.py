@@ -141,7 +141,7 @@ def test_compaction_drops_whole_segments_and_never_the_one_in_use(disk):
 
 @pytest.mark.parametrize("by", ["compact", "reset"])
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO])
-def test_a_file_that_cannot_be_removed_is_the_first_to_go_next_time(disk, monkeypatch, by, code):
+def test_a_file_that_cannot_be_removed_is_retried_first(disk, monkeypatch, by, code):
     """A full btrfs or ZFS refuses the removal. Files left before a gap would look like corruption at the next start."""
     log = open_log(disk, segment_bytes=200)
     for i in range(1, 21):
@@ -161,7 +161,7 @@ def test_a_file_that_cannot_be_removed_is_the_first_to_go_next_time(disk, monkey
     else:
         log.reset(20, 1)
     assert refused == [names[0]]
-    assert names[1] in disk.list_names(DIR), "nothing behind it goes before it"
+    assert names[1] in disk.list_names(DIR), "no later file is removed before it"
     for i in range(21, 41):
         log.append(entries(i, i))
     assert log.compact(30) > 0
@@ -242,7 +242,7 @@ def records(disk) -> bytes:
 
 
 @pytest.mark.parametrize("cut_bytes", [1, 20, 45, 60])
-def test_a_cut_tail_loses_only_the_cut_records(disk, cut_bytes):
+def test_a_truncated_tail_loses_only_the_affected_records(disk, cut_bytes):
     log = open_log(disk)
     log.append(entries(1, 5))
     log.append(entries(6, 6))
@@ -290,7 +290,7 @@ def test_any_bit_flipped_before_the_last_group_refuses_with_file_offset_and_reme
     assert everything(open_log(image)) == entries(1, 4)
 
 
-def test_a_torn_group_whose_later_records_survived_is_cut_and_not_called_damage(disk):
+def test_a_torn_group_with_surviving_later_records_is_truncated_and_not_corrupt(disk):
     """Sectors of an unsynced write reach the disk in any order."""
     log = open_log(disk)
     log.append(entries(1, 2))
@@ -466,7 +466,7 @@ def test_a_crash_inside_save_leaves_an_older_snapshot_whole():
         assert next(Snapshots(disk, Path("/data/snapshots")).good()).index in (20, 30)
 
 
-def test_compaction_keeps_every_entry_behind_its_index():
+def test_compaction_keeps_every_entry_after_its_index():
     for to_index in range(20):
         disk = SimDisk(1)
         log = open_log(disk, segment_bytes=200)

@@ -32,7 +32,7 @@ def test_a_disk_that_is_usually_slow_is_left_to_a_thread() -> None:
     assert not after(*[2 * LIMIT_S] * 9).quick
 
 
-def test_one_stall_is_remembered_for_long() -> None:
+def test_one_stall_keeps_syncs_in_a_thread_for_a_long_time() -> None:
     assert not after(10 * STALL_S).quick
     assert not after(10 * STALL_S, *[0.0001] * 100).quick
     assert after(10 * STALL_S, *[0.0001] * 120).quick

@@ -417,7 +417,9 @@ def test_replica_on_an_unreachable_node_is_not_shown_as_ready(ctl: Ctl, unreacha
     assert "Unknown (node unreachable)" in ctl("describe", "workload", "web").out
     assert "Unknown (node unreachable)" in ctl("describe", "node", "n2").out
     assert "Unknown" not in ctl("describe", "node", "n1").out
-    assert ctl("get", "replica", "web-00001", "-o", "jsonpath={.status.phase}").out == "Ready\n", "data is as it is"
+    assert ctl("get", "replica", "web-00001", "-o", "jsonpath={.status.phase}").out == "Ready\n", (
+        "data output is unchanged"
+    )
 
 
 def test_get_replicas_works_without_permission_to_list_nodes(ctl: Ctl, unreachable: FakeControl) -> None:
@@ -445,7 +447,7 @@ def test_get_separates_tables_with_a_blank_line(ctl: Ctl, fabric: FakeControl) -
     for words in (["get", "nodes,workloads"], ["get", "node/n1", "workload/web"]):
         first, blank, second = ctl(*words).out.partition("\n\n")
         assert (first[:4], blank, second[:4]) == ("NAME", "\n\n", "NAME")
-    assert ctl("get", "wl,rep", "-n", "shop").out == "", "where there is no table, there is nothing to part"
+    assert ctl("get", "wl,rep", "-n", "shop").out == "", "without a table, no separator is needed"
     assert "\n\n" not in ctl("get", "nodes,workloads", "-o", "name").out
 
 

@@ -137,7 +137,7 @@ def test_no_leader_remedy_depends_on_the_store_engine(
     assert remedy in found["remedy"]
 
 
-def test_a_small_disk_is_not_nearly_full_from_the_start(control: FakeControl, tmp_path: Path) -> None:
+def test_a_small_empty_disk_is_not_reported_as_nearly_full(control: FakeControl, tmp_path: Path) -> None:
     control.cluster.said.update(data_free_bytes=900_000_000, data_total_bytes=8 * 10**9)
     assert findings(control, tmp_path)["disk"]["level"] == "ok"
 

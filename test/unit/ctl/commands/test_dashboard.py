@@ -97,7 +97,7 @@ async def test_filter_move_and_command(ctl: Ctl) -> None:
         assert screen.listing.selected.id == "web-00001"
         await screen.press("slash", *"WEB !desk", "enter")
         await screen.until("web-00001", gone="web-00000")
-        assert screen.listing.selected.id == "web-00001", "the selection stays with its thing"
+        assert screen.listing.selected.id == "web-00001", "the selection stays on its resource"
         await screen.press("escape", "k")
         await screen.until("db-00000")
         assert screen.listing.selected.id == "web-00000"
@@ -313,7 +313,7 @@ async def test_burst_of_replica_changes_causes_one_repaint(ctl: Ctl, control: Fa
         repainted = listing.repainted
         for _ in range(10):
             screen.dashboard.tick()
-        assert listing.repainted - repainted <= 1, "nothing is painted where nothing reads differently"
+        assert listing.repainted - repainted <= 1, "unchanged text is not repainted"
         assert listing.rebuilt - rebuilt == 1
 
 
@@ -360,8 +360,8 @@ def test_fit_drops_and_truncates_columns_by_rank() -> None:
     fields = [Field("A", str), Field("B", str, width_min=4), Field("C", str, rank=1), Field("D", str, rank=2)]  # type: ignore[arg-type]
     widths = [5, 10, 3, 3]
     assert columns.fit(fields, widths, 40) == [(0, 5), (1, 10), (2, 3), (3, 3)]
-    assert columns.fit(fields, widths, 25) == [(0, 5), (1, 8), (2, 3), (3, 3)], "what may be cut is, first"
-    assert columns.fit(fields, widths, 20) == [(0, 5), (1, 8), (2, 3)], "then the last in rank goes"
+    assert columns.fit(fields, widths, 25) == [(0, 5), (1, 8), (2, 3), (3, 3)], "truncatable columns are cut first"
+    assert columns.fit(fields, widths, 20) == [(0, 5), (1, 8), (2, 3)], "then the lowest-ranked column is dropped"
     assert columns.fit(fields, widths, 11) == [(0, 5), (1, 4)]
     assert columns.cut("abcdef", 4) == "abc…"
     assert columns.cut("ab", 4) == "ab  "
@@ -384,7 +384,7 @@ async def test_dashboard_works_without_colours(ctl: Ctl, monkeypatch: pytest.Mon
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         styles = [s.style for strip in screen.dashboard.screen._compositor.render_strips() for s in strip if s.style]
-        assert any(style.reverse for style in styles), "the selected line can be told without colours"
+        assert any(style.reverse for style in styles), "the selected line is recognizable without colours"
         assert screen.dashboard.no_color
 
 

@@ -75,7 +75,7 @@ def test_any_template_renders_or_is_refused(template: str) -> None:
         assert isinstance(jsonpath.render(template, VALUE), str)
 
 
-def test_columns_line_up_whatever_the_script() -> None:
+def test_columns_line_up_in_any_writing_system() -> None:
     lines = table.layout(["NAME", "X"], [["web", "1"], ["日本", "2"], ["e\u0301te", "3"]])
     assert lines == ["NAME   X", "web    1", "日本   2", "e\u0301te    3"]
     assert table.layout(["NAME"], [["a"]], show_header=False) == ["a"]

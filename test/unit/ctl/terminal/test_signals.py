@@ -112,7 +112,7 @@ def test_dropped_interrupt_is_raised_again(prepared: str, dropping: str) -> None
         ("get workloads", ("ctl/app.py", "close")),
     ],
 )
-def test_one_interrupt_ends_a_command_wherever_it_is(
+def test_one_interrupt_ends_a_command_at_any_point(
     control: FakeControl, tmp_path: Path, line: str, at: tuple[str, ...]
 ) -> None:
     control.add_node("n1")

@@ -35,7 +35,7 @@ def test_an_empty_workload() -> None:
     metadata, spec = defaults.apply(Metadata(name="web"), WorkloadSpec())
     assert metadata.namespace == "default"
     assert (spec.type, spec.termination.grace_period_ms) == (WorkloadType.SERVICE, 10_000)
-    assert (spec.replicas, spec.priority) == (0, 0), "zero is a proper wish; the manifest reader has these defaults"
+    assert (spec.replicas, spec.priority) == (0, 0), "zero is a valid value; the manifest reader has these defaults"
     backoff = spec.restart_policy.backoff
     assert (backoff.initial_ms, backoff.max_ms, backoff.reset_ms) == (1000, 300_000, 600_000)
     assert spec.disruption.offline_grace_ms == -1  # auto

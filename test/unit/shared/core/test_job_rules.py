@@ -158,7 +158,7 @@ def test_a_run_can_do_without_retries():
         ("completion: {parallelism: 0}", "leave it out for the default of 1, or raise it"),
     ],
 )
-def test_a_zero_is_answered_in_the_unit_of_its_field(field, remedy):
+def test_the_error_for_zero_uses_the_unit_of_its_field(field, remedy):
     head = "apiVersion: cloudless.dev/v1\nkind: Workload\nmetadata: {name: a}\n"
     text = f"{head}spec:\n  type: job\n  containers: [{{name: a, image: b}}]\n  {field}\n"
     (problem,) = parse([Source("a.yaml", text)]).problems

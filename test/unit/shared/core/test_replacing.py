@@ -69,7 +69,7 @@ class Empty:
     pass
 
 
-def test_names_of_fields_and_other_kinds_of_classes_make_no_difference():
+def test_replace_works_for_any_field_name_and_class_kind():
     assert replace(Plain(), a=2) == Plain(2)
     assert replace(Empty()) == Empty()
     assert replace(Derived(), high=3) == Derived(0, 3)

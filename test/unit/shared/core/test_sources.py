@@ -33,7 +33,7 @@ def violations(of):
         (spec(IMAGE, runtime_class="wasm"), ()),
     ],
 )
-def test_the_sources_that_all_containers_and_classes_have_in_common(wanted, expected):
+def test_sources_common_to_all_containers_and_runtime_classes(wanted, expected):
     assert sources_for(wanted) == expected
     assert bool(violations(wanted)) == (not expected)
 

@@ -203,5 +203,5 @@ def test_repeated_names_and_keys_get_the_same_result() -> None:
     assert all(is_dns_label(text) and is_label_key(text) for text in (*texts, *texts))
     for _ in range(2):
         assert is_label_key("Web")
-        assert not is_dns_label("Web"), "what is a key is not yet a name"
+        assert not is_dns_label("Web"), "a valid key need not be a valid name"
         assert not is_label_key("web-1/")

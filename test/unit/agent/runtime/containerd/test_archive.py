@@ -92,7 +92,7 @@ def test_an_oci_archive_is_read_whole(tmp_path):
             assert b"".join(archive.blob_chunks(file, blob, start=3)) == content[3:]
 
 
-def test_a_reference_names_the_image_whatever_the_archive_says(tmp_path):
+def test_an_explicit_reference_overrides_the_name_in_the_archive(tmp_path):
     for name in ("docker.io/library/web:1", "", "latest"):
         (image,) = read(oci_archive(tmp_path / "a.tar", name=name), reference="other:2")
         assert image.names == ("other:2",)
@@ -153,7 +153,7 @@ def test_the_platform_is_chosen_from_a_nested_index(tmp_path):
 
 
 def test_unstated_platform_is_read_from_the_image_config(tmp_path):
-    """Stating it is optional, and an index may hold others for other platforms."""
+    """An index need not state platforms, and may also hold images for other platforms."""
     amd, amd_manifest = make_image()
     arm, arm_manifest = make_image(architecture="arm64", layers=(b"arm",))
     inner = [dump({"manifests": [descriptor(manifest)]}) for manifest in (arm_manifest, amd_manifest)]
@@ -239,7 +239,7 @@ def test_broken_layouts_are_refused_with_a_reason(tmp_path, case):
     with pytest.raises(InvalidArgument) as refused:
         read(oci_archive(tmp_path / "bad.tar", **case))
     assert refused.value.reason == "BadArchive"
-    assert "bad.tar" not in refused.value.message  # on a node that is a spool file, which the user never named
+    assert "bad.tar" not in refused.value.message  # on a node, this is a spool file that the user never named
 
 
 @pytest.mark.parametrize(
@@ -278,7 +278,7 @@ def test_a_missing_file_and_a_bad_reference_are_refused(tmp_path):
         read(oci_archive(tmp_path / "a.tar"), reference="not a name")
 
 
-def test_a_cut_archive_is_refused_at_every_length(tmp_path):
+def test_a_truncated_archive_is_refused_at_every_length(tmp_path):
     path = oci_archive(tmp_path / "a.tar")
     whole = path.read_bytes()
     content_end = max(i for i, byte in enumerate(whole) if byte) // 512 * 512

@@ -83,7 +83,7 @@ def with_context(**fields):
 # --- security ---
 
 
-def test_the_defaults_are_few_capabilities_no_new_privileges_and_a_filter():
+def test_defaults_are_few_capabilities_with_no_new_privileges_and_a_filter():
     document = build()
     assert document["process"]["noNewPrivileges"] is True
     assert document["process"]["capabilities"]["bounding"] == list(security.DEFAULT_CAPABILITIES)
@@ -127,7 +127,7 @@ def test_privileged_has_every_capability_of_the_host_and_no_filter():
     assert "maskedPaths" not in document["linux"]
 
 
-def test_a_user_that_is_not_root_keeps_only_what_was_asked_for_by_name():
+def test_a_non_root_user_keeps_only_explicitly_added_capabilities():
     document = build(with_context(capabilities=Capabilities(add=("NET_ADMIN",))), user=users.User(1000, 1000))
     capabilities = document["process"]["capabilities"]
     assert capabilities["effective"] == capabilities["ambient"] == ["CAP_NET_ADMIN"]
@@ -179,7 +179,7 @@ def test_seccomp_profiles_strict_unconfined_and_unknown():
         build(with_context(seccomp_profile=SecurityProfile("Other")))
 
 
-def test_no_capability_opens_anything_in_strict():
+def test_no_capability_allows_more_calls_in_the_strict_profile():
     few = Capabilities(drop=("ALL",))
     every = Capabilities(add=tuple(name.removeprefix("CAP_") for name in HOST.capabilities))
     found = [
@@ -231,7 +231,7 @@ def with_rule(**changes):
     return ALLOW_ALL | {"syscalls": [{key: value for key, value in rule.items() if value is not None}]}
 
 
-def test_a_profile_of_the_owner_is_found_by_its_name_and_nothing_else_is(tmp_path):
+def test_only_owner_profiles_are_found_by_name(tmp_path):
     folder = tmp_path / "profiles"
     folder.mkdir()
     (folder / "mine.json").write_text(json.dumps(with_rule(errnoRet=13)))
@@ -299,7 +299,7 @@ def test_apparmor_is_named_only_where_the_kernel_has_it():
 
 
 @pytest.mark.parametrize("profile", [SecurityProfile("RuntimeDefault"), SecurityProfile("Localhost", "mine")])
-def test_an_apparmor_profile_that_is_asked_for_is_not_left_out(profile):
+def test_a_requested_apparmor_profile_is_never_dropped(profile):
     other = dataclasses.replace(HOST, app_armor_profiles=frozenset({"other"}))
     for on in (HOST, other):
         with pytest.raises(FailedPrecondition) as refused:
@@ -307,7 +307,7 @@ def test_an_apparmor_profile_that_is_asked_for_is_not_left_out(profile):
         assert refused.value.reason == "FeatureMissing"
 
 
-def test_an_selinux_label_is_the_modules_own_with_categories_of_the_replica():
+def test_selinux_label_has_the_modules_type_and_the_replicas_categories():
     has = dataclasses.replace(HOST, selinux_label=host.SELINUX_LABEL)
     label = build(on=has)["process"]["selinuxLabel"]
     assert re.fullmatch(r"system_u:system_r:cloudless_container_t:s0:c\d+,c\d+", label)
@@ -396,7 +396,7 @@ def test_user_namespace_maps_a_range_of_ids():
     mapped = [{"containerID": 0, "hostID": 2**30, "size": 65_536}]
     assert linux["uidMappings"] == linux["gidMappings"] == mapped
     assert {"type": "user", "path": "/replicas/web-1/users"} in linux["namespaces"]
-    assert linux["sysctl"]["net.ipv4.ping_group_range"] == "0 65535", "the kernel refuses groups that it has not"
+    assert linux["sysctl"]["net.ipv4.ping_group_range"] == "0 65535", "the kernel refuses unmapped groups"
     assert "uidMappings" not in build()["linux"]
     build(own_users=OWN_USERS, user=users.User(65_535, 0))
     for user in (users.User(65_536, 0), users.User(0, 65_536), users.User(0, 0, (65_536,))):
@@ -425,7 +425,7 @@ def test_working_directory_under_proc_is_refused(folder):
     assert refused.value.reason == "BadWorkingDirectory"
 
 
-def test_runtime_classes_are_programs_that_are_looked_for(monkeypatch, tmp_path):
+def test_runtime_classes_are_detected_by_their_programs(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(cgroups, "hybrid", lambda: False)
     assert classes.choose("") == classes.RuntimeClass(classes.RUNC_SHIM)
@@ -482,7 +482,7 @@ def test_requests_are_shares_and_limits_are_quotas(request_millis, limit_millis,
     assert (cpu["shares"], cpu.get("quota"), cpu.get("period")) == (shares, quota, period)
 
 
-def test_memory_limits_swap_where_that_can_be_counted():
+def test_memory_limit_includes_swap_where_swap_is_accounted():
     wanted = Resources(limits=ResourceAmounts(memory_bytes=1000, pids=7))
     assert spec.resources(wanted, swap_accounting=True)["memory"] == {"limit": 1000, "swap": 1000}
     assert spec.resources(wanted, swap_accounting=False)["memory"] == {"limit": 1000}
@@ -687,7 +687,7 @@ def test_an_image_is_looked_for_under_its_names(reference, full, short):
 
 @pytest.mark.parametrize("imported", ["web", "web:latest", "docker.io/library/web"])
 @pytest.mark.parametrize("wanted", ["web", "web:latest", "docker.io/library/web:latest"])
-def test_the_latest_is_found_with_its_tag_and_without(imported, wanted):
+def test_latest_image_is_found_with_or_without_its_tag(imported, wanted):
     assert imported in images.reference_candidates(wanted)
 
 
@@ -789,7 +789,7 @@ def mounting(*mounts):
     return {mount["destination"]: mount for mount in made["mounts"]}
 
 
-def test_volumes_are_mounted_without_devices_and_set_user_id_bits_and_before_the_nodes_own_files():
+def test_volumes_are_mounted_nodev_and_nosuid_before_the_nodes_own_files():
     found = mounting(VolumeMount("b", "/data/in"), VolumeMount("a", "/data", True), VolumeMount("c", "/etc"))
     assert found["/data"]["source"] == "/volumes/a"
     assert {"nosuid", "nodev", "ro", "rprivate"} <= set(found["/data"]["options"])

@@ -73,7 +73,7 @@ def test_v2(prepare, tmp_path):
     assert groups.missing == {}
 
 
-def test_hybrid_takes_each_controller_where_it_is(prepare, tmp_path):
+def test_hybrid_layout_uses_each_controller_from_its_own_hierarchy(prepare, tmp_path):
     groups = prepare(HYBRID)
     assert groups.unified == {"cpu", "pids"}
     assert groups.parents["memory"] == tmp_path / "cg/memory/a/b/process"

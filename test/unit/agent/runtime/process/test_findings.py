@@ -37,7 +37,7 @@ def test_every_probe_gives_a_result():
 
 
 @pytest.mark.slow
-async def test_nothing_runs_without_a_sandbox_because_a_probe_failed(broken, monkeypatch, tmp_path):
+async def test_a_failed_probe_never_disables_the_sandbox(broken, monkeypatch, tmp_path):
     runtime = ProcessRuntime(tmp_path / "process", clock=SystemClock(), cgroup_prefix="cloudless-test-findings")
     with pytest.raises(Unavailable, match="cannot detect the kernel's confinement features") as refused:
         await runtime.start()

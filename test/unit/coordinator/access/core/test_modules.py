@@ -27,7 +27,7 @@ def test_apparmor_reads_the_profile():
     assert done.returncode == 0, done.stderr
 
 
-def test_apparmor_names_the_profile_as_the_agent_looks_for_it():
+def test_apparmor_profile_has_the_name_that_the_agent_expects():
     done = run("apparmor_parser", "-N", "-b", "/etc/apparmor.d", str(APP_ARMOR))
     assert done.stdout.split() == [spec.APP_ARMOR_PROFILE]
 

@@ -72,7 +72,7 @@ def test_admitted_command_records_the_revisions_it_was_checked_against():
     with pytest.raises(Denied) as refusal:
         ask(state, c.ScaleWorkload("default", "web", 4))
     assert refusal.value.findings[0].rule == "few"
-    assert ask(state, c.ScaleWorkload("default", "web", 1)).admission is None, "fewer are always let through"
+    assert ask(state, c.ScaleWorkload("default", "web", 1)).admission is None, "scaling down is always allowed"
 
 
 @pytest.mark.parametrize("between", ["another policy", "a changed policy", "a deleted policy", "the workload"])
@@ -133,7 +133,7 @@ def test_denied_workload_keeps_its_replicas_but_gets_no_replacements():
     assert pending.placement.summary.startswith("denied by policy p, rule all: spec.containers[0].image: image ")
     made.apply(DeletePolicy("", "p"))
     made.settle()
-    assert len(made.places("web")) == 2, "and a change of policies is enough to look again"
+    assert len(made.places("web")) == 2, "a policy change alone triggers a new check"
 
 
 def test_a_plan_made_before_a_policy_places_nothing_after_it():

@@ -37,7 +37,7 @@ def test_text_and_base64() -> None:
     wrapped = "".join(f"    {line}\n" for line in base64.encodebytes(CONFIG * 3).decode().splitlines())
     assert read(f"{FRAME.replace(REGISTRY, 'Opaque')}data:\n  key: |\n{wrapped}").data == {"key": CONFIG * 3}
     both = read(GOOD + "data: {server: ZG9ja2VyLmlv, password: eA==}\n")
-    assert both.data["server"] == b"ghcr.io", "what stringData says wins"
+    assert both.data["server"] == b"ghcr.io", "stringData takes precedence"
 
 
 @pytest.mark.parametrize(

@@ -158,7 +158,7 @@ def test_command_sealed_for_a_stale_state_is_rejected() -> None:
     rotation = proposals.rotate_master_key(log.state, ENVELOPE)
     log.propose(DeleteSecret("team", "regcred"))
     log.put()
-    assert log.propose(rotation).reason == "DecidedBefore", "it has the key of a secret of that name that is gone"
+    assert log.propose(rotation).reason == "DecidedBefore", "its key belongs to a deleted secret of the same name"
     assert ENVELOPE.open(log.record()) == DATA
 
 
@@ -273,7 +273,7 @@ def test_invalid_secret_is_refused_without_quoting_its_values(type: str, data: d
     assert all(problem in each.message and "hunter2" not in str(each) for each in found)
 
 
-def test_the_copy_that_kubectl_keeps_of_a_secret_is_refused() -> None:
+def test_the_last_applied_annotation_of_kubectl_is_refused_on_a_secret() -> None:
     """It has the values, and annotations are stored in clear."""
     noted = Metadata("regcred", "team", {}, {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {}}'})
     [found] = validate_secret(noted, REGISTRY, DATA)

@@ -64,7 +64,7 @@ def test_records_stay_within_their_bounds(record, state, span_ms, lost, failed):
 
 
 @given(records, spans)
-def test_uptime_never_lowers_and_downtime_never_raises(record, span_ms):
+def test_uptime_never_lowers_availability_and_downtime_never_raises_it(record, span_ms):
     assert after(record, READY, span_ms).available_permille >= record.available_permille
     assert after(record, UNREACHABLE, span_ms).available_permille <= record.available_permille
 

@@ -189,7 +189,7 @@ def test_announcements_that_are_refused(command: c.AnnounceCoordinator, reason: 
     assert refusal(fabric.apply(command))[1] == reason
 
 
-def test_a_lower_schema_than_anothers_is_fine() -> None:
+def test_a_schema_below_that_of_another_coordinator_is_accepted() -> None:
     fabric = Fabric()
     fabric.apply(announce("c1", schema=2))
     fabric.apply(announce("c2", schema=3))

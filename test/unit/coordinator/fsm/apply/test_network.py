@@ -60,13 +60,13 @@ def says(fabric, name, subnet, *, held=(), own_subnets=()):
     return fabric.state.nodes[name].network
 
 
-def test_no_node_takes_a_network_that_is_not_the_fabrics(fabric):
+def test_no_node_gets_a_subnet_outside_the_fabrics_network(fabric):
     """All other nodes route a node's subnets to it."""
     taken = []
     for subnet in ("8.8.8.0/24", "192.168.1.0/29", "10.159.255.0/24", "10.192.0.0/16", "127.0.0.0/24"):
         taken.append(subnet)
         network = says(fabric, "a", subnet, held=taken)
-        assert network.subnets == ("10.160.0.0/24",), "it has one of the fabric's in its place"
+        assert network.subnets == ("10.160.0.0/24",), "it gets a subnet of the fabric instead"
         assert network.refused.startswith(f"{subnet} is outside of {REPLICAS}")
         assert "network.own_subnets" in network.refused
         (event,) = [e for e in fabric.state.events if e.type == "network.subnet_refused" and subnet in e.description]
@@ -82,7 +82,7 @@ def test_configured_subnet_must_be_in_an_allowed_network(fabric):
     assert "no subnet of a node" in fabric.state.nodes["c"].network.refused
 
 
-def test_a_node_has_no_more_than_its_share_however_often_it_moves(fabric):
+def test_a_node_never_exceeds_its_share_of_subnets(fabric):
     """This holds whichever subnets it reports as still in use."""
     first, second = "10.170.0.0/16", "10.171.0.0/16"
     assert says(fabric, "a", first).subnets == (first,)
@@ -91,7 +91,7 @@ def test_a_node_has_no_more_than_its_share_however_often_it_moves(fabric):
     assert greedy.refused.startswith(f"{second} is too much beside {first}")
     (event,) = [e for e in fabric.state.events if e.type == "network.subnet_refused"]
     assert event.resource == "node/a"
-    assert says(fabric, "a", second).subnets == (second,), "nothing of the first is used any more"
+    assert says(fabric, "a", second).subnets == (second,), "the first subnet is no longer used"
     small = ("10.172.0.0/24", "10.172.1.0/24")
     assert says(fabric, "b", small[0]).subnets == small[:1]
     assert says(fabric, "b", small[1], held=small).subnets == small[::-1]
@@ -107,7 +107,7 @@ def test_refusal_reason_is_omitted_for_an_older_coordinator(fabric):
 def test_a_subnet_is_held_while_replicas_have_addresses_of_it(fabric):
     report(fabric, "a")
     moved = report(fabric, "a", subnet="10.7.0.0/24", held=("10.160.0.0/24", "10.99.0.0/24"))
-    assert moved.subnets == ("10.7.0.0/24", "10.160.0.0/24"), "what was never its own is not held"
+    assert moved.subnets == ("10.7.0.0/24", "10.160.0.0/24"), "a subnet that it never owned is not held"
     assert report(fabric, "b").subnets == ("10.160.1.0/24",)
     assert report(fabric, "a", subnet="10.7.0.0/24").subnets == ("10.7.0.0/24",)
     assert report(fabric, "c").subnets == ("10.160.0.0/24",)

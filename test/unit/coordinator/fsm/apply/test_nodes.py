@@ -24,7 +24,7 @@ def fabric():
     return fabric
 
 
-def test_a_token_admits_a_node_with_its_place_and_labels(fabric):
+def test_a_token_admits_a_node_with_its_location_and_labels(fabric):
     applied = fabric.apply(ENROL, actor="node/edge-1", request_id="r1")
     assert applied.result.accepted
     assert applied.result.changed == "created"
@@ -100,7 +100,7 @@ def test_new_token_always_starts_unused(fabric):
     assert (token.uses, token.used_by, token.revoked, token.created_by) == (0, (), False, "user/test")
 
 
-def test_tokens_that_ended_long_ago_are_forgotten_day_by_day(fabric):
+def test_long_expired_tokens_are_pruned_daily(fabric):
     def create(token_id, *, at_ms):
         fabric.now_ms = at_ms
         return fabric.apply(c.CreateToken(dataclasses.replace(TOKEN, id=token_id, expires_at_ms=at_ms + 1)))

@@ -93,7 +93,7 @@ def test_two_plans_made_at_once_never_share_a_resource(fabric):
     assert fabric.state.replicas["other-2"].placement.rejections[0].reason == "insufficient cpu"
 
 
-def test_a_host_port_is_given_once_and_until_its_holder_is_gone(fabric):
+def test_a_host_port_stays_exclusive_until_its_holder_is_gone(fabric):
     spec = service(replicas=2)
     port = ContainerPort("http", 80, Protocol.TCP, 8080)
     fabric.put("p", dataclasses.replace(spec, containers=(dataclasses.replace(spec.containers[0], ports=(port,)),)))
@@ -177,7 +177,7 @@ def test_a_plan_never_takes_over_another_replica(fabric):
     assert fabric.apply(plan(lost=("other-1", "nobody"))).result.changed == "unchanged"
 
 
-def test_a_plan_for_no_workload_is_refused(fabric):
+def test_a_plan_for_a_missing_workload_is_refused(fabric):
     assert fabric.apply(plan(planned("x-1", "a"), workload="x")).result.code == "not_found"
 
 
@@ -236,7 +236,7 @@ def test_replica_that_became_ready_after_the_plan_is_not_stopped_as_unready(fabr
     assert fabric.state.replicas["web-3"].node_id == "b"
 
 
-def test_a_node_that_went_away_after_the_plan_counts_as_well(fabric):
+def test_a_node_lost_after_the_plan_counts_as_lost_availability(fabric):
     fabric.apply(plan(planned("web-1", "a"), planned("web-2", "b")))
     for node, replica in (("a", "web-1"), ("b", "web-2")):
         report(fabric, node, replica, P.READY)

@@ -98,7 +98,7 @@ def test_unreachable_node_serves_only_when_no_other_endpoint_exists(fabric: Fabr
     assert len(served(fabric, "web")) == 2
 
 
-def test_a_port_of_the_nodes_belongs_to_one_service_or_to_workloads(fabric: Fabric) -> None:
+def test_a_node_port_belongs_to_one_service_or_to_workloads(fabric: Fabric) -> None:
     def asked(name: str, port: int, **more: object) -> str:
         ports = (ServicePort("", 80, "http", Protocol.TCP, port),)
         spec = with_defaults(ServiceSpec(workload="web", ports=ports, **more))  # type: ignore[arg-type]

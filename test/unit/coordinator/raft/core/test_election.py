@@ -19,7 +19,7 @@ from cloudless.coordinator.wal.record import HardState
 from cloudless.testing.raft.member import CoreMember
 
 
-def test_a_single_voter_elects_itself_when_its_vote_is_on_the_disk() -> None:
+def test_a_single_voter_elects_itself_once_its_vote_is_durable() -> None:
     member = CoreMember("a", "a", auto_sync=False)
     assert member.state.due_ms == member.now_ms
     member.tick()
@@ -51,7 +51,7 @@ def test_a_candidate_asks_for_a_pre_vote_before_it_takes_a_new_term() -> None:
     ]
 
 
-def test_requests_for_votes_leave_when_term_and_vote_are_on_the_disk() -> None:
+def test_vote_requests_are_sent_once_term_and_vote_are_durable() -> None:
     member = CoreMember("a", auto_sync=False)
     member.tick()
     assert member.receive("b", VoteResponse(1, True, True)) == []
@@ -91,7 +91,7 @@ def test_votes_go_to_logs_that_are_at_least_as_up_to_date(last: tuple[int, int],
     assert member.state.term == (2 if pre else 3)
 
 
-def test_one_vote_a_term_also_after_a_restart_and_none_leaves_before_it_is_on_the_disk() -> None:
+def test_a_member_votes_once_per_term_across_restarts_and_only_after_a_sync() -> None:
     member = CoreMember("a", auto_sync=False)
     assert member.asked("b", 1) is None
     assert (
@@ -151,7 +151,8 @@ def test_learners_and_non_members_never_campaign() -> None:
         member.receive("a", AppendEntries(1, 0, 0, 0, 1))
         assert member.receive("a", TimeoutNow(1)) == []
         assert member.state.role is Role.FOLLOWER
-        assert member.asked("b", 2, transfer=True) == VoteResponse(2, True)  # the others may know better (§4.1)
+        # its own configuration may be outdated (§4.1)
+        assert member.asked("b", 2, transfer=True) == VoteResponse(2, True)
 
 
 def test_a_refusal_with_a_higher_term_ends_a_candidacy() -> None:
@@ -186,7 +187,7 @@ def test_stalled_leader_does_not_step_down_on_its_first_tick() -> None:
     assert leader.state.role is Role.FOLLOWER
 
 
-def test_leadership_is_handed_over_when_the_target_has_everything() -> None:
+def test_leadership_is_transferred_once_the_target_has_caught_up() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.feed(ev.Propose(2))

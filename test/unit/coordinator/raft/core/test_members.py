@@ -73,10 +73,10 @@ def test_one_change_at_a_time() -> None:
     leader.feed(ev.AddLearner(3, NEW))
     assert answers(leader) == [fx.ChangeAnswered(2, "ChangeUnderWay")]
     leader.acknowledge("b")
-    assert answers(leader) == [fx.ChangeAnswered(1), fx.ChangeAnswered(3)], "who repeats a change waits for it"
+    assert answers(leader) == [fx.ChangeAnswered(1), fx.ChangeAnswered(3)], "a repeated change waits for the first"
 
 
-def test_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
+def test_no_change_before_an_entry_of_the_current_term_is_committed() -> None:
     """The known bug of single-server changes: a leader that missed its predecessor's change made another one, and the
     two majorities did not overlap (raft-dev, 10 July 2015)."""
     leader = CoreMember("a", "abcd").lead()
@@ -139,7 +139,7 @@ def test_removal_is_refused_if_the_remaining_voters_lack_a_responsive_quorum() -
     assert answers(leader) == [fx.ChangeAnswered(2, "MajoritySilent")], "nor the leader itself"
     leader.feed(ev.Remove(3, "c"))
     leader.acknowledge("b")
-    assert answers(leader) == [fx.ChangeAnswered(3)], "who is silent can go"
+    assert answers(leader) == [fx.ChangeAnswered(3)], "a silent voter can be removed"
     leader.feed(ev.Remove(4, "b"))
     assert leader.state.voters == ("a",)
 
@@ -188,14 +188,14 @@ def test_a_configuration_that_cannot_be_read_is_not_appended() -> None:
     assert follower.state.log.last_index == 1
 
 
-def test_a_leader_that_removes_itself_leads_until_it_is_committed_and_passes_on() -> None:
+def test_a_leader_that_removes_itself_leads_until_the_commit_and_then_hands_over() -> None:
     leader = led()
     leader.feed(ev.Propose(1))
     leader.feed(ev.Remove(1, "a"))
     assert leader.state.voters == ("b", "c")
     leader.acknowledge("b")
     assert leader.state.role is Role.LEADER
-    assert leader.state.commit_index == 1, "it does not count itself, for nothing behind its no-op"
+    assert leader.state.commit_index == 1, "it does not count itself for entries after its no-op"
     sent = leader.acknowledge("c")
     assert leader.state.role is Role.FOLLOWER
     assert answers(leader) == [fx.ChangeAnswered(1)]
@@ -246,7 +246,7 @@ def test_configurations_round_trip_and_garbage_is_an_error() -> None:
             decode_configuration(bad, index=1)
 
 
-def test_a_configuration_of_a_snapshot_is_the_one_as_of_its_index() -> None:
+def test_a_snapshot_has_the_configuration_as_of_its_index() -> None:
     known = [configuration("abc"), configuration("abcd", index=4), configuration("abd", index=9)]
     member = CoreMember("a", term=1, terms=[1] * 12, configurations=known).follow("b", 1, commit_index=12)
     assert member.state.configuration is known[2]
@@ -274,7 +274,7 @@ def test_a_read_is_answered_when_a_majority_still_follows() -> None:
     old = leader.state.round
     leader.feed(ev.Read(1))
     beats(leader, "b", "c", "d", "e", round_=old)
-    assert read_answers(leader) == [], "answers to what was sent before prove nothing"
+    assert read_answers(leader) == [], "responses to earlier messages prove nothing"
     beats(leader, "b")
     leader.feed(ev.Read(2))
     beats(leader, "c")
@@ -301,7 +301,7 @@ def test_pending_reads_start_a_new_round_on_the_next_heartbeat() -> None:
     assert read_answers(leader) == [fx.ReadAnswered(3, 1)]
 
 
-def test_a_new_leader_reads_nothing_before_its_term_is_committed() -> None:
+def test_a_new_leader_serves_no_read_before_it_commits_in_its_term() -> None:
     leader = CoreMember("a", term=1, terms=[1, 1]).lead()
     leader.feed(ev.Read(1))
     beats(leader, "b", "c")

@@ -35,7 +35,7 @@ def appends(sent: list[tuple[str, Message]]) -> list[tuple[str, int, int]]:
 
 
 @pytest.mark.parametrize("name", FIGURE_7)
-def test_a_leader_brings_every_log_of_figure_7_to_agree_in_few_round_trips(name: str) -> None:
+def test_a_leader_repairs_every_log_of_figure_7_in_few_round_trips(name: str) -> None:
     leader = CoreMember("L", "Lxy", term=7, terms=LEADER).lead()
     leader.take()
     follower = CoreMember("x", "Lxy", term=7, terms=FIGURE_7[name])
@@ -81,7 +81,7 @@ def test_others_may_commit_before_the_leaders_own_disk() -> None:
     assert leader.state.durable_index == 1
 
 
-def test_entries_leave_before_the_leaders_disk_and_are_acknowledged_after_the_followers() -> None:
+def test_entries_are_sent_before_the_leaders_sync_and_acknowledged_after_the_followers() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.auto_sync = False

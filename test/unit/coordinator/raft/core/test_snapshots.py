@@ -50,7 +50,7 @@ def test_no_snapshot_is_read_for_a_silent_peer() -> None:
     """Each chunk costs half a megabyte of reading, and a leader sends twenty heartbeats a second."""
     fresh = CoreMember("a", term=1, terms=[1] * 20, base_index=100, base_term=1).lead()
     fresh.feed(ev.Unreachable("b"))
-    assert fresh.state.progress["b"].next_index > 100, "nothing says that it lacks anything"
+    assert fresh.state.progress["b"].next_index > 100, "there is no evidence that it lacks entries"
     leader = behind()
     leader.feed(ev.Unreachable("b"))
     leader.effects.clear()
@@ -82,7 +82,7 @@ def test_heartbeats_during_a_snapshot_transfer_match_any_log() -> None:
     assert leader.state.progress["b"].round == beat.round
 
 
-def test_a_piece_that_is_not_acknowledged_is_asked_for_again() -> None:
+def test_an_unacknowledged_chunk_is_requested_again() -> None:
     leader = behind()
     leader.receive("b", SnapshotResponse(2, 100, 10, round=leader.state.round))
     leader.effects.clear()

@@ -194,7 +194,7 @@ def test_openapi_document_is_complete():
     assert len(set(ids)) == len(ids) == len(ROUTES)
 
 
-def test_an_answer_has_all_its_fields_in_one_line():
+def test_a_response_has_all_its_fields_on_one_line():
     answer = control_pb2.ScaleWorkloadResponse(workload=types_pb2.Workload(revision=2**60))
     answer.workload.metadata.name = "wéb\n"
     text = to_json(answer)

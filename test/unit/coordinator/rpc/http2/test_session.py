@@ -60,7 +60,7 @@ def breaks(session: Session, pieces: Iterable[bytes], *, read: bool = False) -> 
     return False
 
 
-def test_a_call_in_one_piece_and_byte_by_byte(session: Session) -> None:
+def test_a_call_is_parsed_whole_or_byte_by_byte(session: Session) -> None:
     data = request(1) + frame(client.DATA, client.END_STREAM, 1, message(b"a") + message(b"") + message(b"b" * 300))
     whole = session.receive(data)
     assert [what for what, _, _ in whole] == [http2.REQUEST, http2.MESSAGE, http2.MESSAGE, http2.MESSAGE | http2.LAST]
@@ -87,7 +87,7 @@ def test_client_trailers_end_the_stream(session: Session) -> None:
     assert [what for what, _, _ in records] == [http2.REQUEST, http2.MESSAGE, http2.MESSAGE | http2.LAST]
 
 
-def test_a_unary_call_that_comes_at_once_is_one_record(session: Session) -> None:
+def test_a_unary_call_that_arrives_whole_is_one_record(session: Session) -> None:
     def call(stream: int, data: bytes, *more: tuple[str, str]) -> bytes:
         return request(stream, *more) + frame(client.DATA, client.END_STREAM, stream, data)
 

@@ -28,7 +28,7 @@ def test_exceeded(wanted, capacity, over):
     assert resources.exceeded(wanted, capacity) == over
 
 
-def test_a_fragment_is_the_sum_of_requests_and_of_limits_where_nothing_is_requested():
+def test_a_fragment_sums_requests_and_falls_back_to_limits():
     spec = WorkloadSpec(
         containers=(
             Container("a", resources=Resources(ResourceAmounts(100, 10, pids=5), ResourceAmounts(900, 90, pids=50))),

@@ -175,7 +175,8 @@ def test_forbid_policy_skips_overlapping_runs():
 )
 def test_skipped_run_event_names_the_cause_once_every_coordinator_is_upgraded(schema, text):
     fabric, events = fabric_at(), []
-    assert fabric.apply(c.AnnounceCoordinator("c2", "1", schema), actor="coordinator/c2").result.accepted
+    (coordinator,) = fabric.state.coordinators.values()
+    fabric.state = fabric.state.with_coordinator(dataclasses.replace(coordinator, schema=schema))
     fabric.observers.append(lambda applied: events.extend(applied.events))
     fabric.lasts_ms = lambda replica: 2 * HOUR
     put(fabric)
@@ -285,13 +286,13 @@ def test_schedule_change_recovers_from_a_clock_that_was_far_ahead():
     fabric.now_ms = NOON - 30 * SECOND
     fabric.dirty.add(KEY)
     fabric.advance(2 * HOUR)
-    assert len(fabric.runs()) == 1, "nothing until that time comes"
+    assert len(fabric.runs()) == 1, "no run starts until that time"
     put(fabric, "30 * * * *")
     fabric.advance(HOUR)
     assert scheduled(fabric)[-1] == 2.5
 
 
-def test_a_change_repeats_nothing_when_clocks_differ_a_little():
+def test_a_schedule_change_repeats_no_run_despite_small_clock_skew():
     fabric = fabric_at(NOON)
     put(fabric)
     fabric.advance(HOUR)

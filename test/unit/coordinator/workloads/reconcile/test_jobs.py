@@ -44,7 +44,7 @@ def test_a_job_runs_once_and_is_done(fabric):
     assert run.finished_at_ms - run.started_at_ms == 1_000
     (replica,) = fabric.replicas("work")
     assert (replica.status.phase, replica.stopping, replica.run) == (SUCCEEDED, False, 1)
-    assert fabric.state.reserved[replica.node_id].cpu_millis == 0, "what ended holds nothing"
+    assert fabric.state.reserved[replica.node_id].cpu_millis == 0, "a finished replica holds no resources"
     entries = len(fabric.log)
     fabric.advance(24 * HOUR)
     assert len(fabric.log) == entries
@@ -223,7 +223,7 @@ def test_evicted_replica_restarts_elsewhere_after_it_stops(fabric, how):
     fabric.advance(10)
     (second,) = fabric.active()
     assert (second.node_id != first.node_id, max(most)) == (True, 1)
-    assert fabric.runs()[0].failed == 0, "that is nobody's failure"
+    assert fabric.runs()[0].failed == 0, "this does not count as a failure"
 
 
 def test_a_lost_node_costs_no_retries(fabric):

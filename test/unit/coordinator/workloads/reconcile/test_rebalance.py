@@ -102,7 +102,7 @@ def crowded():
     return web
 
 
-def test_a_node_that_joins_gets_its_share_and_the_old_one_stops_last(crowded):
+def test_a_replica_moves_to_a_new_node_and_the_old_copy_stops_last(crowded):
     goes, comes = crowded.until_moving()
     assert (goes.node_id, comes.node_id) == ("a", "b")
     assert not goes.stopping

@@ -208,7 +208,7 @@ def test_promotion_skips_a_pause():
     assert web.of(2) == 4
 
 
-def test_between_steps_each_failure_is_replaced_by_the_version_that_failed():
+def test_between_canary_steps_a_failed_replica_is_replaced_by_its_own_version():
     web = Web(canary((50, MANUAL)))
     web.put("web:2")
     for generation in (1, 2):
@@ -347,7 +347,7 @@ def test_blue_green_paused_midway_adds_no_new_replicas():
     assert (web.of(1), web.of(2)) == (0, 4)
 
 
-def test_a_pause_beforehand_holds_the_next_version():
+def test_a_pause_before_an_update_holds_the_next_version():
     web = Web(Rollout(ROLLING, 1))
     web.say(PAUSE)
     assert web.phase is RolloutPhase.COMPLETE
@@ -463,7 +463,7 @@ def test_a_version_that_never_works_is_rolled_back(rollout):
     assert web.record.history[-1].change_cause == "rolled back to 1: no new replica became available for 5m"
     assert [r.generation for r in web.record.history] == [1, 2, 3]
     assert web.least >= 4 - rollout.max_unavailable
-    assert len(kept & {r.id for r in web.fabric.ready("web")}) >= web.least, "what works is not restarted"
+    assert len(kept & {r.id for r in web.fabric.ready("web")}) >= web.least, "working replicas are not restarted"
     assert web.told.count("rolled_back") == 1
     web.advance(100 * MINUTE)
     assert web.record.generation == 3
@@ -472,7 +472,7 @@ def test_a_version_that_never_works_is_rolled_back(rollout):
     assert web.record.generation == 4
 
 
-def test_a_version_that_failed_is_rolled_back_once_that_is_asked_for():
+def test_a_failed_version_is_rolled_back_on_request():
     """Until then the old replicas serve, and are replaced where they are lost."""
     web = Web(deadline())
     web.broken = {"web:2"}
@@ -519,7 +519,7 @@ def test_flapping_replica_does_not_extend_the_progress_deadline():
 
 def test_a_first_version_that_never_works_has_nothing_to_go_back_to():
     web = Web(deadline(auto_rollback=True), replicas=0)
-    assert web.progress is None, "of what never ran nothing is remembered"
+    assert web.progress is None, "a version that never ran is not remembered"
     web.fabric.apply(c.DeleteWorkload(*KEY))
     web.count, web.broken = 2, {"web:1"}
     web.put("web:1")
@@ -671,7 +671,7 @@ def test_the_change_cause_is_remembered():
 # -- what an entry may say --------------------------------------------------------------------------------
 
 
-def test_an_older_generation_is_placed_only_by_a_plan_that_knows_of_the_rollout():
+def test_only_a_rollout_aware_plan_places_an_older_generation():
     web = Web(canary((50, MANUAL)))
     web.put("web:2")
     planned = c.PlannedReplica("web-extra", 1)
@@ -789,7 +789,7 @@ def test_unplaceable_replica_preempts_lower_priority_replicas():
 
 
 @pytest.mark.parametrize("priority", [10, 15, 19])
-def test_a_small_difference_preempts_nothing(priority):
+def test_a_small_priority_difference_preempts_nothing(priority):
     fabric = crowded()
     fabric.put("web", dataclasses.replace(service(), priority=priority))
     fabric.settle()

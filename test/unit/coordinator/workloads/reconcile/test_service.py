@@ -67,7 +67,7 @@ def test_plan_is_deterministic():
     assert all(i.startswith("web-") and len(i) == 9 for i in ids)
 
 
-def test_a_repeated_seed_never_gives_a_taken_id():
+def test_a_repeated_seed_never_reuses_an_id():
     fabric = fabric_of("a")
     fabric.put("web", service(replicas=1))
     fabric.apply(plan(fabric).commands[0])

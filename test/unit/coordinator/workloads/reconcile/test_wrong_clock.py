@@ -189,7 +189,7 @@ def test_job_ttl_survives_a_clock_jump_and_a_leader_change(jump_ms):
     fabric.set_clock(jump_ms)
     fabric.advance(SURE_MS)
     anew(fabric)
-    assert [event.type for event in fabric.state.events] == events, "that it succeeded is told once"
+    assert [event.type for event in fabric.state.events] == events, "the success is reported once"
     fabric.advance(HOUR - SURE_MS - 1)
     assert WORK in fabric.state.workloads
     fabric.advance(1)

@@ -44,7 +44,7 @@ def run(fabric, name, node, *, labels=None, **placement):
 
 @pytest.mark.parametrize("who", [Affinity("db"), Affinity(match_labels={"app": "db"})])
 @pytest.mark.parametrize(("key", "places"), [("node", {"c"}), ("zone", {"c", "d"}), ("region", set("abcd"))])
-def test_required_affinity_keeps_near(four, who, key, places):
+def test_required_affinity_places_replicas_together(four, who, key, places):
     term = dataclasses.replace(who, topology_key=key, required=True)
     (decision,) = decide(four, Placement(affinity=(term,)))
     rejected = {node_id for r in decision.rejections for node_id in r.node_ids}

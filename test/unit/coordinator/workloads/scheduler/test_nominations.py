@@ -246,7 +246,7 @@ def test_system_workload_preempts_on_a_node_although_others_have_no_victims():
     assert preempted(fabric) == ["on-e"]
 
 
-def test_nodes_that_are_too_small_keep_no_system_workload_off_the_others(monkeypatch):
+def test_small_nodes_do_not_block_a_system_workload_on_other_nodes(monkeypatch):
     monkeypatch.setattr("cloudless.coordinator.workloads.core.reconcile.system.ENTRIES_MAX", 3)
     fabric = Fabric()
     for name in "abcdef":
@@ -254,7 +254,7 @@ def test_nodes_that_are_too_small_keep_no_system_workload_off_the_others(monkeyp
     fabric.put("each", service(kind=WorkloadType.SYSTEM))
     fabric.settle()
     assert fabric.places("each") == ["e", "f"]
-    assert len(fabric.replicas("each")) == 5, "of the nodes without room, as many wait as a plan has entries"
+    assert len(fabric.replicas("each")) == 5, "at most one plan's worth of replicas wait on full nodes"
 
 
 # -- what is left of runs ---------------------------------------------------------------------------------

@@ -112,7 +112,7 @@ def test_no_second_preemption_while_victims_are_stopping(full):
     assert search(full, spec, stopping=first.replica_ids) is None
     assert search(full, spec, freed_on, stopping=first.replica_ids) == ["b"]
     second = search(full, spec, stopping=first.replica_ids, ahead=1)
-    assert named(full, second) == ("b", ["plain"]), "the room to come is for another one"
+    assert named(full, second) == ("b", ["plain"]), "the capacity being freed is for another replica"
     (victim,) = first.replica_ids
     replica = full.state.replicas[victim]
     full.state = full.state.with_replica(dataclasses.replace(replica, stopping=True))

@@ -105,10 +105,10 @@ def test_utilization_penalizes_replicas_of_the_same_workload():
 
     assert shown(0, own=0) == "0.05"
     assert shown(50, own=1) == "0.00", "it holds half of the workload and is a tenth full"
-    assert shown(100, own=0) == "0.15", "to another workload it counts as full as it is"
+    assert shown(100, own=0) == "0.15", "for another workload, only the actual usage counts"
 
 
-def test_the_total_is_the_formula_of_the_shown_terms():
+def test_the_total_score_follows_from_the_reported_terms():
     fabric = Fabric()
     for name in "abc":
         fabric.join(name)
@@ -150,7 +150,7 @@ def test_spread_wins_over_every_other_term(three):
     ]  # fmt: skip
 
 
-def test_a_larger_skew_packs_within_it(three):
+def test_a_larger_max_skew_allows_packing_within_it(three):
     spread = Placement(spread=(SpreadConstraint("zone", 2),), zones=("zone-a",))
     placed = [d.node_id for d in decide(three, service(replicas=6, placement=spread), 6)]
     assert placed[:2] == ["a", "a"]
@@ -217,7 +217,7 @@ def test_prefer_no_schedule_taint_is_avoided_while_there_is_another_node(three):
     assert decide(three, service())[0].node_id == "a"
 
 
-def test_a_node_on_which_it_just_failed_is_avoided(three):
+def test_a_node_where_the_workload_just_failed_is_avoided(three):
     three.fails = lambda replica: replica.node_id == "a"
     three.put("web", service())
     three.settle()

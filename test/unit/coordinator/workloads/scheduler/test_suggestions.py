@@ -110,7 +110,7 @@ def test_another_host_port(one):
     one.settle()
     found = remedies(one, with_port())
     assert found[0] == Suggestion("use host port 8081 instead of 8080", "a", "spec.containers[0].ports[0].hostPort")
-    assert [fit.path for fit in found[1:]] == ["spec.priority"], "what holds the port has a lower priority then"
+    assert [fit.path for fit in found[1:]] == ["spec.priority"], "the port's holder then has a lower priority"
 
 
 def test_suggests_relaxing_required_anti_affinity(one):
