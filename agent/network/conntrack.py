@@ -127,7 +127,7 @@ def _datagrams(found: Mapping[int, bytes], ipv6: Embedding | None) -> Flow | Non
 
 
 def _direction(direction: bytes, ipv6: Embedding | None) -> tuple[End | None, End | None, int]:
-    """The destination, source and protocol of one direction. The destination and source are None for a protocol without ports."""
+    """The destination, source and protocol of one direction. Without ports, the first two are None."""
     parts = attributes(direction)
     ip, protocol = attributes(parts.get(_TUPLE_IP, b"")), attributes(parts.get(_TUPLE_PROTO, b""))
     to = _end(ip.get(_IP_DST) or ip.get(_IP6_DST, b""), protocol.get(_PROTO_DST_PORT, b""), ipv6)

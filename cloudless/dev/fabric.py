@@ -383,7 +383,7 @@ class LocalFabric:
             "runtime-cgroup-prefix": f"{self.tag}-{plan.name}",
             "runtime-bridge": f"{self.tag}{plan.index}",
             "runtime-subnet": f"{self.subnet_prefix}.{plan.index}.0/24",
-            # processes share the machine's ports, so each agent's get their own address
+            # processes share the machine's ports, so each agent gets its own address for them
             "runtime-process-address": f"127.0.{self.subnet_prefix.rpartition('.')[2]}.{plan.index}",
             "metrics-listen": "127.0.0.1:0",
             **({"mesh-listen": "0.0.0.0:0"} if self._agent_hosts is None else {}),  # they share the machine's ports

@@ -1,14 +1,17 @@
-"""One coordinator and thousands of agents over real gRPC streams with mutual TLS on loopback.
+"""Benchmarks one coordinator with thousands of agents, over real gRPC streams with mutual TLS on loopback.
 
-The coordinator is a process of its own, with default settings. The agents (`testing.load.agents`) share one more; each
-has a real certificate and a connection, takes part in the overlay, follows the service catalog and reconnects with the
-backoff of a real agent. Shown for each number of agents: how long it takes until all are ready, the coordinator's CPU
-(of one core) and resident memory at rest, bytes on the wire for each node and second, the slowest answer to a
-heartbeat, the P50 and P99 of a write through gRPC meanwhile, how long it takes to place one replica on each node, and
-nodes that were called unreachable though their agents run. The largest number is then held for `--hold` seconds, and
-the coordinator is killed and started again after a third of them.
+The coordinator runs in its own process with default settings. The agents (`testing.load.agents`) share another process.
+Each has a real certificate and connection, joins the overlay, follows the service catalog, and reconnects with a real
+agent's backoff. For each number of agents, it reports:
 
-    .venv/bin/python test/bench/bench_agents.py [--agents 5000] [--sizes 1000,5000,10000] [--hold 300]
+- the time until all are ready, and the time to place one replica on each node;
+- the coordinator's idle CPU (of one core) and resident memory, and the bytes per node and second;
+- the slowest heartbeat response, and the P50 and P99 of concurrent gRPC writes;
+- the nodes that were wrongly marked unreachable.
+
+The largest number is then held for `--hold` seconds. After a third of that, the coordinator is killed and restarted.
+
+.venv/bin/python test/bench/bench_agents.py [--agents 5000] [--sizes 1000,5000,10000] [--hold 300]
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""A large `cp` into a replica and out of it: MB/s beside `cp` on the same disk, and how much memory each process takes
-for it, at its peak, over what it held before (of ctl and the copier: in all).
+"""Measures a large `cp` into and out of a replica: MB/s compared with a local `cp`, and each process's peak memory.
 
-    .venv/bin/python test/bench/bench_copy.py [--mib 1024]
+For the coordinator and the agent, it reports the growth in memory. For ctl and the copier, it reports the total.
+
+.venv/bin/python test/bench/bench_copy.py [--mib 1024]
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""How long writes stop when the leader of three goes: from its end to the next write that is accepted.
+"""Measures how long writes stall when the leader of three members fails, until the next write is accepted.
 
-Ours through the client of the CLI, which knows all three addresses, against real coordinators with their defaults;
-etcd's through a client that goes round its three members, in turns with ours on the same machine. Killed with -9; then
-ours stopped in good order (SIGTERM), and leadership transferred.
+Cloudless runs with its defaults, and uses the CLI's client, which knows all three addresses. It alternates with etcd on
+the same machine, whose client rotates through its members. Both leaders are killed with SIGKILL. Cloudless is also
+measured with a graceful stop (SIGTERM) and with a leadership transfer.
 
-    .venv/bin/python test/bench/bench_failover.py [--rounds 20]
+.venv/bin/python test/bench/bench_failover.py [--rounds 20]
 """
 
 from __future__ import annotations
@@ -146,7 +146,7 @@ class Ours:
         return self._longest(moment)
 
     def _longest(self, since: float) -> float:
-        """The longest pause between two acceptances that ended after that moment."""
+        """The longest pause between two accepted writes, among those that ended after that moment."""
         times = [accepted for _, accepted in list(self.pulse.accepted)]
         return max(after - before for before, after in itertools.pairwise(times) if after > since)
 

@@ -1,21 +1,23 @@
-"""Writes per second and latency of one coordinator through gRPC and mTLS, beside gRPC alone, its store alone and the
-disk.
+"""Measures write throughput and latency through gRPC and mTLS, compared with gRPC, the store and the disk alone.
 
-The coordinator is a process of its own; this is its client, and hardly costs anything (`testing.grpc_load`).
-`UpdateWorkload` writes a small workload (validated, defaults filled in, applied, answered with its view), whose labels
-differ each time; with `, new spec` its spec does, too. `CreateToken` also signs a JWT; `ApplyWorkloads` writes 100 in
-each call. `grpc.aio` is a server of the same library whose handler does nothing: what is in reach at most. `store` is
-the same log and state machine in this process, without gRPC; `fdatasync` is one write and sync of as many frames as are
-in flight, in a loop. `server ms` is the server's CPU time for each write. `three members`: at the leader of
-three coordinators on loopback; `at all three`: the callers are spread over them, and two of three writes are passed on
-to the leader. `server ms` is the leader's in all of them. `leader apart`: it has a core of its own, and the others have
-the rest, as they would on machines of their own; left to itself, a system that saves power has all of them wait for one
-core now and then. `etcd Put`: three members of etcd on the same disk, without TLS: how fast this machine is.
+The coordinator runs in its own process, and this process is a low-overhead client. The rows are:
 
-A machine that others share changes its speed within seconds. So three of ours and three of etcd take turns, and their
-rows are the medians of all turns; the last lines have the lowest and the highest, and the ratios of neighbouring turns.
+- `UpdateWorkload`: writes a small workload with new labels each time. With `, new spec`, its spec changes too.
+- `CreateToken`: also signs a JWT. `ApplyWorkloads`: writes 100 workloads per call.
+- `grpc.aio`: a server whose handler does nothing, which is the upper bound for that library.
+- `store`: the same log and state machine in this process, without gRPC.
+- `fdatasync`: a loop that writes and syncs as many frames as are in flight.
+- `three members`: writes at the leader of three coordinators on loopback.
+- `at all three`: the callers are spread over the members, so two of three writes are forwarded.
+- `leader apart`: the leader has its own core, as on its own machine. Otherwise a power-saving scheduler sometimes puts
+  all members on one core.
+- `etcd Put`: three etcd members on the same disk, without TLS, as a reference for this machine.
 
-    .venv/bin/python test/bench/bench_grpc_writes.py [--seconds 3] [--turns 5]
+`server ms` is the server's or leader's CPU time per write. A shared machine's speed changes within seconds, so the two
+clusters alternate, and their rows are medians over all turns. The last lines show the range, and the ratios of adjacent
+turns.
+
+.venv/bin/python test/bench/bench_grpc_writes.py [--seconds 3] [--turns 5]
 """
 
 from __future__ import annotations

@@ -1,11 +1,10 @@
-"""Two hundred replicas on one node, from `apply` on: how fast they start beside `ctr run -d` of as many, what they and
-the agent cost at rest, without health checks and with one every ten seconds in each, and what a containerd that is
-killed under them means.
+"""Benchmarks 200 replicas on one node.
 
-CPU is a share of one core. A check in a container is a process that runc makes there: the agent asks for it, containerd
-and the container's shim (whose share includes runc and the check itself) do it.
+It measures their start time compared with `ctr run -d`, the recovery from a killed containerd, and the idle cost
+without health checks and with one check per replica every ten seconds. CPU is a share of one core. runc starts each
+check's process, so the shims' share includes runc and the check itself.
 
-    .venv/bin/python test/bench/bench_node.py [--replicas 200] [--seconds 60]
+.venv/bin/python test/bench/bench_node.py [--replicas 200] [--seconds 60]
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Two hosts on one cable (network namespaces): TCP, UDP and round trips between them bare, through vxlan, and through
-meshes that encrypt: this one with and without its fast path; nebula, wireguard-go and tinc, where they are installed
-(`apt install --no-install-recommends nebula wireguard-go wireguard-tools tinc`). Needs root.
+"""Measures TCP, UDP and round trips between two directly connected hosts (network namespaces). Needs root.
 
-All are there at once and measured in turn, some rounds, so that a busy machine is as busy for each.
+It compares the bare link, vxlan, and this mesh with and without its fast path. It adds nebula, wireguard-go and tinc if
+they are installed (`apt install --no-install-recommends nebula wireguard-go wireguard-tools tinc`). All run at once and
+are measured in alternating rounds, so that other load affects each equally.
 
-    .venv/bin/python test/bench/bench_overlay.py [--rounds 3] [--seconds 2] [--mtu 1280]
+.venv/bin/python test/bench/bench_overlay.py [--rounds 3] [--seconds 2] [--mtu 1280]
 """
 
 from __future__ import annotations

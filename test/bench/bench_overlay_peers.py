@@ -1,7 +1,8 @@
-"""What it costs one node to talk to 100 and to 1,000 others: memory, CPU at rest, the time until all are reached.
-The others are real ends of the mesh too, in another program on this machine.
+"""Measures one node's cost of 100 and 1,000 peers: memory, idle CPU, and the time to connect to all.
 
-    .venv/bin/python test/bench/bench_overlay_peers.py [--rest 10]
+The peers are real mesh endpoints in another process on this machine.
+
+.venv/bin/python test/bench/bench_overlay_peers.py [--rest 10]
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Pulling and unpacking an image of 80 MB: the runtime's own pull beside `ctr images pull`, in turns, from one registry
-(Debian's docker-registry, on loopback) into one containerd."""
+"""Measures pulling and unpacking an 80 MB image. The runtime alternates with `ctr images pull`, using the same registry
+(Debian's docker-registry, on loopback) and containerd."""
 
 from __future__ import annotations
 

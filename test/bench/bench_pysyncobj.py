@@ -1,12 +1,13 @@
-"""Why pysyncobj does not replicate this fabric: acknowledged writes that are gone after one crash of the leader.
+"""Shows why this fabric does not use pysyncobj: it loses acknowledged writes after one leader crash.
 
-Three members in one process on a virtual clock; messages arrive in order and none is lost before the crash, as over
-TCP; member c hears nothing yet (a majority does not need it). The follower cuts its log behind `prevLogIdx` without
-looking for a conflict, and an acknowledgement moves the leader's next index back, so that batches which the follower
-has acknowledged already are sent again. A leader that crashes between two of those batches takes what it had
-acknowledged with it. Nothing here is random: two runs print the same.
+Three members run in one process on a virtual clock. As over TCP, messages arrive in order and none is lost before the
+crash. Member c receives nothing yet, because a majority does not need it.
 
-    .venv/bin/python test/bench/bench_pysyncobj.py          (docs/adr/0009-own-raft-core.md)
+The follower truncates its log after `prevLogIdx` without checking for a conflict. An acknowledgement also moves the
+leader's next index back, so acknowledged batches are sent again. If the leader crashes between two of those batches,
+acknowledged writes are lost. The run is deterministic. See docs/adr/0009-own-raft-core.md.
+
+.venv/bin/python test/bench/bench_pysyncobj.py
 """
 
 from __future__ import annotations

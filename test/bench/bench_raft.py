@@ -1,11 +1,13 @@
-"""The replicated log of three coordinators beside etcd's, in one run on one disk.
+"""Compares the replicated log of three coordinators with etcd's, in one run on one disk.
 
-Three processes each, on loopback, fdatasync on; ours with mutual TLS between members. Ours is driven by callers inside
-the leader's process (which is where the coordinator's own services run), etcd by h2load over HTTP/2 on its leader,
-which costs etcd less than any client in Python would. Then: a restart with a long history, a new member that has to
-be sent a snapshot of 150 MB while the others go on, and the memory of replicated objects.
+Each cluster has three processes on loopback, with fdatasync. The coordinators use mutual TLS. Their callers run inside
+the leader's process, as its services do. etcd's leader is driven by h2load, which has less overhead than a Python
+client.
 
-    .venv/bin/python test/bench/bench_raft.py [--seconds 3] [--directory DIR]
+It also measures a restart with a long history, a 150 MB snapshot transfer to a new member under load, and the memory
+use of replicated objects.
+
+.venv/bin/python test/bench/bench_raft.py [--seconds 3] [--directory DIR]
 """
 
 from __future__ import annotations

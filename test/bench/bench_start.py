@@ -1,5 +1,5 @@
-"""Starting containers: the runtime's `ensure_sandbox` and `start_container`, network included, beside `ctr run -d`
-without a network, in turns on one containerd with the same image."""
+"""Measures container starts through the runtime's `ensure_sandbox` and `start_container`, including the network. It
+alternates with `ctr run -d` without a network, on the same containerd and image."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""Writes per second and latency of the in-process store, beside what the disk allows.
+"""Measures the throughput and latency of the in-process store, compared with the disk's limit.
 
-The raw limit for N in flight: N framed records of the same size in one write and one fdatasync, in a loop, without
-anything else. `engine` is group commit alone with 200-byte commands; `store` the whole path with the fabric's
-state machine; `during snapshots` the same while snapshots of a large state are written without a pause.
+The raw limit for N in flight is a loop that writes N records of the same size with one write and one fdatasync.
+`engine` is group commit alone, with 200-byte commands. `store` is the whole path with the fabric's state machine.
+`during snapshots` is the same while snapshots of a large state are written continuously.
 
-    .venv/bin/python test/bench/bench_store.py [--seconds 2] [--directory DIR]
+.venv/bin/python test/bench/bench_store.py [--seconds 2] [--directory DIR]
 """
 
 import argparse

@@ -1,11 +1,10 @@
-"""What tracing costs a coordinator under load: writes per second while it is on and while it is off, in turns.
+"""Measures the cost of tracing on a coordinator under load, in writes per second.
 
-It is one coordinator, whose tracing is switched every two seconds: nothing else differs, and whatever the machine
-does besides meets all turns alike. `on` is what an endpoint alone gives (`TracingConfig`); `every trace` keeps all. The
-verdict is on the sums over all turns. `server` is the coordinator's processor time for each write: what to look at on a
-machine that is busy with other things.
+One coordinator switches its tracing mode every two seconds, so other load affects all modes equally. `on` is the
+default sampling once an endpoint is set (`TracingConfig`), and `every trace` keeps all traces. The verdict uses the
+sums over all turns. `server` is the coordinator's CPU time per write, which is the better metric on a busy machine.
 
-    .venv/bin/python test/bench/bench_traces.py [--rounds 15] [--seconds 2]
+.venv/bin/python test/bench/bench_traces.py [--rounds 15] [--seconds 2]
 """
 
 from __future__ import annotations

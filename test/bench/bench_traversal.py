@@ -1,7 +1,8 @@
-"""Six nodes behind routers with cone, port-restricted and symmetric NATs (network namespaces), and one coordinator: the
-way that each pair finds, and how long the first connection takes. Needs root.
+"""Reports the path and first-connection time for each pair of six nodes behind NATs. Needs root.
 
-    .venv/bin/python test/bench/bench_traversal.py
+The routers are network namespaces with cone, port-restricted and symmetric NATs. There is one coordinator.
+
+.venv/bin/python test/bench/bench_traversal.py
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""One coordinator's replicated log in a process of its own, for benchmarks: store, raft engine, disk and member
-listener as in production; told what to do line by line on standard input, answers with a line of JSON each.
+"""Runs one coordinator's store, Raft engine, disk and member listener in their own process, for benchmarks.
 
-    python raft_member.py --id m1 --address 127.0.0.1:7001 --directory DIR --authority DIR [--bootstrap]
+It reads one command per line from standard input, and answers each with a line of JSON.
+
+python raft_member.py --id m1 --address 127.0.0.1:7001 --directory DIR --authority DIR [--bootstrap]
 """
 
 from __future__ import annotations

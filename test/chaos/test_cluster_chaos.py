@@ -1,8 +1,8 @@
-"""Three real coordinators and three agents, killed, frozen, cut off from each other and out of disk, under a stream of
-writes: no acknowledged write is lost, the coordinators hold one state, no replica is restarted, agents come back.
+"""Three real coordinators and three agents under continuous writes, with kills, freezes, partitions and full disks.
 
-Each coordinator runs on a host of its own (a network namespace) with a small disk of its own. CHAOS_ROUNDS sets how
-many rounds each fault gets (one in the gate, 50 in `make chaos`), CHAOS_SEED the moments.
+No acknowledged write is lost, the coordinators agree on their state, no replica restarts, and agents reconnect. Each
+coordinator has its own network namespace and small disk. CHAOS_ROUNDS sets the rounds for each fault (one in the gate,
+50 in `make chaos`), and CHAOS_SEED sets their timing.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""A service of three real containers on separate devices, under load: rolling, canary and blue-green updates and a
-drain drop no request, and a version that never becomes ready is rolled back.
+"""Updates a service of three real containers under load, and checks that no request is dropped.
 
-The load generator does what a load balancer in front of the devices does: it follows which devices have a ready replica
-that is to stay, and sends each request to one of them, at the workload's host port, once. What fails is counted.
+It covers rolling, canary and blue-green updates, a drain, and the rollback of a version that never becomes ready. The
+load generator acts as a load balancer: it tracks the devices that have a ready replica that is not stopping, and sends
+each request once, to the host port of one of them. It counts the failures.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Six devices with real containers and three coordinators, under power loss, link loss, address changes, packet loss,
 offline reboots, graceful shutdowns and joins.
 
-CHAOS_ROUNDS sets how many rounds each fault gets (one in the gate, 50 in `make chaos`); from ten on the figures are
-held to their bars: from the loss of a device to ready replacements P50 under 3 s and P95 under 6 s, from a join to
-ready P95 under 1 s.
+CHAOS_ROUNDS sets the rounds for each fault (one in the gate, 50 in `make chaos`). With ten or more, the targets are
+checked. Replacements must be ready within 3 s (P50) and 6 s (P95) of a device's loss, and a device must be ready within
+1 s (P95) of joining.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ spec:
 
 
 class Devices:
-    """The fabric under test, and what is done to its devices."""
+    """The fabric under test, with methods that inject device faults."""
 
     def __init__(self, fabric: LocalFabric, net: Underlay) -> None:
         self.fabric = fabric
@@ -84,7 +84,7 @@ class Devices:
         return types_pb2.NodeState.Name(self.node(name).state).removeprefix("NODE_STATE_").title()
 
     def until(self, condition: Callable[[], Any], what: str, timeout_s: float = 60.0) -> float:
-        """Seconds until it holds."""
+        """Returns the seconds until the condition holds."""
         began = time.monotonic()
         self.fabric.wait_for(condition, what=f"{what} (seed {SEED})", timeout_s=timeout_s, poll_s=POLL_S)
         return time.monotonic() - began
@@ -109,7 +109,7 @@ class Devices:
         self.until(told, f"{workload} on {name} to be started anew")
 
     def victim(self) -> str:
-        """A device that runs one of `hasty`."""
+        """A device that runs a replica of `hasty`."""
         return self.rng.choice(sorted({replica.node_id for replica in self.ready("hasty")}))
 
     def shims(self, name: str) -> list[ProcessId]:

@@ -1,7 +1,7 @@
-"""Runtime classes in real containers: crun confines as runc does, and what the device has not is refused with a reason.
+"""Runtime classes in real containers: crun confines as runc does, and a class that the device lacks is refused.
 
-crun refuses to work beside a hybrid mount of control groups, so these run where there is none: in a mount namespace of
-their own, by this file as a program.
+crun does not work with a hybrid cgroup mount. This file therefore runs itself as a program, in a mount namespace
+without one.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""The documentation's commands work: every block that is marked ```sh run, in order, against a real fabric.
+"""Runs every documentation block that is marked ```sh run, in order, against a real fabric.
 
-A block marked `sh run fails` must end with an error. What is shown below a block (```text) is compared as far as it
-does not vary: headings of tables, and lines about a workload or a node as a whole.
+A block marked `sh run fails` must exit with an error. The output shown below a block (```text) is compared where it is
+stable: table headings, and summary lines about a workload or node.
 """
 
 import contextlib

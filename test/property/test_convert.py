@@ -52,7 +52,7 @@ def test_an_optional_zero_is_kept_and_an_empty_message_is_present() -> None:
     assert context.HasField("privileged")
     assert not context.HasField("host_network")
     container = convert.to_proto(spec.Container(), spec_pb2.Container)
-    assert container.HasField("resources")  # as it always was: equal objects have equal bytes
+    assert container.HasField("resources")  # equal objects have equal bytes
     assert not container.HasField("startup_probe")
 
 

@@ -1,7 +1,7 @@
-"""Rollouts under random histories, held to an executable model after every entry.
+"""Checks rollouts under random histories against an executable model, after every entry.
 
-The model knows neither plans nor progress: it says, of any entry of the reconciler, how many replicas may be there
-after it and how many must still serve, from what was there before it.
+The model knows nothing of plans or progress. From the state before a reconciler entry, it derives the most replicas
+that may exist after it, and the fewest that must still serve.
 """
 
 import dataclasses

@@ -64,8 +64,8 @@ class ContainerdExec:
     async def start(
         cls, client: Client, container_id: str, own: Process, request: ExecRequest, fifos: Path
     ) -> ContainerdExec:
-        """`own` is the container's main process. Raises InvalidArgument if the command cannot be run, FailedPrecondition if
-        the container is not running."""
+        """`own` is the container's main process. Raises InvalidArgument if the command cannot be run,
+        FailedPrecondition if the container is not running."""
         process = spec.exec_process(own.spec, command=request.command, env=request.env, terminal=request.tty)
         if request.working_dir:
             process["cwd"] = spec.checked_directory(request.working_dir)
