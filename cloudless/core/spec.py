@@ -575,6 +575,7 @@ class Rollout:
     auto_rollback: bool = False
     canary: Canary | None = None
     restart_on_secret_change: Annotated[bool, Since(15)] = False
+    on_delete: Annotated[bool, Since(17)] = False
 
 
 AUTO: int = -1  # the `offline_grace_ms` that adapts to the node's reliability history
@@ -741,6 +742,7 @@ class WorkloadSpec:
     service_account: Annotated[str, Since(15)] = ""
     bucket: Annotated[BucketUse | None, Since(16)] = None
     step: Annotated[StepAttempt | None, Since(16)] = None
+    share_process_namespace: Annotated[bool, Since(17)] = False
 
 
 def all_containers(spec: WorkloadSpec) -> tuple[Container, ...]:

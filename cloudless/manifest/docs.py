@@ -40,6 +40,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "replicas": "Number of replicas of a service, 0 to 10000.",
         "priority": "Scheduling priority, 0 to 100; preemption needs a difference of at least 10.",
         "containers": "The containers of a replica: one or more, which share its network.",
+        "share_process_namespace": "Whether the containers of a replica can see and signal each other's processes.",
         "shm_size_bytes": "Size of /dev/shm, which the containers of a replica share; 64Mi when left out.",
         "placement": "Placement constraints and preferences.",
         "restart_policy": "Whether and when a container is restarted after it exits.",
@@ -247,6 +248,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "auto_rollback": "Whether a failed rollout reverts to the last fully rolled out version.",
         "restart_on_secret_change": "Whether each new version of a secret in its volumes or variables starts a "
         "rollout.",
+        "on_delete": "Whether a replica keeps its version until it is deleted. Needs ordinals, or the type system.",
         "canary": "Steps of the strategy Canary; after the last one all replicas are replaced.",
     },
     spec.Canary: {"steps": "The steps, each with a share of new replicas and a pause."},

@@ -452,3 +452,43 @@ def test_teardown_leaves_no_resources_on_the_host(fabric, apply):
         for path, folders, files in os.walk(root):
             found += [os.path.join(path, name) for name in (*folders, *files) if replica in name]
     assert found == []
+
+
+def test_containers_share_their_processes_also_after_a_restart(fabric, tmp_path):
+    server = "trap 'echo reloaded; exit 1' HUP; echo started; while :; do sleep 0.2; done # the-server"
+    containers = [
+        {"name": "server", "image": BOX, "command": ["sh", "-c", server]},
+        {"name": "reloader", "image": BOX, "command": ["sleep", "100000"]},
+    ]
+    spec = {"shareProcessNamespace": True, "containers": containers, "termination": {"gracePeriod": "1s"}}
+    manifest = {"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": "pids"}, "spec": spec}
+    (file := tmp_path / "pids.json").write_text(json.dumps(manifest))
+    try:
+        fabric.ctl("apply", "-f", str(file), "--wait")
+        replica = one_replica(fabric, "pids")["id"]
+
+        def run(script):
+            return fabric.ctl("exec", replica, "-c", "reloader", "--", "sh", "-c", script, check=False).stdout
+
+        first = run("cat /proc/1/cmdline /proc/1/status")
+        assert first.startswith("/dev/init\0-P")
+        assert "CapBnd:\t0000000000000000" in first
+        find = "grep -l 'the-[s]erver' /proc/[0-9]*/cmdline | cut -d/ -f3 | sort -n | head -1"
+        before = run(find).strip()
+        assert int(before) > 1
+        run(f"kill -HUP {before}")
+        fabric.wait_for(lambda: run(find).strip() not in ("", before), what="the restarted server", timeout_s=90)
+        assert run("cat /proc/1/cmdline").startswith("/dev/init")
+        namespace = run("readlink /proc/1/ns/pid /proc/self/ns/pid").split()[-1]
+        assert _is_in_use(namespace)
+    finally:
+        fabric.ctl("delete", "workload", "pids", check=False)
+    fabric.wait_for(lambda: not _is_in_use(namespace), what="the end of process 1", timeout_s=90)
+
+
+def _is_in_use(pid_namespace):
+    for link in Path("/proc").glob("[0-9]*/ns/pid"):
+        with contextlib.suppress(OSError):
+            if str(link.readlink()) == pid_namespace:
+                return True
+    return False

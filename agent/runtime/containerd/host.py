@@ -42,6 +42,7 @@ def detect(*, architecture: str, cgroup_prefix: str) -> Host:
         cgroup_prefix=cgroup_prefix,
         controllers=cgroups.controllers() & CONTROLLERS,
         init_program=init.find(),
+        pause_program=init.find(init.PAUSING),
     )
 
 
@@ -141,6 +142,7 @@ def features(
         ),
         Feature("containerd.shm-size", True, "tmpfs shared by the replica"),
         _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
+        _feature("containerd.shared-processes", bool(host.pause_program), host.pause_program, init.NO_PAUSE),
         Feature("containerd.volume-limit", True, held),
         _feature("containerd.storage-limit", overlay, held, "the snapshotter is not overlayfs"),
         _unless("containerd.hard-storage-limits", no_limits, held),

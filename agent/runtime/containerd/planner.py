@@ -50,6 +50,7 @@ class PreparedStart:
     resolved: environment.Resolved
     storage: ContainerStorage
     shared: SharedNamespaces | None
+    pid_namespace: Path | None = None
 
 
 @dataclass(eq=False, kw_only=True)
@@ -188,6 +189,7 @@ class Planner:
             users=self.sandboxes.users(replica),
             # The other shims run each container on its own kernel.
             shared=prepared.shared if chosen.shim == classes.RUNC_SHIM else None,
+            pid_namespace=prepared.pid_namespace,
         )
         document = spec.build(
             sandbox,

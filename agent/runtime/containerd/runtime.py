@@ -508,6 +508,8 @@ class ContainerdRuntime:
             await self._refresh_host()
         images = self._images.store
         prepared = await self._planner.prepare(sandbox, container)
+        if sandbox.spec.share_process_namespace:
+            prepared = replace(prepared, pid_namespace=await self._sandboxes.pause(self._tasks, sandbox, self._host))
         container = prepared.resolved.container
         async with self._creating:
             pins, digest = self._images.pins, sandbox.image_digests.get(container.image, "")

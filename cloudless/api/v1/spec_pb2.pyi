@@ -810,7 +810,7 @@ class Canary(_message.Message):
     def __init__(self, steps: _Optional[_Iterable[_Union[CanaryStep, _Mapping]]] = ...) -> None: ...
 
 class Rollout(_message.Message):
-    __slots__ = ("strategy", "max_surge", "max_unavailable", "min_available", "min_ready_ms", "progress_deadline_ms", "auto_rollback", "canary", "restart_on_secret_change")
+    __slots__ = ("strategy", "max_surge", "max_unavailable", "min_available", "min_ready_ms", "progress_deadline_ms", "auto_rollback", "canary", "restart_on_secret_change", "on_delete")
     STRATEGY_FIELD_NUMBER: _ClassVar[int]
     MAX_SURGE_FIELD_NUMBER: _ClassVar[int]
     MAX_UNAVAILABLE_FIELD_NUMBER: _ClassVar[int]
@@ -820,6 +820,7 @@ class Rollout(_message.Message):
     AUTO_ROLLBACK_FIELD_NUMBER: _ClassVar[int]
     CANARY_FIELD_NUMBER: _ClassVar[int]
     RESTART_ON_SECRET_CHANGE_FIELD_NUMBER: _ClassVar[int]
+    ON_DELETE_FIELD_NUMBER: _ClassVar[int]
     strategy: RolloutStrategy
     max_surge: int
     max_unavailable: int
@@ -829,7 +830,8 @@ class Rollout(_message.Message):
     auto_rollback: bool
     canary: Canary
     restart_on_secret_change: bool
-    def __init__(self, strategy: _Optional[_Union[RolloutStrategy, str]] = ..., max_surge: _Optional[int] = ..., max_unavailable: _Optional[int] = ..., min_available: _Optional[int] = ..., min_ready_ms: _Optional[int] = ..., progress_deadline_ms: _Optional[int] = ..., auto_rollback: bool = ..., canary: _Optional[_Union[Canary, _Mapping]] = ..., restart_on_secret_change: bool = ...) -> None: ...
+    on_delete: bool
+    def __init__(self, strategy: _Optional[_Union[RolloutStrategy, str]] = ..., max_surge: _Optional[int] = ..., max_unavailable: _Optional[int] = ..., min_available: _Optional[int] = ..., min_ready_ms: _Optional[int] = ..., progress_deadline_ms: _Optional[int] = ..., auto_rollback: bool = ..., canary: _Optional[_Union[Canary, _Mapping]] = ..., restart_on_secret_change: bool = ..., on_delete: bool = ...) -> None: ...
 
 class Disruption(_message.Message):
     __slots__ = ("offline_grace_ms", "on_reconnect", "lease_duration_ms")
@@ -952,7 +954,7 @@ class DnsConfig(_message.Message):
     def __init__(self, nameservers: _Optional[_Iterable[str]] = ..., searches: _Optional[_Iterable[str]] = ..., options: _Optional[_Iterable[str]] = ..., replace: bool = ...) -> None: ...
 
 class WorkloadSpec(_message.Message):
-    __slots__ = ("type", "replicas", "priority", "containers", "placement", "restart_policy", "rollout", "disruption", "termination", "security_context", "schedule", "completion", "volumes", "image_pull_secrets", "egress", "shm_size_bytes", "init_containers", "ordinals", "depends_on", "replica_labels", "replica_annotations", "hostname", "subdomain", "domainname", "host_aliases", "dns", "service_account", "bucket", "step")
+    __slots__ = ("type", "replicas", "priority", "containers", "placement", "restart_policy", "rollout", "disruption", "termination", "security_context", "schedule", "completion", "volumes", "image_pull_secrets", "egress", "shm_size_bytes", "init_containers", "ordinals", "depends_on", "replica_labels", "replica_annotations", "hostname", "subdomain", "domainname", "host_aliases", "dns", "service_account", "bucket", "step", "share_process_namespace")
     class ReplicaLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -996,6 +998,7 @@ class WorkloadSpec(_message.Message):
     SERVICE_ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     BUCKET_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
+    SHARE_PROCESS_NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     type: WorkloadType
     replicas: int
     priority: int
@@ -1025,7 +1028,8 @@ class WorkloadSpec(_message.Message):
     service_account: str
     bucket: BucketUse
     step: StepAttempt
-    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ..., init_containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., ordinals: _Optional[_Union[Ordinals, _Mapping]] = ..., depends_on: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., replica_labels: _Optional[_Mapping[str, str]] = ..., replica_annotations: _Optional[_Mapping[str, str]] = ..., hostname: _Optional[str] = ..., subdomain: _Optional[str] = ..., domainname: _Optional[str] = ..., host_aliases: _Optional[_Iterable[_Union[HostAlias, _Mapping]]] = ..., dns: _Optional[_Union[DnsConfig, _Mapping]] = ..., service_account: _Optional[str] = ..., bucket: _Optional[_Union[BucketUse, _Mapping]] = ..., step: _Optional[_Union[StepAttempt, _Mapping]] = ...) -> None: ...
+    share_process_namespace: bool
+    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ..., init_containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., ordinals: _Optional[_Union[Ordinals, _Mapping]] = ..., depends_on: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., replica_labels: _Optional[_Mapping[str, str]] = ..., replica_annotations: _Optional[_Mapping[str, str]] = ..., hostname: _Optional[str] = ..., subdomain: _Optional[str] = ..., domainname: _Optional[str] = ..., host_aliases: _Optional[_Iterable[_Union[HostAlias, _Mapping]]] = ..., dns: _Optional[_Union[DnsConfig, _Mapping]] = ..., service_account: _Optional[str] = ..., bucket: _Optional[_Union[BucketUse, _Mapping]] = ..., step: _Optional[_Union[StepAttempt, _Mapping]] = ..., share_process_namespace: bool = ...) -> None: ...
 
 class StepAttempt(_message.Message):
     __slots__ = ("run", "token", "attempt", "key", "has_input", "bucket", "prefix", "verbatim")

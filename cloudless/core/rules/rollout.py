@@ -24,6 +24,12 @@ def rollout_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     if rollout.strategy is RolloutStrategy.RECREATE and rollout.min_available:
         what = "Recreate stops all replicas first, so none stays available"
         yield Violation(f"{path}.minAvailable", what, "remove it or use RollingUpdate")
+    if rollout.on_delete and spec.ordinals is None and spec.type is not WorkloadType.SYSTEM:
+        what = "only replicas with an ordinal or of the type system can be updated by deletion"
+        yield Violation(f"{path}.onDelete", what, "remove it, or add ordinals")
+    if rollout.on_delete and spec.ordinals is not None and spec.ordinals.partition:
+        what = "every deleted replica gets the new version, so there is no partition"
+        yield Violation(f"{path}.onDelete", what, "remove it, or ordinals.partition")
     yield from _canary(rollout, path)
     if rollout.restart_on_secret_change and spec.type in (WorkloadType.JOB, WorkloadType.CRON):
         what = "each run already starts with the current version of its secrets"

@@ -168,6 +168,8 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     own = spec.security_context or SecurityContext()
     if own.host_users is False:
         yield from _with_own_users(own, "spec.securityContext")
+    if spec.share_process_namespace:
+        yield from _with_shared_processes(spec)
     for path, container in containers_by_path(spec):
         if own.host_network:
             for number, port in enumerate(container.ports):
@@ -195,6 +197,18 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
                 if sysctl_namespace(sysctl.name) == "network":
                     what = f"{sysctl.name} would change the host's own network"
                     yield Violation(f"{here}.sysctls[{number}].name", what, "remove it")
+
+
+def _with_shared_processes(spec: WorkloadSpec) -> Iterator[Violation]:
+    contexts = [merged(spec.security_context, each.security_context) for each in all_containers(spec)]
+    for what, asked in (
+        ("a process or a module", any(each.process or each.module for each in all_containers(spec))),
+        ("hostPID", any(each.host_pid for each in contexts)),
+        ("hostUsers: false", any(each.host_users is False for each in contexts)),
+        ("its runtime class", any(each.runtime_class_name not in ("", "runc", "crun") for each in contexts)),
+    ):
+        if asked:
+            yield Violation("spec.shareProcessNamespace", f"it cannot be combined with {what}", "remove one of the two")
 
 
 def _with_own_users(context: SecurityContext, path: str) -> Iterator[Violation]:

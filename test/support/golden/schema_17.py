@@ -84,3 +84,6 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, PutQuota(s.Metadata("limits", "shop"), QuotaSpec(hard))
     domains = PolicyRule("own", PolicyEffect.ALLOW, ingress_hosts=IngressHostCondition(("shop.example.org",)))
     yield admin, PutPolicy(s.Metadata("domains"), PolicySpec(rules=(domains,)))
+
+    manual = replace(spec, ordinals=s.Ordinals(), rollout=s.Rollout(on_delete=True), share_process_namespace=True)
+    yield admin, c.PutWorkload(s.Metadata("vault", "shop"), manual)

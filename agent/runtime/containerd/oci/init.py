@@ -10,13 +10,15 @@ from typing import Final
 PATH_IN_CONTAINER: Final = "/dev/init"
 # Statically linked, because they run in the image's file system. Each takes `-- COMMAND...`.
 _PROGRAMS: Final = ("tini-static", "catatonit", "docker-init")
+PAUSING: Final = ("catatonit",)  # with -P it runs without a command
+NO_PAUSE: Final = "shareProcessNamespace needs a process 1: install the package catatonit"
 _OUTSIDE_PATH: Final = ("/usr/libexec/podman", "/usr/libexec/catatonit", "/usr/libexec/docker")
 
 
-def find() -> str:
+def find(programs: tuple[str, ...] = _PROGRAMS) -> str:
     """The path of a static init on this node; empty: none is installed."""
     places = os.pathsep.join([*os.get_exec_path(), *_OUTSIDE_PATH])
-    for name in _PROGRAMS:
+    for name in programs:
         if found := shutil.which(name, path=places):
             return os.path.realpath(found)
     return ""

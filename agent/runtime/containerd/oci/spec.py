@@ -69,6 +69,7 @@ class Host:
     cgroup_prefix: str = "cloudless"
     controllers: frozenset[str] = CONTROLLERS  # the controllers that the kernel has enabled
     init_program: str = ""  # the path of a static init; empty: none is installed
+    pause_program: str = ""  # the same, for an init that runs without a command
     bounds: Bounds = field(default_factory=Bounds)  # the limits of all containers together, at this start
 
 
@@ -86,6 +87,7 @@ class SandboxResources:
     image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
     shared: SharedNamespaces | None = None  # None: the container has its own IPC, host name and /dev/shm
     mounts: Mapping[str, Path] = field(default_factory=dict)  # by `mount_target`; replaces the volume's root
+    pid_namespace: Path | None = None  # None: the container has its own processes
 
 
 def build(
@@ -113,7 +115,7 @@ def build(
     if container.ulimits:
         process["rlimits"] = [_rlimit(limit) for limit in container.ulimits]
     mounts = _mounts(sandbox, container, provided, privileged=privileged, host_ipc=bool(context.host_ipc))
-    if container.init and not context.host_pid:  # with host pids, the host's init reaps orphans
+    if container.init and not (context.host_pid or provided.pid_namespace):  # these have an init that reaps orphans
         mounts.append(_init_mount(host))
         process["args"] = [init.PATH_IN_CONTAINER, "--", *process["args"]]
     if profile := _app_armor(context, host):
@@ -393,9 +395,10 @@ def _namespaces(context: SecurityContext, provided: SandboxResources) -> list[di
     shared = {"pid"} if context.host_pid else set()
     shared |= {"ipc"} if context.host_ipc else set()
     kinds = [{"type": kind} for kind in ("pid", "ipc", "uts", "mount", "cgroup") if kind not in shared]
+    paths = {"pid": provided.pid_namespace} if provided.pid_namespace else {}
     if provided.shared is not None:
-        paths = {"ipc": provided.shared.ipc, "uts": provided.shared.uts}
-        kinds = [kind | {"path": str(paths[kind["type"]])} if kind["type"] in paths else kind for kind in kinds]
+        paths |= {"ipc": provided.shared.ipc, "uts": provided.shared.uts}
+    kinds = [kind | {"path": str(paths[kind["type"]])} if kind["type"] in paths else kind for kind in kinds]
     if provided.network_namespace is not None:
         kinds.append({"type": "network", "path": str(provided.network_namespace)})
     if provided.users is not None:

@@ -22,9 +22,9 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.oci import idmap, shared_namespaces
+from cloudless.agent.runtime.containerd.oci import idmap, shared_namespaces, spec
 from cloudless.agent.runtime.containerd.oci.idmap import UserNamespace
-from cloudless.agent.runtime.containerd.sandbox import sandbox_names
+from cloudless.agent.runtime.containerd.sandbox import pause, sandbox_names
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.tasks import RUNTIME, SPEC_TYPE, Tasks
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
@@ -191,9 +191,15 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         )
         return shared
 
+    async def pause(self, tasks: Tasks, sandbox: Sandbox, host: spec.Host) -> Path:
+        """The PID namespace that the replica's containers share, created if missing. Raises FailedPrecondition."""
+        network, file = self.network_namespace(sandbox.replica_id), self.folders.log(sandbox.replica_id, pause.NAME)
+        return await pause.ensure(tasks, sandbox, host, network=network, log=file)
+
     async def remove(self, tasks: Tasks, replica_id: str) -> None:
         """Removes a sandbox whose containers are already gone. The record is deleted last, so that an interrupted
         removal can be repeated."""
+        await pause.remove(tasks, replica_id)
         if not self._records[replica_id].host_network:
             await self._networks.remove(replica_id)
         await asyncio.to_thread(self.storage.remove, replica_id)

@@ -12,12 +12,13 @@ from cloudless.core.syntax.labels import NAME_LENGTH_MAX
 from cloudless.manifest import schema
 from cloudless.manifest.foreign.field_table import Treatment
 from cloudless.manifest.foreign.kubernetes import data, ingress, policies, quotas, services, workloads
-from cloudless.manifest.foreign.kubernetes.fields import KINDS, OTHER_KINDS
+from cloudless.manifest.foreign.kubernetes.fields import KINDS, OPTIONAL_WEBHOOKS, OTHER_KINDS
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.workloads import Converter, running
 from cloudless.manifest.foreign.kubernetes_values import (
     below,
     is_on,
+    items_below,
     native_name,
     put_texts,
     put_word,
@@ -82,6 +83,8 @@ def translate(translation: Translation, root: MappingNode, configs: ObjectIndex,
     source.take("apiVersion")
     source.take("kind")
     namespace = text_below(root, "metadata", "namespace") or namespace
+    if kind.endswith("WebhookConfiguration") and _is_optional(root):
+        field = OPTIONAL_WEBHOOKS
     if field.treatment is Treatment.IGNORED:
         name = text_below(root, "metadata", "name")[:80]
         source.warn("kind", f"the {kind} {name!r} is ignored: {field.text}", field.remedy)
@@ -105,6 +108,11 @@ def translate(translation: Translation, root: MappingNode, configs: ObjectIndex,
     made = _KINDS[kind](source, written, configs, namespace)
     source.close()
     return [written.node] if made else []
+
+
+def _is_optional(webhooks: Node) -> bool:
+    """Kubernetes too admits every object while such webhooks do not answer, so nothing can rely on them."""
+    return {text_below(each, "failurePolicy") for each in items_below(webhooks, "webhooks")} == {"Ignore"}
 
 
 def _similar(kind: str) -> str:

@@ -40,7 +40,7 @@ _RUNNING: Final = {
 }
 _HISTORY: Final = ignored("the last 10 revisions are kept", unless=("10",))
 _SHARE: Final = honoured("a percentage is converted with the manifest's replica count")
-_ON_DELETE: Final = honoured("OnDelete is refused, because replicas are always updated")
+_ON_DELETE: Final = honoured("with OnDelete, `cloudlessctl delete replica` updates a replica")
 _REPLACED: Final = honoured("a changed template replaces the replicas, as in a Deployment", of=POD_TEMPLATE)
 
 _DEPLOYMENT: Final = table(
@@ -304,6 +304,10 @@ _NOT_SERVED: Final = ignored("it is not served, so its hosts and paths do not an
 _NO_SCRAPING: Final = ignored("no operator reads it, so nothing is scraped or alerted on")
 _USE_POLICY: Final = refused("its limits would not be enforced", "write a cloudless.dev/v1 Policy")
 _NO_EXTENSIONS: Final = refused("there is no Kubernetes API to extend")
+_NO_WEBHOOKS: Final = refused("there is no Kubernetes API to extend, and its failurePolicy is not Ignore")
+OPTIONAL_WEBHOOKS: Final = ignored(
+    "there is no Kubernetes API, so it changes and checks nothing", "turn off the component that serves it"
+)
 
 KINDS: Final[Mapping[str, Field]] = {
     "Pod": honoured("a workload with one replica, which is replaced if its node is lost", of=_kind("Pod", POD_SPEC)),
@@ -387,7 +391,7 @@ KINDS: Final[Mapping[str, Field]] = {
     **dict.fromkeys(("LimitRange", "PodSecurityPolicy"), _USE_POLICY),
     **dict.fromkeys(("ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"), _USE_POLICY),
     **dict.fromkeys(("CustomResourceDefinition", "APIService"), _NO_EXTENSIONS),
-    **dict.fromkeys(("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"), _NO_EXTENSIONS),
+    **dict.fromkeys(("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"), _NO_WEBHOOKS),
     "Kustomization": refused("it must be rendered first", "run: kubectl kustomize DIRECTORY | cloudlessctl apply -f -"),
 }
 OTHER_KINDS: Final = refused("it needs a controller that runs only in Kubernetes")

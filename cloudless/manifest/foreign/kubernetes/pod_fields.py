@@ -342,7 +342,7 @@ POD_SPEC: Final = table(
     hostNetwork=_HOST_ACCESS,
     hostPID=_HOST_ACCESS,
     hostIPC=_HOST_ACCESS,
-    shareProcessNamespace=refused("each container has its own processes and cannot signal the others", unless=OFF),
+    shareProcessNamespace=honoured("the node needs catatonit"),
     runtimeClassName=honoured("runc, crun, gvisor, kata or firecracker; nvidia passes all GPUs through CDI"),
     os=honoured("it selects nodes", of=table("PodOS", "name")),
     serviceAccountName=_ACCOUNT,

@@ -131,6 +131,7 @@ def _security(source: Reader, target: Writer, containers: list[Writer]) -> None:
     rights(source.inner("securityContext"), written)
     for key in ("hostNetwork", "hostPID", "hostIPC", "hostUsers"):
         put_switch(written, f"securityContext.{key}", source, key)
+    put_switch(target, "spec.shareProcessNamespace", source, "shareProcessNamespace")
     at, runtime = source.place("runtimeClassName"), source.word("runtimeClassName")
     if runtime != "nvidia":
         written.text("securityContext.runtimeClassName", runtime, at)

@@ -217,8 +217,7 @@ def _strategy(source: Reader, key: str, target: Writer) -> Reader:
     strategy = source.inner(key)
     at, kind = strategy.place("type"), strategy.word("type")
     if kind == "OnDelete":
-        remedy = "use RollingUpdate, and `cloudlessctl rollout pause`"
-        strategy.refuse("type", "OnDelete is not supported: replicas are always updated", remedy)
+        target.switch("spec.rollout.onDelete", on=True, at=at)
     else:
         target.text("spec.rollout.strategy", kind, at)
     rolling = strategy.inner("rollingUpdate")

@@ -106,6 +106,8 @@ class _Ordinals:
     def _update(self, position: RolloutPosition) -> bool:
         """Stops the outdated replicas whose turn it is. Returns whether new ones may start."""
         groups, rollout = self._groups, self._record.spec.rollout
+        if rollout.on_delete:
+            return True
         live = {n: r for n, r in self._live.items() if r.id not in self._stopped}
         outdated = [live[n] for n in reversed(self._updated) if n in live and not self._is_current(live[n])]
         if rollout.strategy is RolloutStrategy.RECREATE:

@@ -25,6 +25,7 @@ from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy
 
 SCHEMA: Final = 3  # the log schema that introduced rollouts
 _NOTED_EVERY_MS: Final = 1_000  # progress is recorded at most this often
+_ON_DELETE: Final = "onDelete: "
 _REASON_MAX: Final = 200  # characters
 _WAITING: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
 
@@ -66,6 +67,13 @@ def advance_rollout(
         waiting = before if before.paused else replace(before, message=builder.waits)
         builder.note_rollout(waiting)
         return RolloutPosition(waiting, rollouts.stable_revision(record, waiting), waits=True)
+    if record.spec.rollout.on_delete and outdated and not before.paused:  # no deadline: it waits for the user
+        told = f"{_ON_DELETE}{outdated} outdated; `cloudlessctl delete replica` updates one"
+        waiting = replace(before, phase=RolloutPhase.PAUSED, message=told)
+        builder.note_rollout(waiting)
+        return RolloutPosition(waiting, rollouts.stable_revision(record, waiting))
+    if before.message.startswith(_ON_DELETE):
+        before = replace(before, phase=RolloutPhase.PROGRESSING, progressed_at_ms=builder.now_ms, message="")
     if before.message.startswith(WAITS):
         before = replace(before, progressed_at_ms=builder.now_ms, message="")  # the deadline starts now
     available += builder.groups.completed(record.generation)

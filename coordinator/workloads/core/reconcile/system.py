@@ -54,7 +54,7 @@ def plan_system(builder: PlanBuilder, deadlines: Deadlines) -> None:
         else:
             staying.append(replica)
             taken.add(replica.node_id)
-    if not position.holds:
+    if not (position.holds or record.spec.rollout.on_delete):
         taken |= _replace_outdated(builder, staying, eligible)
     taken |= {r.node_id for r in groups.stopping if r.status.phase not in _ENDED}
     _fill(builder, position, [node_id for node_id in eligible if node_id not in taken])

@@ -270,6 +270,8 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
             needed.add("containerd.privileged")
         if context.host_users is False:
             needed.add(USER_NAMESPACES_FEATURE)
+    if spec.share_process_namespace:
+        needed.add("containerd.shared-processes")
     sources = sources_for(spec)
     only_images = sources == (Source.IMAGE,)
     volumes = [volume for volume in spec.volumes if only_images or volume.secret is None]

@@ -45,6 +45,11 @@ def deployment(kind="Deployment", *, container=None, pod=None, **spec):
     }
 
 
+def webhooks(*policies):
+    hooks = [{"name": f"hook{index}", "failurePolicy": each} for index, each in enumerate(policies)]
+    return {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration", "webhooks": hooks}
+
+
 def only(parsed):
     assert [str(problem) for problem in parsed.problems] == []
     (manifest,) = parsed.manifests
@@ -196,10 +201,11 @@ MAIN = f"{POD}.containers[0]"
         (deployment(container={"resources": {"limits": {"hugepages-2Mi": "4Mi"}}}), "limits.hugepages-2Mi: not supp"),
         (deployment(container={"resources": {"limits": {"memory": "1GB"}}}), "'1GB' is not a quantity"),
         (deployment(pod={"volumes": [{"name": "d", "nfs": {"path": "/"}}]}), f"{POD}.volumes[0].nfs: not supported"),
-        (deployment(pod={"shareProcessNamespace": True}), "cannot signal the others"),
+        (deployment(pod={"shareProcessNamespace": True, "hostPID": True}), "cannot be combined with hostPID"),
         (deployment(selector={"matchLabels": {"app": "api"}}), "the template has no label app=api"),
         (deployment(paused=True), "spec.paused: not supported: the change would be rolled out; use `cloudlessctl"),
-        (deployment("DaemonSet", updateStrategy={"type": "OnDelete"}), "replicas are always updated"),
+        (deployment(strategy={"type": "OnDelete"}), "can be updated by deletion"),
+        (webhooks("Ignore", "Fail"), "its failurePolicy is not Ignore"),
         (deployment("Deploymnet"), "kind: unknown kind 'Deploymnet'; did you mean 'Deployment'?"),
         ({"apiVersion": "cert-manager.io/v1", "kind": "Certificate"}, "the kind Certificate is not supported"),
         ({"apiVersion": "v1", "kind": "LimitRange"}, "its limits would not be enforced"),
@@ -287,3 +293,13 @@ def test_services_that_prefer_close_replicas(word):
     assert read(document).services[0].spec.prefer_close
     found = problems({**document, "spec": {**spec, "trafficDistribution": "Elsewhere"}})
     assert any("spec.trafficDistribution: 'Elsewhere' is not known" in problem for problem in found), found
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
+def test_what_the_charts_of_nats_and_vault_use(kind):
+    workload = deployment(kind, pod={"shareProcessNamespace": True}, updateStrategy={"type": "OnDelete"})
+    parsed = read(workload, webhooks("Ignore"))
+    assert not parsed.problems
+    assert parsed.manifests[0].spec.share_process_namespace
+    assert parsed.manifests[0].spec.rollout.on_delete
+    assert "changes and checks nothing" in str(parsed.warnings)

@@ -78,6 +78,22 @@ def test_replicas_below_the_partition_keep_their_version_even_when_replaced(fabr
     assert (generations(fabric), rollout(fabric).phase) == ([2, 2, 2], RolloutPhase.COMPLETE)
 
 
+def test_with_on_delete_only_a_deleted_replica_is_updated(fabric):
+    manual = Rollout(RolloutStrategy.ROLLING_UPDATE, progress_deadline_ms=10_000, auto_rollback=True, on_delete=True)
+    assert steps(fabric, replace(numbered(2), rollout=manual)) == "+0 =0 +1 =1"
+    assert steps(fabric, replace(numbered(2, image="db:2"), rollout=manual)) == ""
+    for ordinal, wanted in enumerate(([2, 1], [2, 2])):
+        fabric.advance(60_000)
+        assert rollout(fabric).phase is RolloutPhase.PAUSED
+        fabric.apply(deletion_plan(fabric.state, fabric.replicas("db")[ordinal]))
+        fabric.advance(60_000)
+        assert generations(fabric) == wanted
+    assert rollout(fabric).phase is RolloutPhase.COMPLETE
+    assert steps(fabric, replace(numbered(2, image="db:3"), rollout=manual)) == ""
+    assert steps(fabric, numbered(2, image="db:3")) == "-1 x1 +1 =1 -0 x0 +0 =0"
+    assert rollout(fabric).phase is RolloutPhase.COMPLETE
+
+
 def test_a_broken_version_costs_one_replica_and_is_undone_without_help(fabric):
     steps(fabric, numbered(3))
     fabric.fails = lambda replica: replica.generation == 2

@@ -7,6 +7,7 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.workloads.core.reconcile import dirty_keys
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.coordinator.workloads.core.views import node_reserved, workload_status, workload_view
 from cloudless.core.model import NodeState, OwnerTerms, ReplicaPhase, ReplicaStatus, Taint, WorkloadPhase
 from cloudless.core.spec import (
@@ -54,6 +55,15 @@ def test_node_whose_owner_excludes_the_namespace_is_not_counted_as_desired(fabri
     assert len(fabric.replicas("each")) == 3
     record = fabric.state.workloads[NAMESPACE, "each"]
     assert workload_status(fabric.state, record).desired == 3
+
+
+def test_with_on_delete_only_deleted_replicas_and_new_nodes_get_the_new_version(fabric):
+    fabric.put("each", each(image="web:2", rollout=Rollout(ROLLING, on_delete=True)))
+    fabric.settle()
+    fabric.apply(deletion_plan(fabric.state, next(r for r in fabric.replicas("each") if r.node_id == "b")))
+    fabric.join("d")
+    fabric.advance(60_000)
+    assert {r.node_id: r.generation for r in fabric.replicas("each")} == {"a": 1, "b": 2, "c": 1, "d": 2}
 
 
 def test_system_workload_runs_only_on_matching_nodes(fabric):
