@@ -2,6 +2,7 @@
 
 compose_apps        compares a project with its app
 compose_projects    keeps Compose projects apart
+compose_requests    builds the request that applies a project as an app
 compose_routes      finds the ingresses that a project no longer has
 compose_updates     protects a project's data
 kubernetes_kinds    keeps one Kubernetes kind from replacing another

@@ -29,6 +29,7 @@ from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.deployed import compose_updates
+from cloudless.deployed.compose_requests import split_apps
 from cloudless.errors import BY_CODE, CloudlessError, Internal, from_code
 from cloudless.request_size import check_request_size
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
@@ -121,7 +122,8 @@ def apply(
     deployed = DeployedResources(app)
     whole = deploying.prepare(app, read, wanted)
     deployed.note_orphans(whole)
-    read, apps = _without_apps(app, whole, wanted)
+    read, projects = split_apps(whole)
+    apps = [deploying.AppApply(app, own, model, wanted) for own, model in projects]
     batches = list(workload_batches(read.manifests, dry_run=server, erase_data=erase_data))
     for batch in batches:  # before the first write
         check_request_size(batch)
@@ -135,7 +137,9 @@ def apply(
         change.put_before_workloads(dry_run=server)
     deploying.upload(app, read, wanted)
     registered = [each for each in read.documents if each.kind in KINDS]
+    of_helm = _helm_secrets(deployed, registered)
     before = _put(app, [each for each in registered if each.kind.apply_order < WORKLOAD.apply_order], dry_run=server)
+    _warn_of_new_values(app, of_helm, before, dry_run=server)
     of_apps = [outcome for each in apps for outcome in _outcomes(app, each.send(), dry_run=server)]
     before += [each for each in of_apps if each.kind not in ("Workload", "Ingress")]
     outcomes = [each.outcome for each in of_apps if each.kind == "Workload"] + [
@@ -184,14 +188,24 @@ def apply(
     return failure
 
 
-def _without_apps(app: App, read: Parsed, options: deploying.Options) -> tuple[Parsed, list[deploying.AppApply]]:
-    """A Compose project that is an app is applied as one."""
-    apps = []
-    for model in (each for each in read.projects if each.is_app):
-        own = deploying.documents_of(read, model)
-        apps.append(deploying.AppApply(app, deploying.only(read, own), model, options))
-        read = deploying.only(read, [each for each in read.documents if each not in own])
-    return read, apps
+def _helm_secrets(deployed: DeployedResources, documents: Sequence[Document]) -> dict[tuple[str, str], int]:
+    """The current version of each stored secret that a chart made, in the namespaces of these secrets."""
+    keys = [each.key for each in documents if each.kind.name == "Secret"]
+    stored = deployed.listed("Secret", keys, "app.kubernetes.io/managed-by=Helm")
+    return {(each.metadata.namespace, each.metadata.name): each.version for each in stored}
+
+
+def _warn_of_new_values(
+    app: App, versions: dict[tuple[str, str], int], outcomes: Sequence[_ResourceOutcome], *, dry_run: bool
+) -> None:
+    for each in (each for each in outcomes if each.kind == "Secret"):
+        if (old := versions.get((each.namespace, each.name))) and each.record.version != old:
+            undo = f"`cloudlessctl -n {each.namespace} secret rollback {each.name} --to-version {old}`"
+            app.note(
+                f"warning: the values of secret/{each.name} {'would change' if dry_run else 'have changed'}, and "
+                f"`helm template` generates new passwords each time. If a database still has the old one, {undo} "
+                f"restores it; `cloudlessctl app apply --chart` keeps generated values"
+            )
 
 
 def _outcomes(app: App, answer: Any, *, dry_run: bool) -> Iterator[_ResourceOutcome]:

@@ -11,18 +11,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.compose_settings import ComposeSettings
-from cloudless.core.syntax.labels import APP, COMPOSE_CONTENT, COMPOSE_PROJECT
-from cloudless.core.translated.compose_names import dns_label, label_value
+from cloudless.core.syntax.labels import COMPOSE_CONTENT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import compose_directories
+from cloudless.deployed.compose_requests import as_apps
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed, Problem, Source
     from cloudless.manifest.workstation import Workstation
-    from cloudless.resources.document import Document
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
@@ -101,29 +100,7 @@ def read_sources(app: App, sources: Sequence[Source], workstation: Workstation, 
             reason="BadManifest",
             remedy="`cloudlessctl explain` lists the fields of a manifest",
         )
-    given = {each.name: each.data if isinstance(each.data, bytes) else each.data.encode() for each in sources}
-    projects = (
-        replace(each, files={**each.files, **{workstation.resolve(name): given[name] for name in each.sources}})
-        for each in parsed.projects
-    )
-    return _with_app_labels(replace(parsed, projects=tuple(projects)))
-
-
-def _with_app_labels(parsed: Parsed) -> Parsed:
-    """ApplyApp adds the label itself, but a diff and a plan must see it too: host grants depend on it."""
-    apps = {label_value(each.name): dns_label(each.name) for each in parsed.projects if each.is_app}
-    if not apps:
-        return parsed
-
-    def labelled(document: Document) -> Document:
-        labels = document.metadata.labels
-        name = apps.get(labels.get(COMPOSE_PROJECT, ""))
-        return (
-            replace(document, metadata=replace(document.metadata, labels={**labels, APP: name})) if name else document
-        )
-
-    changed = parsed.from_documents(map(labelled, parsed.documents), ())
-    return replace(changed, builds=parsed.builds, uploads=parsed.uploads, projects=parsed.projects)
+    return as_apps(parsed, sources, workstation)
 
 
 def refuse_problems(app: App, problems: Sequence[Problem], consequence: str = "") -> None:

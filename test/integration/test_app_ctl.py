@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import stat
 from pathlib import Path
@@ -140,6 +141,23 @@ def test_exported_variables_are_read_back_as_they_were():
 
     variables = {"A": "a\"b\\n$HOME ${X} #c\n\r'", "B": "", "C": " \\"}
     assert {name: value for name, (value, _) in parse_dotenv(dotenv(variables), lambda _: None).items()} == variables
+
+
+async def test_apply_warns_when_it_replaces_the_values_of_a_charts_secret(fabric, tmp_path):
+    async def apply(password, *flags, owner="Helm", chart="db-1"):
+        metadata = {"name": "db", "labels": {"app.kubernetes.io/managed-by": owner, "helm.sh/chart": chart}}
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"password": password}}
+        (tmp_path / "db.json").write_text(json.dumps(secret))
+        return await fabric.ctl("apply", "-f", tmp_path / "db.json", *flags)
+
+    assert "warning" not in await apply("first") + await apply("first") + await apply("first", chart="db-2")
+    assert "secret/db would change" in await apply("second", "--dry-run=server")
+    said = await apply("second")
+    assert "app apply --chart" in said
+    await fabric.ctl(*re.search("`cloudlessctl (-n .*?)`", said)[1].split())
+    assert fabric.secret("db") == {"password": b"first"}
+    await apply("first", owner="me")
+    assert "warning" not in await apply("third", owner="me")
 
 
 async def test_a_chart_keeps_its_generated_values(fabric, chart):

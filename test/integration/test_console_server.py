@@ -17,6 +17,7 @@ from cloudless.core.model import Role
 from cloudless.identity.tls import MutualTls
 from cloudless.testing.console_client import console_client
 from cloudless.testing.coordinator import running_coordinator, running_coordinators
+from cloudless.testing.ctl import in_thread
 
 WEB = {"metadata": {"name": "web"}, "spec": {"containers": [{"name": "main", "image": "docker.io/library/web:1"}]}}
 COMPOSE = "services:\n  web:\n    image: web:${TAG:-1}\n"
@@ -149,11 +150,11 @@ async def test_a_viewer_is_refused_before_a_large_body_is_read(coordinator, host
 async def test_a_parse_of_one_namespace_does_not_hold_up_another(coordinator, monkeypatch):
     began, finish, read = threading.Event(), threading.Event(), manifests.read
 
-    def slow_in_busy(pasted, namespace):
+    def slow_in_busy(pasted, namespace, deployed):
         if namespace == "busy":
             began.set()
             finish.wait()
-        return read(pasted, namespace)
+        return read(pasted, namespace, deployed)
 
     async def plan(namespace):
         token = await coordinator.api_token((Role.OPERATOR, namespace))
@@ -205,6 +206,40 @@ async def test_one_socket_carries_many_streams_up_to_a_limit_until_logout(consol
 
         async with asyncio.timeout(90):
             await asyncio.gather(console.json("POST", "/console/logout"), drained())
+
+
+async def test_a_pasted_project_that_is_an_app_is_applied_as_that_app(coordinator, console, tmp_path, monkeypatch):
+    monkeypatch.setattr("cloudless.ctl.commands.compose.started.wait", lambda *_, **__: None)  # there is no node
+    text = "name: shop\n" + COMPOSE + "    env_file: .env\n    volumes: [./data:/data]\n"
+    other = "  proxy: {image: 'proxy:1', volumes: ['./conf:/conf:ro']}\n"
+    (project := tmp_path / "shop").mkdir()
+    (project / "conf").mkdir()
+    (project / "conf/site").write_text("listen 80")
+    (project / ".env").write_text("PASSWORD=one\nMODE=fast")
+    (project / "compose.yaml").write_text(text + other)
+    up = ("compose", "-f", str(project / "compose.yaml"), "up", "-d")
+    assert (done := await in_thread(coordinator.admin_context, *up)).code == 0, done
+
+    def specs():
+        return {name: each.spec for (_, name), each in coordinator.state.workloads.items()}
+
+    before, pasted = specs(), {"text": text, "variables": {"PASSWORD": "one", "TAG": "2"}}
+    refused = await console.json("POST", "/console/manifests:apply", {**pasted, "text": text + other})
+    assert "/conf of workload/shop-proxy needs files" in refused["problems"][0]["message"]
+    moved = {**pasted, "text": text.replace("./data", "./other")}
+    assert (await console.json("POST", "/console/manifests:apply", moved, status=409))["reason"] == "DataDetached"
+    planned = await console.json("POST", "/console/manifests:plan", pasted)
+    changes = {(each["kind"], each["changed"]) for each in planned["resources"]}
+    assert changes >= {("App", "updated"), ("Workload", "updated"), ("Volume", "unchanged")}
+    assert "loses the variables MODE" in str(planned["warnings"])
+    assert "shop-proxy is an orphan" in str(planned["warnings"])
+    assert specs() == before
+    await console.json("POST", "/console/manifests:apply", pasted)
+    after = specs()
+    assert (sorted(after), after["shop-proxy"]) == (["shop-proxy", "shop-web"], before["shop-proxy"])
+    assert after["shop-web"].volumes == before["shop-web"].volumes
+    assert after["shop-web"].containers[0].image.endswith("web:2")
+    assert "console" in (await in_thread(coordinator.admin_context, "app", "history", "shop")).out
 
 
 async def test_pasted_text_is_planned_and_applied_with_its_own_variables(coordinator, console, monkeypatch):

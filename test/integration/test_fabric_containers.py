@@ -479,7 +479,7 @@ def test_containers_share_their_processes_also_after_a_restart(fabric, tmp_path)
         run(f"kill -HUP {before}")
         fabric.wait_for(lambda: run(find).strip() not in ("", before), what="the restarted server", timeout_s=90)
         assert run("cat /proc/1/cmdline").startswith("/dev/init")
-        namespace = run("readlink /proc/1/ns/pid /proc/self/ns/pid").split()[-1]
+        namespace = run("readlink /proc/self/ns/pid").strip()
         assert _is_in_use(namespace)
     finally:
         fabric.ctl("delete", "workload", "pids", check=False)

@@ -24,6 +24,7 @@ from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.commands.exec import EXIT_CODES, User, execute
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.deployed import compose_apps
+from cloudless.deployed.compose_requests import only
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 if TYPE_CHECKING:
@@ -128,7 +129,7 @@ def _without(read: Parsed, service: str) -> Parsed:
     workloads = {each.metadata.name for each in read.manifests if compose_apps.service_of(each) == service}
     names = {compose_apps.service_of(each) for each in read.services if each.spec.workload in workloads}
     kept = [each for each in read.documents if each.metadata.labels.get(COMPOSE_SERVICE) not in names]
-    return deploying.only(read, kept)
+    return only(read, kept)
 
 
 def _with_placeholder(read: Parsed, service: Any) -> Parsed:

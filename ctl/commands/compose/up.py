@@ -22,6 +22,7 @@ from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.terminal import terminal
 from cloudless.deployed import compose_apps
+from cloudless.deployed.compose_requests import only
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed, Source
@@ -162,7 +163,7 @@ def restricted(read: Parsed, workloads: Collection[str], *, deployed: Collection
     """With --no-deps, a service must not wait for one that does not exist."""
     documents = {(each.kind.name, each.metadata.name): each for each in read.documents}
     needed = compose_apps.needed_by(documents, workloads)
-    read = deploying.only(read, [each for name, each in documents.items() if name in needed or name[0] == "App"])
+    read = only(read, [each for name, each in documents.items() if name in needed or name[0] == "App"])
 
     def startable(spec: Any) -> Any:
         return replace(spec, depends_on=tuple(e for e in spec.depends_on if e.workload in {*workloads, *deployed}))

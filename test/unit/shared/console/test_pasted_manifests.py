@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.console.manifests import Pasted, read
+from cloudless.console.pasted import Pasted, read
 
 SERVICE = "name: shop\nservices:\n  web:\n    image: web:1\n"
 
@@ -35,6 +35,9 @@ def test_a_file_or_variable_of_the_server_is_not_read(text, tmp_path, monkeypatc
     ("text", "line", "message"),
     [
         ("", 0, "there is no manifest"),
+        (SERVICE + "    env_file: .env\n", 5, "the variables that you enter"),
+        (SERVICE + "    volumes: ['./nginx.conf:/etc/nginx.conf']\n", 5, "only the pasted text"),
+        (SERVICE + "    volumes: ['./html:/html:ro']\n", 3, "needs files from your machine"),
         ("services:\n  web:\n    build: .\n", 3, "cannot build the image of web"),
         ("services:\n  db: {image: 'db:1', volumes: ['data:/data']}\nvolumes: {data: }\n", 0, "needs a name"),
         ("apiVersion: cloudless.dev/v1\nkind: Node\nmetadata: {name: n1, labels: {a: b}}\n", 1, "Node manifests"),
@@ -44,3 +47,15 @@ def test_what_only_the_cli_can_do_is_refused(text, line, message):
     (problem,) = read(Pasted(text), "default")[1]
     assert problem.line == line
     assert message in problem.message
+
+
+def test_a_relative_directory_is_a_volume_and_the_env_file_has_the_typed_variables():
+    variables = {"PASSWORD": "a $b 'c' \"d\" # e\nF=g", "EMPTY": ""}
+    text = SERVICE + "    env_file: .env\n    volumes: ['./data:/data']\n"
+    parsed, problems, _ = read(Pasted(text, variables=variables), "default")
+    assert not problems
+    (spec,) = (each.spec for each in parsed.manifests)
+    assert {each.name: each.value for each in spec.containers[0].env} == variables
+    assert [each.persistent.name for each in spec.volumes] == [
+        each.metadata.name for each in parsed.others if each.kind.name == "Volume"
+    ]
