@@ -153,7 +153,7 @@ class LocalFabric:
         """
         process = self.started().get(name)
         if process is not None and not end(process, grace_ms=int(timeout_s * 1000), signals=(number, signal.SIGKILL)):
-            raise DeadlineExceeded(f"{name} (process {process.pid}) does not end")
+            raise DeadlineExceeded(f"{name} (process {process.pid}) does not exit")
         if name in self._children:
             self._children.pop(name).wait()
         self._remember({k: v for k, v in self.started().items() if k != name})
@@ -168,7 +168,7 @@ class LocalFabric:
         for name in names:
             self.stop(name)
         if not all(ended):
-            raise DeadlineExceeded("a process does not end")
+            raise DeadlineExceeded("a process does not exit")
 
     def kill(self, name: str) -> None:
         """Sends SIGKILL, to simulate a power cut of this one process."""
@@ -180,7 +180,7 @@ class LocalFabric:
         try:
             code = child.wait(timeout_s)
         except subprocess.TimeoutExpired:
-            raise DeadlineExceeded(f"{name} (process {child.pid}) does not end") from None
+            raise DeadlineExceeded(f"{name} (process {child.pid}) does not exit") from None
         self.stop(name)
         return code
 
@@ -402,7 +402,7 @@ class LocalFabric:
         flags = ["--yes", "--delete-volumes", *_flags(self.purge_flags(plan, data))]
         done = self._run([*enter, sys.executable, "-m", "cloudless.agent.purge", *flags])
         if done.returncode != 0:
-            raise FailedPrecondition(f"{plan.name} was not removed wholly: {done.stderr.strip()}")
+            raise FailedPrecondition(f"{plan.name} was not completely removed: {done.stderr.strip()}")
 
     def purge_flags(self, plan: AgentPlan, data: Path) -> dict[str, str]:
         return {

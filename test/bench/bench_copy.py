@@ -120,7 +120,7 @@ def main() -> None:
                         f"  {name} memory", sample([grown], "MiB"), bar=f"at most {most:.0f} MiB", met=grown <= most
                     )
             if subprocess.run(["cmp", "-s", large, top / "back"], check=False).returncode:
-                raise SystemExit("what came back is something else")
+                raise SystemExit("the downloaded file differs")
             fabric.ctl("delete", "workload", "box", "--wait")
     report.write()
 

@@ -150,7 +150,7 @@ class Cluster:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if os.geteuid() != 0:
-        missing("root, for hosts in network namespaces")
+        missing("root is needed for hosts in network namespaces")
     directory: Path = tmp_path_factory.mktemp("histories")
     with Underlay([f"h{number}" for number in range(MEMBERS + 1)]) as net:
         places = Places(net)

@@ -95,7 +95,7 @@ class Devices:
         for workload in ("hasty", "patient"):
             self.until(
                 lambda workload=workload: len(self.ready(workload)) == len(self.replicas(workload)) == REPLICAS,
-                f"{workload} to be as it shall",
+                f"{workload} to reach its desired state",
             )
 
     def restarted(self, workload: str, before: dict[str, tuple[str, int, int]], name: str) -> None:
@@ -106,7 +106,7 @@ class Devices:
             now = identities(self.ready(workload))
             return all(now.get(replica_id, ("", 0, 0))[1] > started for replica_id, started in mine.items())
 
-        self.until(told, f"{workload} on {name} to be started anew")
+        self.until(told, f"{workload} on {name} to restart")
 
     def victim(self) -> str:
         """A device that runs a replica of `hasty`."""
@@ -322,7 +322,7 @@ def test_graceful_node_shutdown_is_detected_at_once(devices: Devices) -> None:
         devices.fabric.stop(f"agent-{victim}")
         devices.power_on(victim)
         devices.settled()
-    told("asked to stop to known as away", took, p95_s=1.0)
+    told("from the stop request to its detection", took, p95_s=1.0)
 
 
 def test_a_device_that_joins_is_ready_at_once(devices: Devices) -> None:

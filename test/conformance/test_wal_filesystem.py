@@ -146,7 +146,7 @@ def test_a_full_disk_refuses_with_enospc_and_recovers(kind, tmp_path):
         folder = tmp_path / "small"
         if kind == "os":
             if os.geteuid() != 0:
-                missing("root, who mounts a tmpfs")
+                missing("root is needed to mount a tmpfs")
             stack.enter_context(tiny_tmpfs(folder, 64))
             filesystem: Filesystem = OsFilesystem()
         else:

@@ -156,7 +156,7 @@ async def test_many_devices_behind_one_address_enrol_at_once(c: RunningCoordinat
 
 def test_the_documented_firewall_limits_the_connections_of_each_address() -> None:
     if os.geteuid() != 0:
-        missing("root, for a network of its own")
+        missing("root is needed for a network namespace")
     found = re.search(r"^```nft\n(.*?)^```$", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)
     assert found is not None
     alone = 'ip link set lo up && nft -f - && exec "$@"'

@@ -57,7 +57,7 @@ class FailingClient(EtcdClient):
             if self.created:
                 assert answer.created
                 self.created = False
-                raise Unavailable("cut behind the first answer")
+                raise Unavailable("cut after the first response")
 
     async def txn(self, compare, success, failure=()):
         append = any(b"/log/" in operation.request_put.key for operation in success)

@@ -153,7 +153,7 @@ def test_volumes_limits_and_a_strict_filter_from_a_manifest(fabric, apply):
 
 
 def allow_privileged(fabric, node, allowed):
-    """The owner of the device says so there."""
+    """Grants the owner's consent on the device."""
     word = "true" if allowed else "false"
     with contextlib.redirect_stdout(io.StringIO()):
         place = f"--data-dir={fabric.directory / 'agents' / node}"
@@ -162,7 +162,7 @@ def allow_privileged(fabric, node, allowed):
 
 @contextlib.contextmanager
 def forwarded(fabric, target, port):
-    """The local port that leads to a port of a replica."""
+    """The local port that forwards to a replica's port."""
     process = subprocess.Popen(
         [str(Path(sys.executable).parent / "cloudlessctl"), "port-forward", target, f":{port}"],
         env={**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file)},
@@ -177,7 +177,8 @@ def forwarded(fabric, target, port):
 
 
 def test_host_access_needs_policy_and_owner_consent(fabric, apply, unused_tcp_port):
-    """Refused by the default policy, then nowhere for want of an owner's consent, then there; and gone without it."""
+    """The default policy rejects the workload. Once allowed, it is pending until an owner consents, and stops when
+    consent is withdrawn."""
     port = unused_tcp_port
     wanted = {
         "wait": False,
@@ -210,7 +211,7 @@ def test_host_access_needs_policy_and_owner_consent(fabric, apply, unused_tcp_po
                 assert page.status == 200
     outside = Path("/proc/1/comm").read_text().strip()
     assert fabric.wait_for(lambda: fabric.ctl("logs", replica.id).stdout, what="its log").splitlines()[0] == outside
-    # its port is the host's, and nobody else's there
+    # it uses the host's port exclusively
     other = f"ports: [{{containerPort: 80, hostPort: {port}}}]"
     apply("other", wait=False, container=other, extra="placement: {nodeSelector: {node: n2}}")
     fabric.wait_for(lambda: replicas("other"), what="a pending replica", timeout_s=60)

@@ -455,7 +455,7 @@ async def test_blob_transfer_fails_over_to_another_node(c: RunningCoordinator) -
         await channel.receive()
 
     async def never(channel: AgentChannel, opening: session_pb2.OpenChannel) -> None:
-        raise AssertionError("who asks is not asked")
+        raise AssertionError("the requester is not asked for the blob")
 
     credentials = await c.node("n1")
     neighbours = Neighbours()

@@ -95,5 +95,5 @@ def check_store(directory: Path, acknowledged: Iterable[tuple[str, int]], *, tru
             f"{request_id} was acknowledged at {index}, the log ends at {report.last_index}"
         )
         found = log_entry.decode(entries[index - 1].data).request_id
-        assert found == request_id, f"{request_id} was acknowledged at {index}, where {found} stands"
+        assert found == request_id, f"{request_id} was acknowledged at {index}, but that entry is {found}"
     return report

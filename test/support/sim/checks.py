@@ -115,7 +115,7 @@ def missing_of(state: State, record: WorkloadRecord, wanted: int) -> str:
         if unfinished or (spec.type is WorkloadType.JOB and not record.runs):
             return f"runs {unfinished} have not ended"
         left = [r.id for r in replicas if not runs.is_result(r)]
-        return f"{left} are left of runs" if left else ""
+        return f"{left} are left over from finished runs" if left else ""
     if spec.type is WorkloadType.SYSTEM:
         wanted = len(eligible_nodes(state, record.metadata, spec))
     elif spec.replicas != wanted:
@@ -147,7 +147,7 @@ def _not_as_told(state: State, agent: SimAgent) -> str:
     held = agent.device.sandboxes
     results = {replica_id for replica_id, replica in placed.items() if runs.is_result(replica)}
     if set(held) - results != set(placed) - results:
-        return f"{agent.name} holds {sorted(set(held) ^ set(placed))} against its assignments"
+        return f"{agent.name} differs from its assignments in {sorted(set(held) ^ set(placed))}"
     for replica_id in sorted(set(held) - results):
         containers = [each for name, each in held[replica_id].containers.items() if name != INIT]
         if not containers or any(c.view.state is not ContainerState.RUNNING for c in containers):
@@ -168,7 +168,7 @@ def differing(world: World, index: int) -> str:
     hashes: dict[int, tuple[str, str]] = {}
     for name, coordinator in world.coordinators.items():
         if coordinator.store is None or coordinator.store.snapshot.index < index:
-            return f"{name} has not come to entry {index}"
+            return f"{name} has not reached entry {index}"
         snapshot = coordinator.store.snapshot
         found = world.ledger.hash_of(snapshot.state)
         other, expected = hashes.setdefault(snapshot.index, (name, found))

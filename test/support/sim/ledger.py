@@ -320,7 +320,7 @@ class Ledger:
             replica = None if state is None else state.replicas.get(replica_id)
             wanted = replica is not None and replica.node_id == node_id and not replica.stopping
             wanted = wanted and not agent.may_stop(replica_id)
-            assert not wanted, f"{agent.name}: {call} of {replica_id}, which it shall run"
+            assert not wanted, f"{agent.name}: {call} of {replica_id}, which it should be running"
 
 
 def _hears(coordinator: SimCoordinator, other: str) -> bool:

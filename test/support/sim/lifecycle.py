@@ -143,7 +143,9 @@ class Lifecycle:
         given_up = self._given_up.get(key)
         if given_up is not None:
             _, template = given_up
-            assert resources.template_of(record.spec) != template, f"{_name(key)}: what was rolled back is tried again"
+            assert resources.template_of(record.spec) != template, (
+                f"{_name(key)}: a version that was rolled back is retried"
+            )
             fresh = [
                 r.id
                 for r in state.replicas_of(*key)
@@ -154,7 +156,7 @@ class Lifecycle:
             return False
         self._counts["rolled back"] += 1
         assert plan.roll_back, f"{_name(key)}: a plan made generation {record.generation}"
-        assert record.rollout is not None, f"{_name(key)}: rolled back without a word"
+        assert record.rollout is not None, f"{_name(key)}: rolled back silently"
         assert was.rollout is None or was.rollout.phase is not RolloutPhase.ROLLED_BACK, (
             f"{_name(key)}: generation {was.generation}, which was itself rolled back to, is rolled back"
         )

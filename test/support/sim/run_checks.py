@@ -62,7 +62,7 @@ class RunChecks:
         if run.manual or not run.scheduled_at_ms:
             return
         decided = self._decided.setdefault((key, record.created_at_ms), set())
-        assert run.scheduled_at_ms not in decided, f"{key[1]}: what is due at {run.scheduled_at_ms} has two runs"
+        assert run.scheduled_at_ms not in decided, f"{key[1]}: the due time {run.scheduled_at_ms} has two runs"
         assert run.scheduled_at_ms % 60_000 == 0, f"{key[1]}: nothing is due at {run.scheduled_at_ms}"
         decided.add(run.scheduled_at_ms)
 

@@ -140,7 +140,7 @@ class World:
 
     async def run_for_ever(self, work: Awaitable[None]) -> None:
         await work
-        raise AssertionError("what runs for ever has ended")
+        raise AssertionError("a permanent task has ended")
 
     async def _look(self) -> None:
         while True:

@@ -123,7 +123,7 @@ class Nemesis:
         assert store is not None
         try:
             await self._world.loop.ask(process, store.close, timeout_s=2.0)
-            self._world.oracle.counts["stopped in good order"] += 1
+            self._world.oracle.counts["stopped gracefully"] += 1
         except (CloudlessError, TimeoutError, ConnectionError):
             self._world.oracle.counts["stopped otherwise"] += 1
         finally:

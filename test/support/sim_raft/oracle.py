@@ -179,7 +179,7 @@ class Oracle:
     def _woke(self, process: Process, seen: Seen, state: State) -> None:
         """Checks at the first step after a restart that all acknowledged state has survived."""
         if state.term < seen.term:
-            self.fail("term regresses", f"{process} woke in term {state.term} after it spoke in {seen.term}")
+            self.fail("term regresses", f"{process} woke in term {state.term} after it sent a message in {seen.term}")
         if state.term == seen.term and seen.vote != NOBODY and state.vote != seen.vote:
             self.fail(
                 "a vote is forgotten", f"{process} voted for {seen.vote} in {seen.term}, woke with {state.vote!r}"
@@ -386,7 +386,7 @@ class Oracle:
     def applies(self, process: Process, entry: LogEntry, before: int) -> None:
         """`before`: the host's applied index before this entry."""
         if entry.index != before + 1:
-            self.fail("applied in order", f"{process} applies {entry.index} behind {before}")
+            self.fail("applied in order", f"{process} applies {entry.index} after {before}")
         seen = self.members.get(process.name)
         if seen is not None and seen.life == process.life and entry.index > seen.commit_index:
             self.fail("applied before it is committed", f"{process} applies {entry.index} of {seen.commit_index}")
