@@ -39,6 +39,8 @@ class StoredVolume:
     epoch: int = 0  # the newest epoch recorded with the volume
     error: str = ""  # why the volume cannot be used; empty if it is usable
     importing: bool = False  # an import has not ended, so no replica may start
+    thin: bool = False  # it is in the pool, and `size_bytes` follows its use
+    warning: str = ""  # what is wrong, although the volume can be used
 
 
 class Action(StrEnum):
@@ -60,6 +62,8 @@ def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use
         return None
     if assigned.epoch > stored.epoch:
         return Action.RECORD_EPOCH
+    if assigned.thin:
+        return None
     return Action.GROW if assigned.size_bytes > stored.size_bytes else None
 
 
@@ -83,9 +87,17 @@ def observation(
         return None
     stored = stored or StoredVolume(known.uid)
     epoch = max(known.epoch, stored.epoch)
-    message = error or stored.error
+    message = error or stored.error or stored.warning
     return VolumeObservation(
-        known.uid, known.namespace, known.name, presence, stored.size_bytes, stored.used_bytes, epoch, message
+        known.uid,
+        known.namespace,
+        known.name,
+        presence,
+        stored.size_bytes,
+        stored.used_bytes,
+        epoch,
+        message,
+        stored.thin,
     )
 
 
@@ -143,7 +155,7 @@ def task_obstacle(
     assert stored is not None
     if task.restore is not None and stored.epoch > assigned.epoch:
         return "waiting for the coordinators to learn that the volume has been used"
-    if task.restore is not None and stored.size_bytes < assigned.size_bytes:
+    if task.restore is not None and not assigned.thin and stored.size_bytes < assigned.size_bytes:
         if error:
             raise FailedPrecondition(f"cannot grow volume {assigned.name}: {error}", reason="VolumeFull")
         return "waiting for the volume to grow"

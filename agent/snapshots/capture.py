@@ -20,7 +20,7 @@ from typing import Final
 
 from cloudless.agent.snapshots import notes, reflinks, staging
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns, is_before
-from cloudless.agent.snapshots.freezer import Freezer
+from cloudless.agent.snapshots.freezer import Freezer, turn
 from cloudless.agent.snapshots.manifest import Entry, Parents, Piece
 from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.snapshots.repository import Reference, Repository, SnapshotWriter
@@ -66,7 +66,7 @@ def capture(
             with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
                 writer.build_on(parent, compact=not stopped)
         cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
-        taking = _Capture(tree, freezer, writer, cache, progress)
+        taking = _Capture(tree, freezer, writer, cache, progress, lambda: turn(top, work))
         try:
             if ahead:
                 return taking.copy_live()
@@ -85,6 +85,7 @@ class _Capture:
     writer: SnapshotWriter
     cache: FileCache
     progress: Progress
+    turn: Callable[[], contextlib.AbstractContextManager[None]]
 
     def __post_init__(self) -> None:
         self._entries: list[Entry] = []
@@ -139,7 +140,7 @@ class _Capture:
             with self._opened(parents, name) as file:
                 if file is not None and not clones.add(file):
                     break
-        with self.freezer.frozen() as check:
+        with self.turn(), self.freezer.frozen() as check:
             barrier_ns = file_clock_ns()
             staged = list(self._list(clones, stage, check))
             own_files = notes.read(self.tree)
@@ -156,7 +157,7 @@ class _Capture:
 
     def _barrier(self) -> int:
         self.freezer.sync()
-        with self.freezer.frozen():
+        with self.turn(), self.freezer.frozen():
             return file_clock_ns()
 
     def _upload_live(self, file: int, status: os.stat_result, barrier_ns: int) -> list[Piece]:

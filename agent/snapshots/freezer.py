@@ -8,6 +8,7 @@ it still serves reads. `freeze_guard` freezes. If it is killed, this module thaw
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import select
 import subprocess
@@ -16,6 +17,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from cloudless.agent.snapshots import freeze_guard
+from cloudless.agent.volumes import images, pool
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.files import opened
@@ -23,8 +25,19 @@ from cloudless.host.files import opened
 
 def thaw(mount: Path) -> bool:
     """Thaws the volume at this path, and returns whether it was frozen. Raises OSError."""
-    with opened(mount, os.O_DIRECTORY) as descriptor:
+    with opened(mount, os.O_DIRECTORY) as descriptor, turn(descriptor, mount.parent):
         return freeze_guard.is_mount_root(descriptor) and freeze_guard.thaw(descriptor)
+
+
+@contextlib.contextmanager
+def turn(top: int, directory: Path) -> Iterator[None]:
+    """Thin volumes share a file system, which one task at a time may freeze or thaw. `directory`: the volume's."""
+    shared = directory.parent / pool.DIRECTORY / images.MOUNT
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(FileNotFoundError):
+            if shared.stat().st_dev == os.fstat(top).st_dev:
+                fcntl.flock(stack.enter_context(opened(shared, os.O_DIRECTORY)), fcntl.LOCK_EX)
+        yield
 
 
 class Freezer:

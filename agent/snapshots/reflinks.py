@@ -10,19 +10,16 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
-import struct
 import threading
 from typing import Final
 
 from cloudless.agent.snapshots.tree import Range
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 FILE_BYTES_MIN: Final = 4 * 2**20
 CLONES_MAX: Final = 4096
-_FICLONE, _FIEMAP = 0x4004_9409, 0xC020_660B
-_REQUEST, _EXTENT = struct.Struct("=QQIIII"), struct.Struct("=QQQ16xI12x")
-_EXTENTS: Final = 1024  # extents per request
-_LAST, _SHARED = 0x1, 0x2000
+_FICLONE: Final = 0x4004_9409
 _WATCH_INTERVAL_S: Final = 0.05
 
 
@@ -111,14 +108,8 @@ def shared_ranges(original: int, clone: int) -> list[Range]:
 
 def _extents(descriptor: int) -> list[tuple[int, int, int]]:
     """The start, end and disk displacement of each ordinary written extent."""
-    extents, start = [], 0
-    while True:
-        buffer = bytearray(_REQUEST.pack(start, 2**63 - 1 - start, 0, 0, _EXTENTS, 0) + bytes(_EXTENTS * _EXTENT.size))
-        fcntl.ioctl(descriptor, _FIEMAP, buffer)
-        count = _REQUEST.unpack_from(buffer)[3]
-        for logical, physical, length, flags in _EXTENT.iter_unpack(buffer[_REQUEST.size :][: count * _EXTENT.size]):
-            if not flags & ~(_LAST | _SHARED):
-                extents.append((max(start, logical), logical + length, physical - logical))
-            start = logical + length
-        if count < _EXTENTS:
-            return extents
+    return [
+        (logical, logical + length, physical - logical)
+        for logical, physical, length, flags in linux.extents(descriptor)
+        if not flags & ~(linux.EXTENT_LAST | linux.EXTENT_SHARED)
+    ]

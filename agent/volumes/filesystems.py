@@ -22,16 +22,19 @@ from cloudless.host.commands import run_command
 FEATURE: Final = "containerd.persistent-volumes"
 XFS: Final = "xfs"
 EXT4: Final = "ext4"
+POOL: Final = "pool"  # XFS that thin volumes share
 XFS_BYTES_MIN: Final = 512 * 2**20
 _PROGRAMS: Final = {XFS: ("mkfs.xfs", "xfs_growfs"), EXT4: ("mkfs.ext4", "e2fsck", "resize2fs")}
 _BLOCK: Final = str(loop.BLOCK_BYTES)
 # Discarding is disabled: it would punch holes into the image and release its reserved space.
-_FORMAT: Final = {
+_FORMAT: Final[dict[str, tuple[str, ...]]] = {
     XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}", "-d", "agcount=2"),
     EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
 }
-_OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro"}
-_MS_NOSUID, _MS_NODEV = 2, 4
+# A reverse map would reserve 2 % of the pool, and speculative preallocation as much as a growing file has.
+_FORMAT[POOL] = (*_FORMAT[XFS], "-l", "size=128m", "-m", "rmapbt=0")
+_OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro", POOL: b"allocsize=64k"}
+_MS_NOSUID, _MS_NODEV, _MS_BIND = 2, 4, 4096
 _FSCK_CORRECTED: Final = (0, 1, 2)
 _TIMEOUT_S: Final = 1800  # enough for a full check of a large volume on a memory card
 
@@ -52,6 +55,11 @@ def why_unavailable() -> str:
 def available() -> tuple[str, ...]:
     """The file systems that new volumes can have."""
     return tuple(kind for kind in (XFS, EXT4) if not _why_not(kind))
+
+
+def why_no_pool() -> str:
+    """Why this node cannot have thin volumes; empty: it can."""
+    return why_unavailable() or _why_not(XFS)
 
 
 def _why_not(kind: str) -> str:
@@ -81,7 +89,11 @@ def check(kind: str, device: str, *, force: bool = False) -> None:
 
 
 def mount(kind: str, device: str, target: Path) -> None:
-    linux.mount(device, target, kind, flags=_MS_NOSUID | _MS_NODEV, options=_OPTIONS[kind])
+    linux.mount(device, target, XFS if kind == POOL else kind, flags=_MS_NOSUID | _MS_NODEV, options=_OPTIONS[kind])
+
+
+def bind(source: Path, target: Path) -> None:
+    linux.mount(str(source), target, flags=_MS_BIND)
 
 
 def unmount(target: Path, *, detach: bool = False) -> None:
@@ -103,7 +115,7 @@ def is_mounted(target: Path) -> bool:
 
 def grow_mounted(kind: str, device: str, target: Path) -> None:
     """Grows the file system to the size of the device. Idempotent."""
-    if kind == XFS:
+    if kind != EXT4:
         _run("xfs_growfs", "-d", str(target))
     else:
         _run("resize2fs", device)

@@ -7,6 +7,8 @@
     UID/mapped/       for each replica with a user namespace, `data` with mapped owners
     UID/restoring     exists while the files are not those of a whole snapshot; the volume cannot be opened
     UID/restored      the digest of the snapshot that the files equal, until the volume is opened
+    UID/own/          a thin volume's new file system, while it gets one
+    .pool/            the file system of the thin volumes; they have no `disk.img`, and `mount` is a bind mount
 
 A directory is named by its uid only once the volume is complete, and is renamed before anything is deleted.
 """
@@ -16,12 +18,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import fcntl
 import json
 import os
 import re
 import shutil
-import struct
 import threading
 import time
 from collections import defaultdict
@@ -33,18 +33,24 @@ from typing import Final
 import structlog
 
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
-from cloudless.agent.volumes import filesystems, loop
+from cloudless.agent.volumes import filesystems, images, loop, pool, pool_usage
 from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
+from cloudless.host.commands import run_command
 from cloudless.host.files import make_private_directory, sync_directory, write_private
+from cloudless.resources.volume.thin import thin_size
 
 log = structlog.get_logger(__name__)
 
 DIRECTORY: Final = "persistent"  # in the agent's data directory
 NEW_ROOT_MODE: Final = 0o777  # any user of a container can write to a new volume
-_RECORD, _IMAGE, _MOUNT, _DATA, _MAPPED = "volume.json", "disk.img", "mount", "data", "mapped"
+_RECORD, _IMAGE, _MOUNT, _DATA, _MAPPED = "volume.json", images.IMAGE, images.MOUNT, images.DATA, images.MAPPED
+_POOL, _OWN = pool.DIRECTORY, "own"
+_SHORT: Final = "its node is running out of space for volumes; ask the owner to lend more disk space, or free some"
+_AT_RESTART: Final = "it gets its size when all its replicas have stopped or restarted (cloudlessctl rollout restart)"
+_COPY_TIMEOUT_S: Final = 48 * 3600
 _RESTORING, _RESTORED = "restoring", "restored"
 INCOMPLETE: Final = "incomplete"  # marker beside the data: the volume is only the advance copy of a move
 IMPORTING: Final = "importing"  # marker beside the data: an import has not ended; see `imports`
@@ -53,8 +59,6 @@ _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
 _MOUNT_RETRY_SCANS: Final = 60
 _RESERVE_INTERVAL_S: Final = 60.0
-_FS_IOC_SETFLAGS: Final = 0x4000_6602 | struct.calcsize("l") << 16
-_FS_NOCOW_FL: Final = 0x0080_0000
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +66,7 @@ class _Record:
     namespace: str
     name: str
     filesystem: str
-    size_bytes: int  # the file system's size; the image is larger during growth
+    size_bytes: int  # the file system's size; the image is larger during growth. Thin: its last known use
     epoch: int = 0
 
 
@@ -72,7 +76,7 @@ class VolumeStore:
     Volumes take at most `lent_bytes()` together, and leave `floor_bytes` of the disk free (0: a tenth, at most 2 GiB,
     which is twice the default threshold of disk pressure)."""
 
-    sample_interval_s = 0.25  # a volume without a size must grow before a fast writer has filled it
+    sample_interval_s = 0.25  # a volume that is not thin and has no size must grow before a fast writer fills it
 
     def __init__(self, data_dir: Path, *, floor_bytes: int = 0) -> None:
         self.root = Path(os.path.realpath(data_dir)) / DIRECTORY
@@ -82,6 +86,10 @@ class VolumeStore:
         self._records: dict[str, _Record] = {}
         self._reserve_at_s: dict[str, float] = {}
         self._failed: dict[str, tuple[str, int]] = {}  # by uid: the mount error, and scans left until a retry
+        self._pool = pool.Pool(self.root / _POOL, self._room_bytes)
+        self._pool_users = threading.Lock()  # held while a volume is added to the pool, or the pool is removed
+        self._usage = pool_usage.Usage(self._pool)
+        self._stated_bytes: dict[str, int] = {}  # by uid: the size that a thin volume gets once it is not in use
 
     async def scan(self) -> Sequence[StoredVolume]:
         return await asyncio.to_thread(self._scan)
@@ -125,7 +133,7 @@ class VolumeStore:
                 if not directory.exists():
                     raise FailedPrecondition(f"volume {name} is missing from this node's disk", reason=VOLUME_MISSING)
                 record = self._record(uid)
-                _mount(directory, record)
+                self._mount(uid, record)
                 if (directory / _RESTORING).exists() or (directory / _MOUNT / INCOMPLETE).exists():
                     raise FailedPrecondition(
                         f"volume {name} is only partly restored from its snapshot",
@@ -133,10 +141,15 @@ class VolumeStore:
                         remedy="restore it again",
                     )
                 (directory / _RESTORED).unlink(missing_ok=True)
-                if (directory / _IMAGE).stat().st_size > record.size_bytes:
+                if record.filesystem == filesystems.POOL:
+                    if size_bytes := self._stated_bytes.pop(uid, 0):
+                        with contextlib.suppress(OSError):  # `grow` reports the error
+                            self._leave_pool(uid, size_bytes)
+                        self._mount(uid, self._record(uid))
+                elif (directory / _IMAGE).stat().st_size > record.size_bytes:
                     with contextlib.suppress(OSError):  # `grow` reports the error
                         self._grow_filesystem(uid, record, may_unmount=True)
-                    _mount(directory, record)
+                    self._mount(uid, record)
                 return directory / _MOUNT / _DATA
         except OSError as error:
             raise FailedPrecondition(f"cannot open volume {name}: {_cause(error)}", reason=VOLUME_UNAVAILABLE) from None
@@ -162,7 +175,7 @@ class VolumeStore:
                 if not (directory / _RESTORING).exists() and (directory / _RESTORED).read_text() == digest:
                     return None
             write_private(directory / _RESTORING, b"")
-            _mount(directory, self._record(uid))
+            self._mount(uid, self._record(uid))
             return directory / _MOUNT
 
     def finish_restore(self, uid: str, digest: str) -> None:
@@ -194,11 +207,11 @@ class VolumeStore:
         """Destroys a volume. Idempotent. Raises OSError."""
         with self._locks[uid]:
             directory, doomed = self._directory(uid), self.root / f"{_UNFINISHED}{uid}"
-            _remove(doomed)
+            self._remove_unfinished(uid)
             if directory.exists():
                 directory.rename(doomed)
                 sync_directory(self.root)
-                _remove(doomed)
+                self._remove_unfinished(uid)
             self._records.pop(uid, None)
             self._failed.pop(uid, None)
 
@@ -211,15 +224,20 @@ class VolumeStore:
     def unmount_all(self) -> None:
         """Keeps the data. The loop devices detach themselves. Raises OSError."""
         if self.root.is_dir():
+            self._pool.close()
             for directory in self.root.iterdir():
-                _unmount(directory)
+                images.unmount(directory)
 
     def _scan(self) -> list[StoredVolume]:
         # Only `create` and `delete` leave such directories, and their caller does not scan meanwhile.
         for leftover in self.root.glob(f"{_UNFINISHED}*"):
             with contextlib.suppress(OSError):
-                _remove(leftover)
-        return [self._examine(uid) for uid in self.uids()]
+                self._remove_unfinished(leftover.name.removeprefix(_UNFINISHED))
+        found = [self._examine(uid) for uid in self.uids()]
+        # The pool grows without a scan.
+        self.sample_interval_s = VolumeStore.sample_interval_s if any(not each.thin for each in found) else 1.0
+        self._usage.refresh([each.uid for each in found if each.thin and not each.error])
+        return found
 
     def _examine(self, uid: str) -> StoredVolume:
         found, directory = StoredVolume(uid), self.root / uid
@@ -227,20 +245,32 @@ class VolumeStore:
             try:
                 record = self._record(uid)
                 found = StoredVolume(uid, record.namespace, record.name, record.size_bytes, epoch=record.epoch)
+                if record.filesystem == filesystems.POOL:
+                    found = self._measured(found, record)
                 cause, scans = self._failed.pop(uid, ("", 0))
                 if scans:  # a mount that fails can take long and fills the kernel's log
                     self._failed[uid] = cause, scans - 1
                     return replace(found, error=cause)
-                _mount(directory, record)
+                self._mount(uid, record)
                 usage = os.statvfs(directory / _MOUNT)
                 found = replace(found, importing=(directory / _MOUNT / IMPORTING).exists())
             except OSError as error:
                 self._failed[uid] = _cause(error), _MOUNT_RETRY_SCANS
                 log.error("volume.unavailable", uid=uid, cause=_cause(error))
                 return replace(found, error=_cause(error))
+            if found.thin:
+                return found
             self._keep_reserved(uid)
         # Usage is rounded, so that a change of a few bytes causes no report.
         return replace(found, used_bytes=record.size_bytes - usage.f_bavail * usage.f_frsize // _MIB * _MIB)
+
+    def _measured(self, found: StoredVolume, record: _Record) -> StoredVolume:
+        used = self._usage.used_bytes.get(found.uid, record.size_bytes)
+        if abs(used - record.size_bytes) > max(16 * _MIB, used // 20):  # the first walk after a restart can take long
+            with contextlib.suppress(OSError):
+                self._write(found.uid, replace(record, size_bytes=used))
+        warning = _SHORT if self._pool.is_short else ""
+        return replace(found, size_bytes=thin_size(used), used_bytes=used, thin=True, warning=warning)
 
     def _keep_reserved(self, uid: str) -> None:
         """Refills the holes left by fstrim or by copying the data directory. Rate-limited, as ZFS cannot fill them."""
@@ -248,9 +278,11 @@ class VolumeStore:
             return
         self._reserve_at_s[uid] = time.monotonic() + _RESERVE_INTERVAL_S
         with contextlib.suppress(OSError):
+            self._finish_leaving(uid)
+        with contextlib.suppress(OSError):
             image = (self.root / uid / _IMAGE).stat()
             if image.st_blocks * 512 < image.st_size:
-                _allocate(self.root / uid / _IMAGE, image.st_size)
+                images.allocate(self.root / uid / _IMAGE, image.st_size)
 
     def _create(self, volume: AssignedVolume) -> None:
         with self._locks[volume.uid]:
@@ -260,35 +292,136 @@ class VolumeStore:
             if cause := filesystems.why_unavailable():
                 raise OSError(errno.ENOTSUP, cause)
             make_private_directory(self.root)
-            _remove(partial)
-            self._check_space(volume.size_bytes)
-            record = _Record(volume.namespace, volume.name, filesystems.choose(volume.size_bytes), volume.size_bytes)
+            self._remove_unfinished(volume.uid)
+            kind, size_bytes = (
+                (filesystems.POOL, 0) if volume.thin else (filesystems.choose(volume.size_bytes), volume.size_bytes)
+            )
+            record = _Record(volume.namespace, volume.name, kind, size_bytes)
             try:
-                _format(partial, record)
+                if volume.thin:
+                    self._join_pool(volume.uid, partial)
+                else:
+                    self._format(partial, record)
+                data = partial / _MOUNT / _DATA
+                data.mkdir(exist_ok=True)
+                data.chmod(NEW_ROOT_MODE)
+                if volume.thin:  # syncing the whole pool would wait for the writes of other volumes
+                    for each in (data, data.parent, self._pool.path(volume.uid).parent):
+                        sync_directory(each)
+                else:
+                    linux.sync_filesystem(str(data))
+                write_private(partial / _RECORD, json.dumps(asdict(record)).encode())
                 if volume.restoring:
                     write_private(partial / _RESTORING, b"")
                 if volume.importing:
                     write_private(partial / _MOUNT / IMPORTING, b"")
                 partial.rename(directory)
             except OSError:
-                _remove(partial)
+                self._remove_unfinished(volume.uid)
                 raise
             sync_directory(self.root)
             sync_directory(self.root.parent)
 
+    def _format(self, directory: Path, record: _Record) -> None:
+        image = images.create(directory)
+        self._reserve(image, record.size_bytes)
+        filesystems.make(record.filesystem, image)
+        images.allocate(image, record.size_bytes)  # mkfs may zero a range by punching a hole
+        images.mount(directory, record.filesystem, new=True)
+
+    def _join_pool(self, uid: str, directory: Path) -> None:
+        with self._pool_users:
+            if not self._pool.directory.exists():
+                self._check_space(pool.OVERHEAD_BYTES)
+                self._pool.format()
+            self._pool.open()
+            if self._pool.free_bytes() < 16 * _MIB:
+                raise OSError(errno.ENOSPC, _SHORT)
+            directory.mkdir(mode=0o700)
+            (directory / _MOUNT).mkdir(mode=0o700)
+            self._pool.path(uid).mkdir(exist_ok=True)
+        filesystems.bind(self._pool.path(uid), directory / _MOUNT)
+
+    def _leave_pool(self, uid: str, size_bytes: int) -> None:
+        """Copies a thin volume into a file system of its own. The new record is the commit."""
+        directory, source, own = self.root / uid, self._pool.path(uid), self.root / uid / _OWN
+        record = replace(self._record(uid), filesystem=filesystems.choose(size_bytes), size_bytes=size_bytes)
+        if pool_usage.is_in_use(source):
+            raise OSError(errno.EBUSY, _AT_RESTART)
+        try:
+            filesystems.unmount(directory / _MOUNT)  # refused while a snapshot or a copy has it open
+            (directory / _MOUNT).rmdir()  # detaches it in other mount namespaces, so no container can start on it
+            if pool_usage.is_in_use(source):
+                raise OSError(errno.EBUSY, _AT_RESTART)
+            images.remove(own)
+            (directory / _IMAGE).unlink(missing_ok=True)
+            self._format(own, record)
+            run_command("cp", "-a", "--preserve=xattr", f"{source}/.", str(own / _MOUNT), timeout_s=_COPY_TIMEOUT_S)
+            linux.sync_filesystem(str(own / _MOUNT))
+            images.unmount(own)
+            (own / _IMAGE).rename(directory / _IMAGE)
+            sync_directory(directory)
+        except OSError:
+            images.remove(own)
+            self._mount(uid, self._record(uid))
+            raise
+        self._records.pop(uid)  # if the write fails, only the disk knows which record holds
+        self._write(uid, record)
+        self._mount(uid, record)
+        self._finish_leaving(uid)
+
+    def _finish_leaving(self, uid: str) -> None:
+        if (self.root / uid / _OWN).exists():
+            self._discard_from_pool(uid)
+            images.remove(self.root / uid / _OWN)
+
+    def _discard_from_pool(self, uid: str) -> None:
+        self._pool.discard(uid)
+        with self._pool_users:
+            self._pool.remove_if_empty()
+
+    def _remove_unfinished(self, uid: str) -> None:
+        if (directory := self.root / f"{_UNFINISHED}{uid}").exists():
+            images.unmount(directory)
+            in_pool = (directory / _OWN).exists() or not (directory / _IMAGE).exists()
+            if in_pool and not self._directory(uid).exists():
+                self._discard_from_pool(uid)
+            images.remove(directory / _OWN)
+            images.remove(directory)
+
+    def _mount(self, uid: str, record: _Record) -> None:
+        """Idempotent."""
+        directory = self.root / uid
+        if record.filesystem != filesystems.POOL:
+            images.mount(directory, record.filesystem)
+            return
+        target = directory / _MOUNT
+        if filesystems.is_mounted(target) and not images.is_writable(self._pool.path("")):
+            for each in self._thin_uids():  # a pool that has failed is released by its last mount
+                images.unmount(self.root / each)
+        self._pool.open()
+        if not filesystems.is_mounted(target):
+            target.mkdir(mode=0o700, exist_ok=True)
+            filesystems.bind(self._pool.path(uid), target)
+
     def _grow(self, uid: str, size_bytes: int, in_use: bool) -> None:
         with self._locks[uid]:
+            if self._record(uid).filesystem == filesystems.POOL:
+                if in_use:
+                    self._stated_bytes[uid] = size_bytes
+                    raise OSError(errno.EBUSY, _AT_RESTART)
+                self._leave_pool(uid, size_bytes)
+                return
             image = self._directory(uid) / _IMAGE
-            if (more_bytes := size_bytes - image.stat().st_size) > 0:
-                self._check_space(more_bytes)
-                _allocate(image, size_bytes)
+            if size_bytes > image.stat().st_size:
+                self._reserve(image, size_bytes)
             self._grow_filesystem(uid, self._record(uid), may_unmount=not in_use)
 
     def _grow_filesystem(self, uid: str, record: _Record, *, may_unmount: bool) -> None:
         """Grows the file system to the size of the image."""
         directory = self.root / uid
         size_bytes = (directory / _IMAGE).stat().st_size
-        _mount(directory, record)
+        self._mount(uid, record)
         with loop.attached(directory / _IMAGE) as device:
             loop.refresh_size(device)
             try:
@@ -305,20 +438,44 @@ class VolumeStore:
                         raise OSError(errno.EBUSY, f"cannot grow while in use, so {remedy}: {_cause(error)}") from None
                     filesystems.grow_unmounted(device)
                 finally:
-                    _mount(directory, record)
+                    self._mount(uid, record)
         self._write(uid, replace(record, size_bytes=size_bytes))
 
+    def _reserve(self, image: Path, size_bytes: int) -> None:
+        more_bytes = size_bytes - image.stat().st_size
+        self._check_space(more_bytes)
+        with self._pool.yielding(more_bytes):
+            images.allocate(image, size_bytes)
+
+    def _reserved_bytes(self) -> int:
+        found = (*self.root.glob(f"*/{_IMAGE}"), *self.root.glob(f"*/{_OWN}/{_IMAGE}"))
+        total = 0
+        for image in found:
+            with contextlib.suppress(FileNotFoundError):  # it is being renamed or deleted
+                total += 0 if image.parent.name.startswith(_POOL) else image.stat().st_size
+        return total
+
+    def _spare_bytes(self) -> int:
+        disk = os.statvfs(self.root)
+        floor_bytes = self._floor_bytes or min(2 * 2**30, disk.f_blocks * disk.f_frsize // 10)
+        return disk.f_bavail * disk.f_frsize - floor_bytes
+
+    def _room_bytes(self, pool_bytes: int) -> int:
+        return min(self.lent_bytes() - self._reserved_bytes() - pool_bytes, self._spare_bytes())
+
+    def _thin_uids(self) -> list[str]:
+        return [uid for uid, record in list(self._records.items()) if record.filesystem == filesystems.POOL]
+
     def _check_space(self, more_bytes: int) -> None:
-        taken_bytes = sum(image.stat().st_size for image in self.root.glob(f"*/{_IMAGE}"))
+        """The pool's headroom counts as free."""
+        taken_bytes = self._reserved_bytes() + sum(self._usage.used_bytes.get(uid, 0) for uid in self._thin_uids())
         if taken_bytes + more_bytes > (lent_bytes := self.lent_bytes()):
             raise OSError(
                 errno.EDQUOT,
                 f"the node's owner lends {format_bytes(lent_bytes)} for volumes, and {format_bytes(taken_bytes)} is "
                 "taken (cloudless-agent owner set --disk)",
             )
-        disk = os.statvfs(self.root)
-        floor_bytes = self._floor_bytes or min(2 * 2**30, disk.f_blocks * disk.f_frsize // 10)
-        if more_bytes > (spare_bytes := max(0, disk.f_bavail * disk.f_frsize - floor_bytes) // _MIB * _MIB):
+        if more_bytes > (spare_bytes := max(0, self._spare_bytes() + self._pool.free_bytes()) // _MIB * _MIB):
             raise OSError(
                 errno.ENOSPC,
                 f"it needs {format_bytes(more_bytes)} more, and the node's disk can spare {format_bytes(spare_bytes)}",
@@ -335,7 +492,7 @@ class VolumeStore:
             try:
                 fields = json.loads(path.read_bytes())
                 namespace, name, kind = (str(fields[key]) for key in ("namespace", "name", "filesystem"))
-                if kind not in (filesystems.XFS, filesystems.EXT4):
+                if kind not in (filesystems.XFS, filesystems.EXT4, filesystems.POOL):
                     raise ValueError(kind)
                 self._records[uid] = _Record(namespace, name, kind, int(fields["size_bytes"]), int(fields["epoch"]))
             except (ValueError, LookupError, TypeError):
@@ -345,69 +502,6 @@ class VolumeStore:
     def _write(self, uid: str, record: _Record) -> None:
         write_private(self.root / uid / _RECORD, json.dumps(asdict(record)).encode())
         self._records[uid] = record
-
-
-def _format(directory: Path, record: _Record) -> None:
-    directory.mkdir(mode=0o700)
-    image, data = directory / _IMAGE, directory / _MOUNT / _DATA
-    with image.open("xb") as file, contextlib.suppress(OSError):
-        # A copy-on-write file system (btrfs) would need new blocks for each write, despite preallocation.
-        fcntl.ioctl(file, _FS_IOC_SETFLAGS, struct.pack("l", _FS_NOCOW_FL))
-    _allocate(image, record.size_bytes)
-    filesystems.make(record.filesystem, image)
-    _allocate(image, record.size_bytes)  # mkfs may zero a range by punching a hole
-    _mount(directory, record, new=True)
-    data.mkdir()
-    data.chmod(NEW_ROOT_MODE)
-    linux.sync_filesystem(str(data))
-    write_private(directory / _RECORD, json.dumps(asdict(record)).encode())
-
-
-def _allocate(image: Path, size_bytes: int) -> None:
-    with image.open("r+b", buffering=0) as file:
-        before_bytes = os.fstat(file.fileno()).st_size
-        try:
-            linux.allocate(file.fileno(), 0, size_bytes)
-        except OSError as error:
-            file.truncate(before_bytes)
-            message = f"cannot reserve {format_bytes(size_bytes)} on the disk: {error.strerror}"
-            raise OSError(error.errno, message) from None
-        os.fsync(file.fileno())
-
-
-def _mount(directory: Path, record: _Record, *, new: bool = False) -> None:
-    """Idempotent. A file system that an I/O error has shut down is mounted again, once its containers have released
-    it."""
-    target = directory / _MOUNT
-    if filesystems.is_mounted(target):
-        if _is_writable(target / _DATA):
-            return
-        filesystems.unmount(target, detach=True)
-    target.mkdir(mode=0o700, exist_ok=True)
-    with loop.attached(directory / _IMAGE) as device:
-        if not new and not loop.is_mounted(device):
-            filesystems.check(record.filesystem, device)
-        filesystems.mount(record.filesystem, device, target)
-    if not new and not _is_writable(target / _DATA):
-        raise OSError(errno.EIO, "its file system has failed; see the node's kernel log")
-
-
-def _is_writable(data: Path) -> bool:
-    try:
-        return data.is_dir() and not os.statvfs(data).f_flag & os.ST_RDONLY
-    except OSError:
-        return False
-
-
-def _unmount(directory: Path) -> None:
-    for target in (*directory.glob(f"{_MAPPED}/*"), directory / _MOUNT):
-        filesystems.unmount(target, detach=True)
-
-
-def _remove(directory: Path) -> None:
-    if directory.exists():
-        _unmount(directory)
-        shutil.rmtree(directory)
 
 
 def _cause(error: OSError) -> str:

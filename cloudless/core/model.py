@@ -541,6 +541,7 @@ class AssignedVolume:
     deleted: bool = False
     restoring: bool = False  # it is being filled from a snapshot, and no replica may use it yet
     importing: bool = False  # with `create`: replicas wait from the beginning until an import has ended
+    thin: bool = False  # it belongs in the node's pool, and `size_bytes` is no limit
 
 
 class VolumePresence(StrEnum):
@@ -560,6 +561,7 @@ class VolumeObservation:
     used_bytes: int = 0  # including the file system's overhead: at `size_bytes` it is full
     epoch: int = 0  # the newest epoch that the node has seen
     message: str = ""  # the latest error
+    thin: Annotated[bool, Since(17)] = False  # it is in the node's pool, and `size_bytes` follows its use
 
 
 @quick_frozen

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import os
+import struct
+from collections.abc import Iterator
 from typing import Final
 
 # These system call numbers are equal on all architectures.
@@ -15,6 +18,9 @@ MNT_DETACH: Final = 2
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 libc = ctypes.CDLL(None, use_errno=True)
+EXTENT_LAST, EXTENT_UNWRITTEN, EXTENT_SHARED = 0x1, 0x800, 0x2000
+_FIEMAP, _EXTENTS = 0xC020_660B, 1024  # the ioctl, and the extents per request
+_FIEMAP_REQUEST, _EXTENT = struct.Struct("=QQIIII"), struct.Struct("=QQQ16xI12x")
 
 
 def open_process(pid: int) -> int:
@@ -60,6 +66,21 @@ def allocate(descriptor: int, start: int, end: int, *, mode: int = 0) -> None:
     """fallocate(2). Unlike `os.posix_fallocate`, it never falls back to writing the file. Raises OSError."""
     call = getattr(libc, "fallocate64", None) or libc.fallocate
     checked(call(descriptor, mode, ctypes.c_int64(start), ctypes.c_int64(end - start)))
+
+
+def extents(descriptor: int, start: int = 0) -> Iterator[tuple[int, int, int, int]]:
+    """The offset, position on the device, length and flags of each extent that ends after `start`. Raises OSError."""
+    while True:
+        request = _FIEMAP_REQUEST.pack(start, 2**63 - 1 - start, 0, 0, _EXTENTS, 0)
+        buffer = bytearray(request + bytes(_EXTENTS * _EXTENT.size))
+        fcntl.ioctl(descriptor, _FIEMAP, buffer)
+        count = _FIEMAP_REQUEST.unpack_from(buffer)[3]
+        for logical, physical, length, flags in _EXTENT.iter_unpack(buffer[len(request) :][: count * _EXTENT.size]):
+            skipped = max(0, start - logical)
+            yield logical + skipped, physical + skipped, length - skipped, flags
+            start = logical + length
+        if count < _EXTENTS:
+            return
 
 
 def exchange(one: os.PathLike[str], other: os.PathLike[str]) -> None:

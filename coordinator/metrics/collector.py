@@ -23,6 +23,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.metrics import certificates, volume_snapshots
 from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.volumes.core.inventory import free_bytes
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.coordinator.workloads.core.views import node_reserved, workload_status
@@ -206,9 +207,20 @@ def _count_volumes(gauges: _Gauges, state: State) -> None:
     for phase in VolumePhase:
         gauges.put("cloudless_volumes", phases[phase], phase)
     ready = (volume for volume in volumes if volume.status.phase is VolumePhase.READY)
-    for volume in heapq.nlargest(NAMED_MAX, ready, key=lambda v: v.status.used_bytes / max(1, v.status.size_bytes)):
+    free = {
+        node_id: free_bytes(state, state.nodes[node_id])
+        for node_id in {v.status.node_id for v in volumes}
+        if node_id in state.nodes
+    }
+
+    def size_of(volume: PersistentVolume) -> int:
+        """A thin volume can take all that its node has left, unless the node reports that it is short."""
+        status = volume.status
+        return status.size_bytes + (free.get(status.node_id, 0) if status.thin and not status.message else 0)
+
+    for volume in heapq.nlargest(NAMED_MAX, ready, key=lambda v: v.status.used_bytes / max(1, size_of(v))):
         labels = (volume.metadata.namespace, volume.metadata.name)
-        gauges.put("cloudless_volume_bytes", volume.status.size_bytes, *labels, "size")
+        gauges.put("cloudless_volume_bytes", size_of(volume), *labels, "size")
         gauges.put("cloudless_volume_bytes", volume.status.used_bytes, *labels, "used")
 
 

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
-import struct
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,80 +15,22 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.core.model import AssignedVolume
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.missing import missing
+from cloudless.testing.storage.node_disk import Disk, fill, shut_down, write_durably
 
 MIB = 2**20
 SIZES = {"ext4": 32 * MIB, "xfs": filesystems.XFS_BYTES_MIN}
-FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
-
-
-class Disk:
-    def __init__(self, directory: Path) -> None:
-        self.image, self.root = directory / "node.img", directory / "node"
-        self.root.mkdir()
-        with self.image.open("wb") as file:
-            file.truncate(900 * MIB)
-        subprocess.run(["mkfs.ext4", "-q", "-m", "0", self.image], check=True)
-        self.mount()
-
-    def mount(self) -> None:
-        subprocess.run(["mount", "-o", "loop", self.image, self.root], check=True)
-
-    def store(self) -> VolumeStore:
-        """As a new agent has it."""
-        return VolumeStore(self.root / "agent")
-
-    def cut_power(self) -> Disk:
-        """Only what has reached the disk is there afterwards."""
-        shut_down(self.root)
-        survivor = self.image.with_name("survivor.img")
-        subprocess.run(["cp", "--sparse=always", self.image, survivor], check=True)
-        mounts.unmount_below(self.root)
-        self.image = survivor
-        self.mount()
-        return self
-
-
-def shut_down(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        fcntl.ioctl(descriptor, FS_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
-    finally:
-        os.close(descriptor)
 
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[Disk]:
-    if why := filesystems.why_unavailable() or ("" if "xfs" in filesystems.available() else "xfsprogs is missing"):
-        missing(f"volumes: {why}")
-    made = Disk(tmp_path)
+    made = Disk(tmp_path, 900 * MIB)
     yield made
-    mounts.unmount_below(made.root)
-    for image in tmp_path.glob("*.img"):
-        image.unlink()
+    made.close()
 
 
 async def create(store: VolumeStore, size_bytes: int, uid: str = "v1") -> Path:
     await store.create(AssignedVolume(uid, "shop", "data", size_bytes, create=True))
     return store.open(uid, name="data")
-
-
-def write_durably(path: Path, data: bytes) -> None:
-    with path.open("wb") as file:
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-
-
-def fill(path: Path) -> None:
-    with path.open("wb", buffering=0) as file:
-        size, step = 0, 256 * MIB
-        while step >= 4096:
-            try:
-                os.posix_fallocate(file.fileno(), size, step)
-                size += step
-            except OSError:
-                step //= 2
 
 
 @pytest.mark.parametrize("kind", SIZES)

@@ -393,7 +393,7 @@ class SignedLease(_message.Message):
     def __init__(self, lease: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., certificates: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class AssignedVolume(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring", "importing")
+    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring", "importing", "thin")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -403,6 +403,7 @@ class AssignedVolume(_message.Message):
     DELETED_FIELD_NUMBER: _ClassVar[int]
     RESTORING_FIELD_NUMBER: _ClassVar[int]
     IMPORTING_FIELD_NUMBER: _ClassVar[int]
+    THIN_FIELD_NUMBER: _ClassVar[int]
     uid: str
     namespace: str
     name: str
@@ -412,7 +413,8 @@ class AssignedVolume(_message.Message):
     deleted: bool
     restoring: bool
     importing: bool
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ...) -> None: ...
+    thin: bool
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ..., thin: bool = ...) -> None: ...
 
 class VolumeReport(_message.Message):
     __slots__ = ("volumes",)

@@ -527,7 +527,7 @@ class VolumeAttachment(_message.Message):
     def __init__(self, name: _Optional[str] = ..., volume: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ...) -> None: ...
 
 class VolumeObservation(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message")
+    __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message", "thin")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -536,6 +536,7 @@ class VolumeObservation(_message.Message):
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    THIN_FIELD_NUMBER: _ClassVar[int]
     uid: str
     namespace: str
     name: str
@@ -544,7 +545,8 @@ class VolumeObservation(_message.Message):
     used_bytes: int
     epoch: int
     message: str
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+    thin: bool
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: bool = ...) -> None: ...
 
 class Replica(_message.Message):
     __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces", "ordinal", "volumes", "finished")

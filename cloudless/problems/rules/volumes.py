@@ -59,7 +59,7 @@ def _of_volume(
             cause,
             "bring the node back; `cloudlessctl volume failover` needs a snapshot",
         )
-    if 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
+    if not status.thin and 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
         cause = f"is {min(100, 100 * status.used_bytes // status.node_size_bytes)}% full"
         yield Severity.WARNING, "NearlyFull", cause, "raise its size, or delete files"
     transfer = status.transfer

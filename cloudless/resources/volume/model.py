@@ -16,7 +16,7 @@ from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
 from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer
 
-INITIAL_BYTES: Final = 2**30  # of a volume without a size
+INITIAL_BYTES: Final = 2**30  # of a volume without a size that cannot be thin
 MOVE: Final = "move"  # values of `onDrain`
 STAY: Final = "stay"
 
@@ -46,7 +46,7 @@ class VolumeStatus:
     node_id: str = ""  # empty while it is pending
     uid: str = ""  # identifies its data on the node; empty while it is pending
     epoch: int = 0  # rises with each attachment
-    size_bytes: int = 0  # reserved on the node; never falls
+    size_bytes: int = 0  # reserved on the node; never falls, unless it is thin
     node_size_bytes: int = 0  # as last reported; below `size_bytes` while it grows
     used_bytes: int = 0  # as last reported
     message: str = ""  # what is wrong; empty: nothing
@@ -58,6 +58,7 @@ class VolumeStatus:
     kept_from: str = ""  # not empty: a copy of that volume that was kept aside, as by a failover
     scheduled_until_ms: int = 0  # scheduled snapshots are requested up to this time
     found_epoch: Annotated[int, Since(17)] = 0  # its copy's epoch when a node reported it without a record
+    thin: Annotated[bool, Since(17)] = False  # it shares its node's pool; its sizes follow its use
 
 
 @quick_frozen

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import found_copies, table
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, holds_data, is_unfilled, volumes_on
-from cloudless.coordinator.volumes.core.reports import is_well_formed, may_record
+from cloudless.coordinator.volumes.core.reports import is_thin, is_well_formed, may_record
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.model import Node, Severity, VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
@@ -63,12 +63,18 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
     elif status.phase is VolumePhase.LOST:
         table.emit(t, volume, "returned", f"{status.node_id} has its data again")
     phase = VolumePhase.RESTORING if is_unfilled(volume) else VolumePhase.READY
+    thin, size_bytes = is_thin(volume, seen), max(status.size_bytes, seen.size_bytes)
+    if thin and not is_unfilled(volume):
+        size_bytes = seen.size_bytes
+    elif seen.thin:  # its size may have been stated while it moved
+        size_bytes = max(size_bytes, volume.spec.size_bytes)
     return replace(
         status,
         phase=status.phase if status.phase is VolumePhase.UNCLAIMED else phase,
         # After a restore, the node knows an epoch and a size that the log has forgotten.
         epoch=max(seen.epoch + 1, t.index) if seen.epoch > status.epoch else status.epoch,
-        size_bytes=max(status.size_bytes, seen.size_bytes),
+        size_bytes=size_bytes,
+        thin=thin,
         node_size_bytes=seen.size_bytes,
         used_bytes=seen.used_bytes,
         message=seen.message,
@@ -78,7 +84,12 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
 def _store(t: Transition, volume: PersistentVolume, status: VolumeStatus) -> None:
     if status.message not in ("", volume.status.message):
         table.emit(t, volume, "problem", status.message, Severity.WARNING)
-    if replace(status, used_bytes=volume.status.used_bytes) != volume.status:
+    before = volume.status
+    sizes = {"size_bytes": before.size_bytes, "node_size_bytes": before.node_size_bytes}
+    if (
+        replace(status, used_bytes=before.used_bytes, **(sizes if status.thin and before.node_size_bytes else {}))
+        != before
+    ):
         t.put(TABLE, replace(volume, status=status))
     elif status != volume.status:  # a new revision would make every edit of a busy volume conflict
         t.rewrite(TABLE, t.state.table(PersistentVolume).set(TABLE.key(volume), replace(volume, status=status)))
@@ -131,6 +142,8 @@ def _unknown(t: Transition, node: Node, seen: VolumeObservation) -> None:
 def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
     volume = t.state.table(PersistentVolume).get((growth.namespace, growth.name))
     if volume is None or volume.status.node_id != node.id or volume.spec.size_bytes or volume.deleting:
+        return
+    if volume.status.thin:
         return
     more = growth.size_bytes - volume.status.size_bytes
     if 0 < more <= free_bytes(t.state, node) and not storage_excess(t.state, growth.namespace, more_bytes=more):

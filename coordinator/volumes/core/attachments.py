@@ -30,8 +30,8 @@ def attach_obstacle(state: State, replica: Replica, spec: WorkloadSpec, node_id:
         return demand.blocked
     if demand.node_id not in ("", node_id):
         return f"volume {demand.pinned_by} is on {demand.node_id}"
-    if demand.new_bytes > free_bytes(state, state.nodes[node_id]):
-        return f"{node_id} has no {format_bytes(demand.new_bytes)} left for volumes"
+    if (needed_bytes := demand.bytes_on(state, state.nodes[node_id])) > free_bytes(state, state.nodes[node_id]):
+        return f"{node_id} has no {format_bytes(needed_bytes)} left for volumes"
     if demand.clones and not takes_snapshots(state.nodes[node_id]):
         return f"{node_id} cannot restore snapshots"
     volumes = state.table(PersistentVolume)

@@ -6,11 +6,14 @@ from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import found_copies
-from cloudless.coordinator.volumes.core.inventory import claims, linked_volumes
+from cloudless.coordinator.volumes.core.inventory import claims, grouped, linked_volumes, may_be_thin
+from cloudless.core.model import Node
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.resources.volume import thin
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase
-from cloudless.resources.volume.transfer import PAUSED
+from cloudless.resources.volume.transfer import PAUSED, TransferPhase
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 
 @quick_frozen
@@ -20,6 +23,15 @@ class VolumeDemand:
     pinned_by: str = ""  # the name of a volume on that node
     new_bytes: int = 0  # to reserve for the volumes that placing the replica binds; see `inventory.free_bytes`
     clones: bool = False  # one of those starts from a snapshot
+    namespace: str = ""
+    sizeless: int = 0  # how many of those start empty and have no size
+    remedy: tuple[str, str] | None = None  # a command that ends `blocked`, and the node that would then do
+
+    def bytes_on(self, state: State, node: Node) -> int:
+        """How much of this node's lent space must be free."""
+        if not self.sizeless or not may_be_thin(state, node, self.namespace):
+            return self.new_bytes
+        return self.new_bytes - self.sizeless * (INITIAL_BYTES - thin.STEP_BYTES) + thin.ROOM_BYTES
 
 
 def volume_demand(
@@ -29,6 +41,7 @@ def volume_demand(
     volumes = state.table(PersistentVolume)
     pins: dict[str, str] = {}
     new: dict[str, int] = {}
+    sizeless: set[str] = set()
     for source, name in claims(workload, spec, ordinal):
         volume = volumes.get((namespace, name))
         if volume is None:
@@ -36,12 +49,16 @@ def volume_demand(
             if template is None:
                 return VolumeDemand(f"volume {name} does not exist; apply a Volume of that name")
             new[name] = template.size_bytes or INITIAL_BYTES
+            if not template.size_bytes:
+                sizeless.add(name)
         elif why := unusable(state, volume):
             return VolumeDemand(why)
         elif volume.status.node_id:
             pins.setdefault(volume.status.node_id, name)
         else:
             new[name] = volume.status.size_bytes
+            if not volume.spec.size_bytes and volume.spec.source is None:
+                sizeless.add(name)
             if volume.spec.node:  # the node was removed before it had created the volume
                 pins.setdefault(volume.spec.node, name)
     created = [size for name, size in new.items() if (namespace, name) not in volumes]
@@ -49,7 +66,12 @@ def volume_demand(
         return VolumeDemand(why)
     if len(pins) > 1:
         where = " and ".join(f"volume {name} is on {node_id}" for node_id, name in pins.items())
-        return VolumeDemand(f"{where}; a replica's volumes must be on one node")
+        names = [name for _, name in claims(workload, spec, ordinal) if (namespace, name) in volumes]
+        to_node, command = _reunion([volumes[namespace, name] for name in names])
+        why = f"{where}; a replica's volumes must be on one node"
+        return VolumeDemand(
+            f"{why}: run `{command}`" if command else why, remedy=(command, to_node) if command else None
+        )
     if not pins:
         # Placed elsewhere, a new volume would leave no node for a workload that uses it together with a bound one.
         for name in linked_volumes(state, namespace, {name for _, name in claims(workload, spec, None)}):
@@ -58,7 +80,18 @@ def volume_demand(
                 pins.setdefault(linked.status.node_id, name)
     node_id, pinned_by = next(iter(pins.items()), ("", ""))
     clones = any((namespace, name) in volumes and volumes[namespace, name].spec.source for name in new)
-    return VolumeDemand("", node_id, pinned_by, sum(new.values()), clones)
+    return VolumeDemand("", node_id, pinned_by, sum(new.values()), clones, namespace, len(sizeless))
+
+
+def _reunion(volumes: list[PersistentVolume]) -> tuple[str, str]:
+    """The node with the most data, and the command that moves the rest there. Volumes that share a node and a workload
+    move together, so one of each node is named."""
+    by_node = grouped((each.status.node_id, each) for each in volumes if each.status.node_id)
+    if len(by_node) < 2:
+        return "", ""
+    to_node = max(sorted(by_node), key=lambda node_id: sum(each.status.used_bytes for each in by_node[node_id]))
+    moved = (group[0].metadata for node_id, group in by_node.items() if node_id != to_node)
+    return to_node, " && ".join(f"cloudlessctl volume move {m.name} --to {to_node} -n {m.namespace}" for m in moved)
 
 
 def sizes_to_create(state: State, workload: Metadata, spec: WorkloadSpec, ordinal: int) -> list[int]:
@@ -95,3 +128,28 @@ def _remedy(state: State, lost: PersistentVolume) -> str:
         if maintenance_of(state).suspended(lost.revision):
             return "it may have moved after the restored backup was taken: bring every node online, so that it is found"
     return "to start with an empty one, delete the volume"
+
+
+def is_copied_thin(state: State, volume: PersistentVolume, node: Node) -> bool:
+    return not volume.spec.size_bytes and may_be_thin(state, node, volume.metadata.namespace)
+
+
+def copy_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
+    """The lent space that a transfer's copy of the volume takes on the node."""
+    status, transfer = volume.status, volume.status.transfer
+    is_thin = is_copied_thin(state, volume, node)
+    size_bytes = thin.thin_size(status.used_bytes) if is_thin else thin.full_size(status)
+    if (
+        (is_thin or status.thin)
+        and transfer is not None
+        and transfer.phase not in (TransferPhase.DONE, TransferPhase.FAILED)
+    ):
+        snapshot = state.table(VolumeSnapshot).get((volume.metadata.namespace, transfer.snapshot))
+        if snapshot is not None:  # it may hold more than the volume does now
+            return max(size_bytes, snapshot.status.size_bytes if is_thin else snapshot.status.volume_size_bytes)
+    return size_bytes
+
+
+def lacking_bytes(volume: PersistentVolume, copy: PersistentVolume) -> int:
+    """By how much the volume has outgrown its copy."""
+    return 0 if copy.status.thin else max(0, thin.full_size(volume.status) - copy.status.size_bytes)

@@ -47,7 +47,9 @@ def may_list(state: State, node_id: str, seen: VolumeObservation) -> bool:
 def add(t: Transition, node_id: str, seen: VolumeObservation) -> None:
     """Records a copy for which `may_list` holds."""
     sizes = (seen.size_bytes, seen.size_bytes, seen.used_bytes)
-    status = VolumeStatus(VolumePhase.UNCLAIMED, node_id, seen.uid, seen.epoch, *sizes, found_epoch=seen.epoch)
+    status = VolumeStatus(
+        VolumePhase.UNCLAIMED, node_id, seen.uid, seen.epoch, *sizes, found_epoch=seen.epoch, thin=seen.thin
+    )
     named = t.state.table(PersistentVolume).get((seen.namespace, seen.name))
     if named is None or named.status.uid in ("", seen.uid):
         _offer(t, named or PersistentVolume(Metadata(seen.name, seen.namespace), created_at_ms=t.now_ms), status)
@@ -76,7 +78,7 @@ def prefer_if_newer(t: Transition, copy: PersistentVolume, *, epoch: int) -> boo
     _offer(t, replace(volume, deleting=False), replace(copy.status, epoch=epoch, found_epoch=epoch, kept_from=""))
     if old.phase is not VolumePhase.LOST and old.uid:
         sizes = (old.size_bytes, old.node_size_bytes, old.used_bytes)
-        status = VolumeStatus(VolumePhase.UNCLAIMED, old.node_id, old.uid, old.epoch, *sizes)
+        status = VolumeStatus(VolumePhase.UNCLAIMED, old.node_id, old.uid, old.epoch, *sizes, thin=old.thin)
         status = replace(status, found_epoch=old.found_epoch, kept_from=volume.metadata.name)
         t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status, deleting=volume.deleting))
         if not volume.deleting:

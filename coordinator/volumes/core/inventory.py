@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import TypeVar
+from typing import Final, TypeVar
 
+from cloudless.coordinator.access.core.quotas.limits import storage_left
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -15,7 +17,10 @@ from cloudless.core.remembered import remembered
 from cloudless.core.spec import Volume, WorkloadSpec
 from cloudless.core.storage.volume_tasks import FEATURE
 from cloudless.core.syntax.labels import AWAITS_IMPORT
+from cloudless.resources.volume import thin
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+
+THIN_SCHEMA: Final = 17
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -51,6 +56,15 @@ def is_unfilled(volume: PersistentVolume) -> bool:
 
 def takes_snapshots(node: Node) -> bool:
     return node.device.has_feature(FEATURE)
+
+
+def may_be_thin(state: State, node: Node, namespace: str) -> bool:
+    """Whether a new volume without a size is thin there. Only a file system of its own can enforce a quota."""
+    return (
+        node.device.has_feature(thin.FEATURE)
+        and versions.level(state) >= THIN_SCHEMA
+        and storage_left(state, namespace) is None
+    )
 
 
 def lent_bytes(node: Node) -> int:
@@ -149,6 +163,7 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
             deleted=volume.deleting and not holders(state, volume),
             restoring=is_unfilled(volume),
             importing=volume.status.phase is VolumePhase.CREATING and AWAITS_IMPORT in volume.metadata.annotations,
+            thin=volume.status.thin,
         )
         for volume in volumes_on(state, node_id)
     )

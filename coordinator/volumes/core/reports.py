@@ -7,10 +7,11 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from cloudless.coordinator.access.core.quotas.limits import storage_left
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import found_copies
-from cloudless.coordinator.volumes.core.inventory import free_bytes, volumes_on
+from cloudless.coordinator.volumes.core.inventory import THIN_SCHEMA, free_bytes, is_unfilled, volumes_on
 from cloudless.coordinator.volumes.core.table import UNCLAIMED_MAX, VOLUMES_MAX
 from cloudless.core.model import VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
@@ -21,6 +22,7 @@ from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 OBSERVATIONS_MAX: Final = 500  # in one entry
 CANNOT_GROW: Final = "is filling up and cannot grow; ask the node's owner to lend more disk space, or free some"
 QUOTA_USED_UP: Final = "is filling up and cannot grow: the storage quota of its namespace is used up"
+BEYOND_QUOTA: Final = "is older than its namespace's storage quota, which is used up; give it a size to limit it"
 _MIB: Final = 2**20
 _MESSAGE_MAX: Final = 512
 _EPOCH_MAX: Final = 2**62
@@ -63,6 +65,8 @@ def report_of(
     news, growth = [], []
     for observation in filter(is_well_formed, observations):
         seen = replace(observation, message=observation.message[:_MESSAGE_MAX])
+        if seen.thin and versions.schema_of_all(state) < THIN_SCHEMA:
+            seen = replace(seen, thin=False)
         volume = known.get(seen.uid)
         if volume is None:
             named = is_dns_label(seen.namespace) and is_dns_name(seen.name)
@@ -80,15 +84,22 @@ def report_of(
             )
         elif wanted and not seen.message:
             seen = replace(seen, message=QUOTA_USED_UP if left is not None and left < _MIB else CANNOT_GROW)
+        elif is_thin(volume, seen) and not seen.message and storage_left(state, volume.metadata.namespace) == 0:
+            seen = replace(seen, message=BEYOND_QUOTA)
         if more or _changes_status(volume, seen) or (with_use and _use_changed(volume, seen)):
             news.append(replace(seen, namespace="", name=""))
     return ReportVolumes(node_id, tuple(news[:OBSERVATIONS_MAX]), tuple(growth[:OBSERVATIONS_MAX])) if news else None
 
 
+def is_thin(volume: PersistentVolume, seen: VolumeObservation) -> bool:
+    """A volume that was given a size reserves it at once, although it leaves its node's pool only later."""
+    return seen.thin and not volume.spec.size_bytes
+
+
 def _more_bytes(volume: PersistentVolume, seen: VolumeObservation) -> int:
     """A volume without a size keeps a quarter free, and at least 512 MiB: seconds of writing at a disk's full speed."""
     size = volume.status.size_bytes
-    if volume.spec.size_bytes or volume.deleting or volume.status.phase is not VolumePhase.READY:
+    if seen.thin or volume.spec.size_bytes or volume.deleting or volume.status.phase is not VolumePhase.READY:
         return 0
     if volume.status.copy_of:  # a transfer's copy has no size in its spec, but no replica writes to it
         return 0
@@ -109,10 +120,13 @@ def _changes_status(volume: PersistentVolume, seen: VolumeObservation) -> bool:
     return (
         status.phase in (VolumePhase.CREATING, VolumePhase.LOST)
         or seen.epoch > status.epoch
-        or (seen.size_bytes, seen.message) != (status.node_size_bytes, status.message)
+        or (is_thin(volume, seen), seen.message) != (status.thin, status.message)
+        or (seen.size_bytes != status.node_size_bytes and not (seen.thin and status.node_size_bytes))
     )
 
 
 def _use_changed(volume: PersistentVolume, seen: VolumeObservation) -> bool:
     used = volume.status.used_bytes
+    if volume.status.thin and not is_unfilled(volume) and volume.status.size_bytes != volume.status.node_size_bytes:
+        return seen.presence is VolumePresence.PRESENT
     return seen.presence is VolumePresence.PRESENT and abs(seen.used_bytes - used) >= max(_MIB, used // 50)

@@ -8,10 +8,12 @@ from typing import Final
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.volumes.core.inventory import may_be_thin
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
+from cloudless.resources.volume.thin import STEP_BYTES, full_size
 from cloudless.resources.volume.transfer import VolumeFill
 
 SCHEMA: Final = 14  # of log entries about volumes
@@ -54,17 +56,26 @@ def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVo
     seed = "/".join((t.state.trust_domain, str(t.index), str(t.now_ms), *TABLE.key(volume)))
     uid = hashlib.sha256(seed.encode()).hexdigest()[:32]
     volume = replace(volume, status=replace(volume.status, phase=VolumePhase.CREATING, node_id=node_id, uid=uid))
+    if not volume.spec.size_bytes and may_be_thin(t.state, t.state.nodes[node_id], volume.metadata.namespace):
+        is_empty = volume.spec.source is None and volume.status.fill is None
+        size_bytes = STEP_BYTES if is_empty else volume.status.size_bytes
+        volume = replace(volume, status=replace(volume.status, thin=True, size_bytes=size_bytes))
     if volume.spec.source is not None:
         fill = VolumeFill(volume.spec.source.snapshot, t.index, t.now_ms)
         volume = replace(volume, status=replace(volume.status, fill=fill))
-    emit(t, volume, "bound", f"{format_bytes(volume.status.size_bytes)} reserved on {node_id}")
+    what = (
+        "takes the space that it uses" if volume.status.thin else f"{format_bytes(volume.status.size_bytes)} reserved"
+    )
+    emit(t, volume, "bound", f"{what} on {node_id}")
     return volume
 
 
 def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> PersistentVolume:
     """The volume with a larger reservation. The caller has checked the space, and stores the record."""
+    if volume.status.thin and size_bytes < volume.status.size_bytes * 5 // 4:  # no room for a file system's overhead
+        size_bytes = full_size(volume.status)
     emit(t, volume, "grown", f"from {format_bytes(volume.status.size_bytes)} to {format_bytes(size_bytes)}")
-    return replace(volume, status=replace(volume.status, size_bytes=size_bytes))
+    return replace(volume, status=replace(volume.status, size_bytes=size_bytes, thin=False))
 
 
 def keep_aside(t: Transition, copy: PersistentVolume, why: str) -> None:

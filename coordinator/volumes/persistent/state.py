@@ -10,6 +10,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core.demand import VolumeDemand
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, lent_bytes, users
 from cloudless.coordinator.volumes.core.snapshots import ready_snapshot, require_snapshots
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX
@@ -60,7 +61,10 @@ def put_volume(t: Transition, command: PutVolume) -> ApplyResult:
     else:
         volume = replace(volume, status=_pending_status(t, volume, resource))
         if spec.node:
-            _check_space(t, spec.node, volume.status.size_bytes, resource)
+            node = t.state.nodes.get(spec.node)
+            sizeless = not spec.size_bytes and spec.source is None
+            demand = VolumeDemand(new_bytes=volume.status.size_bytes, namespace=metadata.namespace, sizeless=sizeless)
+            _check_space(t, spec.node, demand.bytes_on(t.state, node) if node else 0, resource)
             if spec.source is not None:
                 require_snapshots(t.state.nodes[spec.node])
             volume = table.bound(t, volume, spec.node)
@@ -112,9 +116,10 @@ def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resou
     if spec.node and status.phase is VolumePhase.UNCLAIMED:
         volume = replace(volume, status=replace(status, phase=VolumePhase.READY, kept_from=""))
         table.emit(t, volume, "claimed", f"uses the data found on {status.node_id}")
-    if spec.size_bytes > status.size_bytes and status.phase is not VolumePhase.LOST:
-        _check_space(t, status.node_id, spec.size_bytes - status.size_bytes, resource)
+    if spec.size_bytes > (0 if status.thin else status.size_bytes) and status.phase is not VolumePhase.LOST:
         volume = table.grown(t, volume, spec.size_bytes)
+        # A thin volume is copied into its own file system, so both exist for a while.
+        _check_space(t, status.node_id, volume.status.size_bytes - (0 if status.thin else status.size_bytes), resource)
     return volume
 
 

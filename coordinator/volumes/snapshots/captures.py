@@ -35,6 +35,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.thin import full_size
 from cloudless.resources.volumesnapshot.model import (
     SnapshotPhase,
     SnapshotTrigger,
@@ -151,7 +152,7 @@ def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume) -> 
         volume_uid=volume.status.uid,
         history=history_of(volume),
         volume_created_at_ms=volume.created_at_ms,
-        volume_size_bytes=volume.status.size_bytes,
+        volume_size_bytes=full_size(volume.status),
         started_at_ms=t.now_ms,
     )
     t.put(SNAPSHOTS, replace(snapshot, status=status))

@@ -10,6 +10,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.core.object_store import restored_since
+from cloudless.coordinator.volumes.core.demand import lacking_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes, users, volumes_on
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, snapshots_of
 from cloudless.coordinator.volumes.core.transfers import failures_of, has_transfer, leaves_on_drain, undecided
@@ -231,7 +232,7 @@ def _waiting(state: State, members: Members, deadlines: Deadlines) -> tuple[Step
 def _filling(state: State, members: Members, deadlines: Deadlines) -> Step | None:
     transfer = transfer_of(members[0])
     copies = [state.table(PersistentVolume)[each.metadata.namespace, transfer_of(each).copy] for each in members]
-    more_bytes = sum(max(0, a.status.size_bytes - b.status.size_bytes) for a, b in zip(members, copies, strict=True))
+    more_bytes = sum(lacking_bytes(a, b) for a, b in zip(members, copies, strict=True))
     if more_bytes > free_bytes(state, state.nodes[transfer.to_node]):
         return TransferStep.FAIL, f"it has outgrown the space on {transfer.to_node}"
     if more_bytes:

@@ -22,6 +22,7 @@ from cloudless.core.storage.volume_tasks import CaptureTask, VolumeTaskState, Vo
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.thin import full_size
 from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
 
@@ -88,7 +89,7 @@ def _captured(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> N
             phase=SnapshotPhase.READY,
             root=status.root,
             parent="",
-            volume_size_bytes=volume.status.size_bytes,  # it may have grown meanwhile
+            volume_size_bytes=full_size(volume.status),  # it may have grown meanwhile
             finished_at_ms=t.now_ms,
             size_bytes=status.size_bytes,
             files=status.files,

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.demand import copy_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes, lent_bytes, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.snapshots import origin_of
 from cloudless.coordinator.volumes.core.transfers import consumers
@@ -77,7 +78,7 @@ class TargetRequirements:
         self._boards: dict[str, Planner] = {}
 
     def space_obstacle(self, node: Node) -> str:
-        size_bytes, owner = sum(each.status.size_bytes for each in self._members), node.device.owner
+        size_bytes, owner = sum(copy_bytes(self._state, each, node) for each in self._members), node.device.owner
         if node.state is not NodeState.READY:
             return f"it is {node.state}"
         if not lent_bytes(node):

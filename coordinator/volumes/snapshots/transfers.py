@@ -19,6 +19,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core.demand import copy_bytes, is_copied_thin, lacking_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes
 from cloudless.coordinator.volumes.core.snapshots import history_of, ready_snapshot, require_snapshots, snapshots_of
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
@@ -100,7 +101,7 @@ def _startable(state: State, command: StartVolumeTransfer, name: str) -> Persist
 
 def _snapshot_that_fits(state: State, volume: PersistentVolume, name: str) -> VolumeSnapshot:
     snapshot = ready_snapshot(state, volume.metadata.namespace, name)
-    if (needed_bytes := snapshot.status.volume_size_bytes) > volume.status.size_bytes:
+    if (needed_bytes := snapshot.status.volume_size_bytes) > volume.status.size_bytes and not volume.status.thin:
         raise FailedPrecondition(
             f"volume {volume.metadata.name} is smaller than the volume of snapshot {name}",
             reason="VolumeTooSmall",
@@ -120,17 +121,18 @@ def _refuse(t: Transition, members: Members, transfer: VolumeTransfer, why: str)
 def _begin(t: Transition, members: Members, to_node: str) -> None:
     """Reserves the new copies."""
     kind = transfer_of(members[0]).kind
-    _check_target(t.state, to_node, sum(each.status.size_bytes for each in members))
+    node = t.state.nodes.get(to_node)
+    _check_target(t.state, to_node, sum(copy_bytes(t.state, each, node) for each in members) if node else 0)
+    assert node is not None
     if len(t.state.table(PersistentVolume)) + len(members) > VOLUMES_MAX:
         raise ResourceExhausted(f"the limit of {VOLUMES_MAX} volumes is reached", reason="TooManyVolumes")
     for volume in members:
-        transfer, size_bytes = transfer_of(volume), volume.status.size_bytes
+        transfer, size_bytes = transfer_of(volume), copy_bytes(t.state, volume, node)
+        spec = VolumeSpec(0 if is_copied_thin(t.state, volume, node) else size_bytes)
         metadata = captures.free_name(t.state.table(PersistentVolume), TABLE.key(volume), f"copy-{t.index}")
         fill = VolumeFill(transfer.snapshot, t.index, t.now_ms)
         status = VolumeStatus(size_bytes=size_bytes, fill=fill, copy_of=volume.metadata.name)
-        t.put(
-            TABLE, table.bound(t, PersistentVolume(metadata, VolumeSpec(size_bytes), 0, t.now_ms, 0, status), to_node)
-        )
+        t.put(TABLE, table.bound(t, PersistentVolume(metadata, spec, 0, t.now_ms, 0, status), to_node))
         _store(t, volume, replace(transfer, to_node=to_node, copy=metadata.name))
         if kind is MOVE:
             table.emit(t, volume, "moving", f"moves from {transfer.from_node} to {to_node}")
@@ -207,10 +209,10 @@ def _capture(t: Transition, volume: PersistentVolume, *, stopped: bool) -> None:
 
 def _resize(t: Transition, members: Members) -> None:
     for volume in members:
-        copy, size_bytes = _copy_record(t, volume), volume.status.size_bytes
-        if size_bytes > copy.status.size_bytes:
-            _check_target(t.state, copy.status.node_id, size_bytes - copy.status.size_bytes)
-            t.put(TABLE, table.grown(t, copy, size_bytes))
+        copy = _copy_record(t, volume)
+        if more_bytes := lacking_bytes(volume, copy):
+            _check_target(t.state, copy.status.node_id, more_bytes)
+            t.put(TABLE, table.grown(t, copy, copy.status.size_bytes + more_bytes))
 
 
 def _stop(t: Transition, members: Members) -> None:
@@ -300,6 +302,7 @@ def _retire(t: Transition, volume: PersistentVolume) -> str:
         old.used_bytes,
         copy_of="" if keep else volume.metadata.name,
         kept_from=volume.metadata.name if keep else "",
+        thin=old.thin,
     )
     t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status))
     return metadata.name if keep else ""

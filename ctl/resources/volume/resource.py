@@ -57,6 +57,8 @@ def _node(volume: Any, away: Mapping[str, str]) -> str:
 
 def _size(volume: Any) -> str:
     status = volume.status
+    if status.thin:
+        return "auto"
     if 0 < status.node_size_bytes < status.size_bytes:
         return f"{rough_bytes(status.node_size_bytes)} (growing to {rough_bytes(status.size_bytes)})"
     return rough_bytes(status.size_bytes)
@@ -66,6 +68,8 @@ def _used(volume: Any) -> str:
     status = volume.status
     if not status.node_size_bytes:
         return ""
+    if status.thin:
+        return rough_bytes(status.used_bytes)
     return f"{rough_bytes(status.used_bytes)} ({100 * status.used_bytes // status.node_size_bytes}%)"
 
 
@@ -79,6 +83,7 @@ def _status(volume: Any) -> dict[str, Any]:
         "sizeBytes": status.size_bytes,
         "nodeSizeBytes": status.node_size_bytes,
         "usedBytes": status.used_bytes,
+        **({"thin": True} if status.thin else {}),
         "message": status.message,
         "attachments": list(status.attachments),
         **{key: value for key, value in plain(status).items() if key in _OF_TRANSFERS and value},

@@ -14,6 +14,7 @@ from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.core import spec as s
 from cloudless.core.model import DeviceInfo, Feature, NodeState, OwnerTerms
 from cloudless.core.replacing import replace
+from cloudless.resources.volume import thin
 from cloudless.resources.volume.model import PersistentVolume, VolumeSpec
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 
@@ -23,6 +24,11 @@ GIB = 2**30
 def lender(volume_bytes: int = 10 * GIB) -> DeviceInfo:
     owner = OwnerTerms(accepting=True, volume_bytes=volume_bytes)
     return replace(device(), owner=owner, features=(Feature("containerd.volumes", True),))
+
+
+def thin_lender(volume_bytes: int = 10 * GIB) -> DeviceInfo:
+    info = lender(volume_bytes)
+    return replace(info, features=(*info.features, Feature(thin.FEATURE, True)))
 
 
 def using(*names: str, replicas: int = 1, image: str = "db:1") -> s.WorkloadSpec:
@@ -80,7 +86,10 @@ class VolumeFabric(Fabric):
                 del disk[uid]
             elif action is not None:
                 stored = disk.get(uid, StoredVolume(uid, volume.namespace, volume.name))
-                disk[uid] = replace(stored, size_bytes=volume.size_bytes, epoch=max(stored.epoch, volume.epoch))
+                stored = replace(stored, size_bytes=volume.size_bytes, thin=volume.thin)
+                disk[uid] = replace(stored, epoch=max(stored.epoch, volume.epoch))
+            if uid in disk and disk[uid].thin:
+                disk[uid] = replace(disk[uid], size_bytes=thin.thin_size(disk[uid].used_bytes))
         seen = (
             node_rules.observation(assigned.get(uid), disk.get(uid), error="") for uid in sorted({*disk, *assigned})
         )

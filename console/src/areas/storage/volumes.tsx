@@ -55,6 +55,7 @@ function Usage({ volume: { status, spec } }: { volume: Volume }) {
   const size = Number(status?.sizeBytes) || Number(spec?.sizeBytes);
   if (!size) return <span className="muted">No size yet</span>;
   const used = Number(status?.usedBytes);
+  if (status?.thin) return <span className="usage-text">{formatBytes(used)}, grows as it fills</span>;
   return (
     <Meter
       label="Used space"

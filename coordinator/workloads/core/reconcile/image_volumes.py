@@ -75,7 +75,8 @@ def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> 
         # A lost or moving volume needs no space. The replica waits for it: an empty directory would hide its data.
         demand = volume_demand(state, namespace=namespace, workload=name, spec=spec, ordinal=ordinal)
         node_id = demand.node_id or max(free, key=lambda each: (free[each], each), default="")
-        if demand.new_bytes > free.get(node_id, 0):
-            return f"no node that suits the workload has {format_bytes(demand.new_bytes)} of lent disk space free"
-        free[node_id] = free.get(node_id, 0) - demand.new_bytes
+        needed_bytes = demand.bytes_on(state, state.nodes[node_id]) if node_id in free else demand.new_bytes
+        if needed_bytes > free.get(node_id, 0):
+            return f"no node that suits the workload has {format_bytes(needed_bytes)} of lent disk space free"
+        free[node_id] = free.get(node_id, 0) - needed_bytes
     return ""

@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 
 from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.demand import volume_demand
 from cloudless.coordinator.workloads.core.records import resources as amounts
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.coordinator.workloads.core.scheduler.filters import FORMAT, CapacityFilter, capacity_filters, untolerated
@@ -67,6 +68,9 @@ def would_fit_if(
     relaxations of the manifest, preemption, then waiting. Empty if it already fits, or if no known change helps. The
     work is bounded to about thirty placements."""
     plan = partial(Planner, weights=weights, now_ms=now_ms, ordinal=ordinal)
+    namespace, name = record.metadata.namespace, record.metadata.name
+    if remedy := volume_demand(state, namespace=namespace, workload=name, spec=record.spec, ordinal=ordinal).remedy:
+        return (Suggestion(f"run `{remedy[0]}`", remedy[1]),)
     planner = plan(state, record, usage=usage)
     if planner.feasible:
         return ()

@@ -27,6 +27,7 @@ from cloudless.coordinator.workloads.core.scheduler.filters import FacetCheck, F
 from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import Preference
 from cloudless.core.model import DeviceClass, Node, WorkloadRecord
+from cloudless.core.syntax.labels import APP
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import PersistentVolume
 
@@ -37,6 +38,7 @@ RULES: Final = "volume_rules"
 _RULES: Final = ("taints", "selector", "node_affinity", "locality")
 # Instability costs a node more than the score's whole range, and less than one violated preference of the spec.
 STABILITY_WEIGHT: Final = 0.7
+APP_WEIGHT: Final = 0.6  # of a node without the other volumes of the app; stability matters more
 _AVAILABLE_PERMILLE_MIN: Final = 900
 _LOSSES_MILLI_MAX: Final = 4_000
 _MOBILITY: Final[dict[DeviceClass | None, int]] = {DeviceClass.LAPTOP: 2, DeviceClass.PHONE: 4}
@@ -77,6 +79,8 @@ def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> V
     preferences = [Preference(_NODE_ID, lambda i: STABILITY_WEIGHT * score.points(instability(state.nodes[i])))]
     if others := _sharers(state, record):
         preferences.append(Preference(_NODE_ID, _unsuitability(state, record, others)))
+    if homes := _homes_of_app(state, record):
+        preferences.append(Preference(_NODE_ID, lambda i: APP_WEIGHT * score.points(i not in homes)))
     return VolumeNeeds("", "", space, tuple(preferences))
 
 
@@ -94,8 +98,8 @@ def _space(state: State, demand: VolumeDemand) -> filters.Check:
         node = state.nodes[node_id]
         if not lent_bytes(node):
             return "it lends no disk space for volumes"
-        if free_bytes(state, node) < demand.new_bytes:
-            return f"less than {format_bytes(demand.new_bytes)} of its lent disk space is free"
+        if free_bytes(state, node) < (needed_bytes := demand.bytes_on(state, node)):
+            return f"less than {format_bytes(needed_bytes)} of its lent disk space is free"
         if demand.clones and not takes_snapshots(node):
             return "its agent cannot restore snapshots"
         return None
@@ -135,6 +139,18 @@ def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> f
 
 def _shared_names(record: WorkloadRecord) -> set[str]:
     return {name for _, name in claims(record.metadata.name, record.spec, None)}
+
+
+def _homes_of_app(state: State, record: WorkloadRecord) -> set[str]:
+    """The nodes with volumes of the workload's app. A later service, such as a backup, may mount several of them."""
+    app = record.metadata.labels.get(APP)
+    if not app or not _shared_names(record):
+        return set()
+    return {
+        each.status.node_id
+        for (namespace, _), each in state.table(PersistentVolume).items()
+        if namespace == record.metadata.namespace and each.metadata.labels.get(APP) == app and each.status.node_id
+    }
 
 
 def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:

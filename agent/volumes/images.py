@@ -1,0 +1,76 @@
+"""Allocates and mounts the image file in a directory. Every function blocks and raises OSError."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import shutil
+import struct
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.volumes import filesystems, loop
+from cloudless.core.syntax.quantity import format_bytes
+from cloudless.host import linux
+
+IMAGE, MOUNT, DATA, MAPPED = "disk.img", "mount", "data", "mapped"
+_FS_IOC_SETFLAGS: Final = 0x4000_6602 | struct.calcsize("l") << 16
+_FS_NOCOW_FL: Final = 0x0080_0000
+
+
+def create(directory: Path) -> Path:
+    """Makes the directory, and returns its empty image."""
+    directory.mkdir(mode=0o700)
+    with (directory / IMAGE).open("xb") as file, contextlib.suppress(OSError):
+        # A copy-on-write file system (btrfs) would need new blocks for each write, despite preallocation.
+        fcntl.ioctl(file, _FS_IOC_SETFLAGS, struct.pack("l", _FS_NOCOW_FL))
+    return directory / IMAGE
+
+
+def allocate(image: Path, size_bytes: int, *, start: int = 0) -> None:
+    with image.open("r+b", buffering=0) as file:
+        before_bytes = os.fstat(file.fileno()).st_size
+        try:
+            linux.allocate(file.fileno(), start, size_bytes)
+        except OSError as error:
+            file.truncate(before_bytes)
+            message = f"cannot reserve {format_bytes(size_bytes)} on the disk: {error.strerror}"
+            raise OSError(error.errno, message) from None
+        os.fsync(file.fileno())
+
+
+def mount(directory: Path, filesystem: str, *, new: bool = False, probe: str = DATA) -> None:
+    """Idempotent. A file system that an I/O error has shut down is mounted again, once its containers have released
+    it. `probe`: a directory that it has, unless it is `new`."""
+    target = directory / MOUNT
+    if filesystems.is_mounted(target):
+        if is_writable(target / probe):
+            return
+        filesystems.unmount(target, detach=True)
+    target.mkdir(mode=0o700, exist_ok=True)
+    with loop.attached(directory / IMAGE) as device:
+        if not new and not loop.is_mounted(device):
+            filesystems.check(filesystem, device)
+        filesystems.mount(filesystem, device, target)
+    if not new and not is_writable(target / probe):
+        raise OSError(errno.EIO, "its file system has failed; see the node's kernel log")
+
+
+def is_writable(directory: Path) -> bool:
+    try:
+        return directory.is_dir() and not os.statvfs(directory).f_flag & os.ST_RDONLY
+    except OSError:
+        return False
+
+
+def unmount(directory: Path) -> None:
+    for target in (*directory.glob(f"{MAPPED}/*"), directory / MOUNT):
+        filesystems.unmount(target, detach=True)
+
+
+def remove(directory: Path) -> None:
+    if directory.exists():
+        unmount(directory)
+        shutil.rmtree(directory)

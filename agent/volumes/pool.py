@@ -1,0 +1,203 @@
+"""The file system that the thin volumes of a node share, as directories (ADR 0059).
+
+    disk.img             XFS; allocated on the node's disk except for the ballast
+    mount/ballast        see `ballast`
+    mount/volumes/UID/   what other volumes have at the root of their own file system
+
+A thread keeps headroom free, ahead of the writers, and returns the rest to the node's disk. It needs no coordinator.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from cloudless.agent.volumes import ballast, filesystems, images, loop
+from cloudless.host import linux
+from cloudless.host.commands import run_command
+from cloudless.host.files import sync_directory
+
+log = structlog.get_logger(__name__)
+
+DIRECTORY: Final = ".pool"  # beside those of the volumes
+_MIB: Final = 2**20
+HEADROOM_BYTES: Final = 2048 * _MIB  # at least; a second of the fastest writer
+OVERHEAD_BYTES: Final = 256 * _MIB  # the log, and the blocks that XFS keeps for itself
+RETURN_AFTER_S: Final = 30.0  # since the last fast writer
+_FIRST_BYTES: Final = 8192 * _MIB  # fixes the size of an allocation group, of which a large pool must not have too many
+_STEP_BYTES: Final = 128 * _MIB
+_SHORT_BYTES: Final = 512 * _MIB
+_INTERVAL_S, _RETRY_S, _REPAIR_INTERVAL_S = 0.1, 1.0, 60.0
+_WALK_TIMEOUT_S: Final = 6 * 3600
+
+
+class Pool:
+    """`room_bytes(capacity)`: by how much a pool of this capacity may grow; negative if it has too much. Methods block,
+    raise OSError, and may be called from several threads."""
+
+    def __init__(self, directory: Path, room_bytes: Callable[[int], int]) -> None:
+        self.directory = directory
+        self.is_short = False  # little is free, and the node has no more
+        self._room_bytes = room_bytes
+        self._image, self._mount = directory / images.IMAGE, directory / images.MOUNT
+        self._volumes, self._ballast = self._mount / "volumes", self._mount / "ballast"
+        self._lock = threading.RLock()  # held while the pool's size changes
+        self._keeper: threading.Thread | None = None
+        self._blocks = 0  # of the image, after the last change
+        self._repair_at_s = self._busy_until_s = 0.0
+
+    def path(self, uid: str) -> Path:
+        return self._volumes / uid
+
+    def format(self) -> None:
+        """Creates the pool, with nothing free. Atomic."""
+        partial = self.directory.with_name(f"{self.directory.name}.partial")
+        images.remove(partial)
+        image, mount = images.create(partial), partial / images.MOUNT
+        try:
+            os.truncate(image, _FIRST_BYTES)
+            filesystems.make(filesystems.POOL, image)
+            images.mount(partial, filesystems.POOL, new=True)
+            (mount / self._volumes.name).mkdir(mode=0o700)
+            (mount / self._ballast.name).touch(mode=0o600)
+            with ballast.opened(image, mount / self._ballast.name) as weight:
+                weight.add(_FIRST_BYTES)
+                weight.repair()
+            linux.sync_filesystem(str(mount))
+            partial.rename(self.directory)
+        except OSError:
+            images.remove(partial)
+            raise
+        sync_directory(self.directory.parent)
+
+    def open(self) -> None:
+        """Mounts the pool and starts to keep its headroom. Idempotent."""
+        if self._keeper is not None and images.is_writable(self._volumes):
+            return
+        with self._lock:
+            images.mount(self.directory, filesystems.POOL, probe=self._volumes.name)
+            self._repair()
+            with contextlib.suppress(OSError):  # the files must be readable anyway; the thread logs the cause
+                self.adjust()
+            if self._keeper is None:
+                self._keeper = threading.Thread(target=self._keep, name="volume-pool", daemon=True)
+                self._keeper.start()
+
+    def close(self) -> None:
+        with self._lock:
+            self._keeper = None
+            images.unmount(self.directory)
+
+    def discard(self, uid: str) -> None:
+        """Destroys a volume's files. Idempotent."""
+        if not self.directory.exists():
+            return
+        self.open()
+        if self.path(uid).exists():  # unlike `shutil.rmtree`, find copes with any depth
+            run_command("find", str(self.path(uid)), "-delete", timeout_s=_WALK_TIMEOUT_S)
+            sync_directory(self._volumes)
+
+    def remove_if_empty(self) -> None:
+        with self._lock:
+            if self._keeper is not None and not os.listdir(self._volumes):
+                self.close()
+                doomed = self.directory.rename(self.directory.with_name(f"{self.directory.name}.partial"))
+                shutil.rmtree(doomed)
+
+    def free_bytes(self) -> int:
+        """0 unless the pool is mounted."""
+        try:
+            usage = os.statvfs(self._volumes)
+        except OSError:
+            return 0
+        return usage.f_bavail * usage.f_frsize
+
+    @contextlib.contextmanager
+    def yielding(self, more_bytes: int) -> Iterator[None]:
+        """Gives up as much headroom as the caller needs to allocate `more_bytes`, and takes none meanwhile."""
+        with self._lock:
+            if self.free_bytes():
+                with ballast.opened(self._image, self._ballast) as weight:
+                    if (lack_bytes := more_bytes - self._room_bytes(self._capacity_bytes())) > 0:
+                        weight.add(lack_bytes + 2 * _MIB)
+                self._blocks = self._image.stat().st_blocks
+            yield
+
+    def adjust(self) -> None:
+        """Brings the free space to the headroom, as far as the node has room."""
+        with self._lock:
+            free, capacity, now_s = self.free_bytes(), self._capacity_bytes(), time.monotonic()
+            busy = now_s < self._busy_until_s
+            # A share of the data, because some applications stop when their file system is 90 % full.
+            lack = max(HEADROOM_BYTES, (capacity - free) // 8) * (2 if busy else 1) - free
+            more = min(lack, self._room_bytes(capacity)) // _MIB * _MIB if lack >= _STEP_BYTES else 0
+            self.is_short = free + max(0, more) < _SHORT_BYTES
+            if more > 0 or (lack <= -_STEP_BYTES and not busy):
+                with ballast.opened(self._image, self._ballast) as weight:
+                    if more > 0:
+                        self._extend(weight, more)
+                    else:
+                        weight.add(-lack)
+                self._blocks = self._image.stat().st_blocks
+
+    def _extend(self, weight: ballast.Ballast, more_bytes: int) -> None:
+        if dropped_bytes := min(more_bytes, weight.size_bytes):
+            weight.drop(dropped_bytes)
+        if more_bytes > dropped_bytes:
+            size = os.fstat(weight.image).st_size
+            images.allocate(self._image, size + more_bytes - dropped_bytes, start=size)
+            with loop.attached(self._image) as device:
+                loop.refresh_size(device)
+                filesystems.grow_mounted(filesystems.POOL, device, self._mount)
+
+    def _repair(self) -> None:
+        with ballast.opened(self._image, self._ballast) as weight:
+            try:
+                weight.repair()
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+                if weight.lacks_blocks():  # writers get ENOSPC, not an I/O error
+                    weight.add(self.free_bytes())
+                    with contextlib.suppress(OSError):
+                        weight.repair()
+        self._blocks, self._repair_at_s = self._image.stat().st_blocks, time.monotonic() + _REPAIR_INTERVAL_S
+
+    def _capacity_bytes(self) -> int:
+        usage = os.statvfs(self._volumes)
+        return usage.f_blocks * usage.f_frsize - self._ballast.stat().st_size
+
+    def _keep(self) -> None:
+        used_before, told = 2**63, ""
+        while True:
+            with self._lock:
+                if self._keeper is not threading.current_thread():
+                    return
+                try:
+                    used = self._capacity_bytes() - self.free_bytes()
+                    if used - used_before > _STEP_BYTES // 4:
+                        self._busy_until_s = time.monotonic() + RETURN_AFTER_S
+                    image, used_before = self._image.stat(), used
+                    sparse = image.st_blocks * 512 < image.st_size - self._ballast.stat().st_size
+                    # fstrim makes holes. The second test is rate-limited, as ZFS cannot fill them.
+                    if sparse and (image.st_blocks < self._blocks or time.monotonic() > self._repair_at_s):
+                        self._repair()
+                    self.adjust()
+                    told = ""
+                except FileNotFoundError:  # something else has unmounted it; the next scan opens it again
+                    self._keeper = None
+                    return
+                except OSError as error:
+                    if told != (told := str(error)):
+                        log.error("volume_pool.resize_failed", cause=told)
+                    self.is_short = True
+            time.sleep(_RETRY_S if told else _INTERVAL_S)

@@ -1,0 +1,58 @@
+"""Finds how much of the pool each thin volume takes, and whether a container has one mounted."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.volumes.pool import Pool
+from cloudless.host.commands import run_command
+
+_MIB: Final = 2**20
+_PAUSE_S_MIN, _PAUSE_FACTOR, _UNCHANGED_S = 2.0, 50, 600.0  # walks take at most 2 % of the time
+_TIMEOUT_S: Final = 3600
+
+
+class Usage:
+    """Walks the volumes in a thread when the pool's use has changed. Not every kernel has project quotas."""
+
+    def __init__(self, pool: Pool) -> None:
+        self.used_bytes: dict[str, int] = {}  # by uid, in whole MiB
+        self._pool = pool
+        self._free_bytes = -_MIB
+        self._next_s = 0.0
+
+    def refresh(self, uids: Sequence[str]) -> None:
+        """Does not block."""
+        free_bytes, waited_s = self._pool.free_bytes(), time.monotonic() - self._next_s
+        if uids and waited_s >= (0 if abs(free_bytes - self._free_bytes) >= _MIB else _UNCHANGED_S):
+            self._free_bytes, self._next_s = free_bytes, float("inf")
+            threading.Thread(target=self._measure, args=(uids,), name="volume-usage", daemon=True).start()
+
+    def _measure(self, uids: Sequence[str]) -> None:
+        started_s = time.monotonic()
+        try:
+            paths = [str(self._pool.path(uid)) for uid in uids]
+            with contextlib.suppress(OSError, ValueError):  # status 1: a file was deleted meanwhile
+                lines = run_command("du", "-sk", *paths, timeout_s=_TIMEOUT_S, accepted=(0, 1)).splitlines()
+                rows = (line.split("\t", 1) for line in lines)
+                self.used_bytes = {Path(path).name: int(kib) // 1024 * _MIB for kib, path in rows}
+        finally:
+            now_s = time.monotonic()
+            self._next_s = now_s + max(_PAUSE_S_MIN, _PAUSE_FACTOR * (now_s - started_s))
+
+
+def is_in_use(volume: Path) -> bool:
+    """Whether a directory or file within this directory of the pool is mounted in any mount namespace."""
+    device = volume.stat().st_dev
+    wanted = f" {os.major(device)}:{os.minor(device)} /{volume.parent.name}/{volume.name}/".encode()
+    for table in Path("/proc").glob("[0-9]*/mountinfo"):
+        with contextlib.suppress(OSError):  # the process has ended
+            if wanted in table.read_bytes():
+                return True
+    return False

@@ -1,0 +1,23 @@
+"""The sizes of thin volumes, which share a pool on their node and take only what they use (ADR 0059)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.resources.volume.model import INITIAL_BYTES, VolumeStatus
+
+FEATURE: Final = "containerd.thin-volumes"
+STEP_BYTES: Final = 8 * 2**20  # below the smallest size that can be stated
+ROOM_BYTES: Final = 512 * 2**20  # a node gets a new thin volume only if this much of its lent space stays free
+
+
+def thin_size(used_bytes: int) -> int:
+    """How much of its node's lent space a thin volume counts for."""
+    return (used_bytes // STEP_BYTES + 1) * STEP_BYTES
+
+
+def full_size(status: VolumeStatus) -> int:
+    """The size of a file system of its own that would hold the volume."""
+    if not status.thin:
+        return status.size_bytes
+    return ((status.size_bytes * 9 // 8 + ROOM_BYTES // 2) // INITIAL_BYTES + 1) * INITIAL_BYTES
