@@ -23,6 +23,7 @@ FEATURE: Final = "containerd.persistent-volumes"
 XFS: Final = "xfs"
 EXT4: Final = "ext4"
 POOL: Final = "pool"  # XFS that thin volumes share
+POOL_LOG_BYTES: Final = 128 * 2**20
 XFS_BYTES_MIN: Final = 512 * 2**20
 _PROGRAMS: Final = {XFS: ("mkfs.xfs", "xfs_growfs"), EXT4: ("mkfs.ext4", "e2fsck", "resize2fs")}
 _BLOCK: Final = str(loop.BLOCK_BYTES)
@@ -32,8 +33,8 @@ _FORMAT: Final[dict[str, tuple[str, ...]]] = {
     EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
 }
 # A reverse map would reserve 2 % of the pool, and speculative preallocation as much as a growing file has.
-_FORMAT[POOL] = (*_FORMAT[XFS], "-l", "size=128m", "-m", "rmapbt=0")
-_OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro", POOL: b"allocsize=64k"}
+_FORMAT[POOL] = (*_FORMAT[XFS], "-l", f"size={POOL_LOG_BYTES}", "-m", "rmapbt=0")
+_OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro", POOL: b"allocsize=64k,nouuid"}
 _MS_NOSUID, _MS_NODEV, _MS_BIND = 2, 4, 4096
 _FSCK_CORRECTED: Final = (0, 1, 2)
 _TIMEOUT_S: Final = 1800  # enough for a full check of a large volume on a memory card

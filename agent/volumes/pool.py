@@ -153,8 +153,10 @@ class Pool:
         if dropped_bytes := min(more_bytes, weight.size_bytes):
             weight.drop(dropped_bytes)
         if more_bytes > dropped_bytes:
-            size = os.fstat(weight.image).st_size
-            images.allocate(self._image, size + more_bytes - dropped_bytes, start=size)
+            # From the file system's size, not the image's, so that repeated failures do not take ever more disk.
+            wanted = self._capacity_bytes() + filesystems.POOL_LOG_BYTES + more_bytes - dropped_bytes
+            if wanted > (size := os.fstat(weight.image).st_size):
+                images.allocate(self._image, wanted, start=size)
             with loop.attached(self._image) as device:
                 loop.refresh_size(device)
                 filesystems.grow_mounted(filesystems.POOL, device, self._mount)

@@ -90,6 +90,7 @@ class VolumeStore:
         self._pool_users = threading.Lock()  # held while a volume is added to the pool, or the pool is removed
         self._usage = pool_usage.Usage(self._pool)
         self._stated_bytes: dict[str, int] = {}  # by uid: the size that a thin volume gets once it is not in use
+        self._too_small: dict[str, int] = {}  # by uid: a size for which that copy is not tried again
 
     async def scan(self) -> Sequence[StoredVolume]:
         return await asyncio.to_thread(self._scan)
@@ -346,6 +347,8 @@ class VolumeStore:
         """Copies a thin volume into a file system of its own. The new record is the commit."""
         directory, source, own = self.root / uid, self._pool.path(uid), self.root / uid / _OWN
         record = replace(self._record(uid), filesystem=filesystems.choose(size_bytes), size_bytes=size_bytes)
+        if self._too_small.get(uid) == size_bytes:
+            raise OSError(errno.ENOSPC, f"its files do not fit into {format_bytes(size_bytes)}; state a larger size")
         if pool_usage.is_in_use(source):
             raise OSError(errno.EBUSY, _AT_RESTART)
         try:
@@ -361,7 +364,9 @@ class VolumeStore:
             images.unmount(own)
             (own / _IMAGE).rename(directory / _IMAGE)
             sync_directory(directory)
-        except OSError:
+        except OSError as error:
+            if filesystems.is_mounted(own / _MOUNT) and os.strerror(errno.ENOSPC) in str(error):
+                self._too_small[uid] = size_bytes
             images.remove(own)
             self._mount(uid, self._record(uid))
             raise

@@ -37,7 +37,11 @@ from cloudless.testing.ctl import here
 
 SAMPLES = Path(__file__).parents[1] / "unit" / "coordinator"
 # Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
-MORE_GOLDEN_LOGS = {"Secret": ("secret_versions", "master_keys"), "Service": ("node_ports",)}
+MORE_GOLDEN_LOGS = {
+    "Secret": ("secret_versions", "master_keys"),
+    "Service": ("node_ports",),
+    "Volume": ("thin_volumes",),
+}
 WITHOUT_WATCH_RPC = {"Policy", "Secret"}
 
 

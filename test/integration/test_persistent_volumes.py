@@ -151,6 +151,21 @@ def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -
     fabric.ctl("delete", "volumes", "--all", "--yes")
 
 
+def test_a_volume_without_a_size_is_thin_until_it_gets_one(fabric: LocalFabric) -> None:
+    apply(fabric, manifest("thin", size=""))
+    shell(fabric, "thin", "echo rows >/data/rows; fallocate -l 20m /data/more")
+    until(fabric, "the report", lambda: status(fabric, "thin")["usedBytes"] == 20 * MIB)
+    assert fabric.ctl("get", "volume", "thin").stdout.splitlines()[1].split()[3:5] == ["auto", "20Mi"]
+
+    fabric.ctl("volume", "resize", "thin", "64Mi")
+    until(fabric, "the advice", lambda: "rollout restart" in status(fabric, "thin")["message"])
+    fabric.ctl("rollout", "restart", "workload/thin")
+    until(fabric, "its own file system", lambda: status(fabric, "thin")["nodeSizeBytes"] == 64 * MIB)
+    until(fabric, "the data", lambda: shell(fabric, "thin", "cat /data/rows") == "rows")
+    assert "No space left" in shell(fabric, "thin", "fallocate -l 64m /data/large 2>&1; true")
+    fabric.ctl("delete", "workload", "thin", "--volumes", "--wait")
+
+
 def test_cp_reaches_a_volume_without_a_replica(fabric: LocalFabric, tmp_path: Path) -> None:
     for name in ("source", "restored"):
         fabric.ctl("volume", "create", name, "--size", "32Mi", "--node", "n1")

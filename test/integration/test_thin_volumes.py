@@ -177,8 +177,9 @@ async def test_a_stated_size_takes_effect_once_no_container_has_the_volume(disk:
 async def test_a_size_that_is_too_small_leaves_the_volume_as_it_is(disk: Disk) -> None:
     store = disk.store()
     write_durably(await create(store) / "rows", ROWS * 20)
-    with pytest.raises(OSError, match="No space"):
-        await store.grow("v1", 16 * MIB, in_use=False)
+    for cause in ("No space", "state a larger size"):
+        with pytest.raises(OSError, match=cause):
+            await store.grow("v1", 16 * MIB, in_use=False)
     assert (store.open("v1", name="v1") / "rows").read_bytes() == ROWS * 20
 
 

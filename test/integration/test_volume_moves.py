@@ -47,7 +47,7 @@ def fabric() -> Iterator[LocalFabric]:
     with running_fabric(root, tag="clmove", agents=plans, subnet_prefix="10.156", in_process_ctl=True) as local:
         local.ctl("image", "import", str(build_postgres_image(root / "postgres.tar", IMAGE)))
         hook = {"command": ["psql", "-U", "postgres", "-c", "insert into hooks values (now())"], "timeout": "120s"}
-        apply(local, "Volume", "db", {"size": "512Mi", "snapshots": {"maxPause": "60s", "hook": hook}})
+        apply(local, "Volume", "db", {"snapshots": {"maxPause": "60s", "hook": hook}})
         start(local, "db", "db")
         local.ctl("exec", "workload/db", "--", "pgbench", "--initialize", "--username=postgres", "postgres")
         query(local, "db", "create table hooks (at timestamptz)")

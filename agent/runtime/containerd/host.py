@@ -21,6 +21,7 @@ from cloudless.core.model import Feature
 from cloudless.core.rules.security import USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.core.storage import volume_tasks
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.volume import thin
 
 # The container process label of our policy module. MCS categories are added for each replica.
 SELINUX_LABEL = "system_u:system_r:cloudless_container_t:s0"
@@ -135,6 +136,7 @@ def features(
         Feature("containerd.secret-variables", True, "from memory"),
         Feature("containerd.volume-from-image", True, "copied at the first start"),
         _unless(filesystems.FEATURE, no_volumes, f"{' and '.join(filesystems.available())} on loop devices"),
+        _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         *(
             _unless(program.feature, builtin_images.why_unavailable(program), "assembled on this node")

@@ -18,6 +18,11 @@ def thin_size(used_bytes: int) -> int:
 
 def full_size(status: VolumeStatus) -> int:
     """The size of a file system of its own that would hold the volume."""
-    if not status.thin:
-        return status.size_bytes
-    return ((status.size_bytes * 9 // 8 + ROOM_BYTES // 2) // INITIAL_BYTES + 1) * INITIAL_BYTES
+    return size_for(0, status.size_bytes) if status.thin else status.size_bytes
+
+
+def size_for(stated_bytes: int, content_bytes: int) -> int:
+    """The stated size, or a larger one if that leaves no room for a file system's overhead."""
+    if stated_bytes >= content_bytes * 5 // 4:
+        return stated_bytes
+    return ((content_bytes * 5 // 4 + ROOM_BYTES // 2) // INITIAL_BYTES + 1) * INITIAL_BYTES

@@ -19,6 +19,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
+from cloudless.resources.volume.thin import size_for
 
 _NAMED_MAX: Final = 5
 
@@ -66,8 +67,8 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
     thin, size_bytes = is_thin(volume, seen), max(status.size_bytes, seen.size_bytes)
     if thin and not is_unfilled(volume):
         size_bytes = seen.size_bytes
-    elif seen.thin:  # its size may have been stated while it moved
-        size_bytes = max(size_bytes, volume.spec.size_bytes)
+    elif seen.thin and not thin:  # its size may have been stated while it moved, and its use may have passed it
+        size_bytes = size_for(max(size_bytes, volume.spec.size_bytes), seen.size_bytes)
     return replace(
         status,
         phase=status.phase if status.phase is VolumePhase.UNCLAIMED else phase,

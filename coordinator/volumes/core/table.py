@@ -13,7 +13,7 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
-from cloudless.resources.volume.thin import STEP_BYTES, full_size
+from cloudless.resources.volume.thin import STEP_BYTES, size_for
 from cloudless.resources.volume.transfer import VolumeFill
 
 SCHEMA: Final = 14  # of log entries about volumes
@@ -72,8 +72,8 @@ def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVo
 
 def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> PersistentVolume:
     """The volume with a larger reservation. The caller has checked the space, and stores the record."""
-    if volume.status.thin and size_bytes < volume.status.size_bytes * 5 // 4:  # no room for a file system's overhead
-        size_bytes = full_size(volume.status)
+    if volume.status.thin:
+        size_bytes = size_for(size_bytes, volume.status.size_bytes)
     emit(t, volume, "grown", f"from {format_bytes(volume.status.size_bytes)} to {format_bytes(size_bytes)}")
     return replace(volume, status=replace(volume.status, size_bytes=size_bytes, thin=False))
 

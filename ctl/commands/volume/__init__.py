@@ -69,7 +69,8 @@ def resize(
 ) -> None:
     """Grow a volume, also while it is in use.
 
-    A volume cannot shrink. One that had no size stops growing automatically.
+    A volume cannot shrink. One that had no size stops growing automatically; if it is thin, that
+    takes effect when its replicas restart.
 
     \b
     cloudlessctl volume resize pgdata 20Gi

@@ -76,9 +76,18 @@ class Target:
         first.spec.node, first.spec.size_bytes = node, wanted.spec.size_bytes or room_bytes
         if holds:
             first.metadata.annotations[AWAITS_IMPORT] = "true"
+        if first.spec.size_bytes != wanted.spec.size_bytes and self._would_be_thin(first):
+            first.spec.size_bytes = 0
         self.app.client.call("Volume", "PutVolume", first, write=True)
         if first.spec.size_bytes != wanted.spec.size_bytes:  # it keeps the room, and grows by itself from there
             self.put(first, size_bytes=0)
+
+    def _would_be_thin(self, sized: Any) -> bool:
+        """Raises unless the node has the room."""
+        trial = volume_pb2.PutVolumeRequest(metadata=sized.metadata, spec=sized.spec, dry_run=True)
+        self.app.client.call("Volume", "PutVolume", trial, write=True)
+        trial.spec.size_bytes = 0
+        return bool(self.app.client.call("Volume", "PutVolume", trial, write=True).volume.status.thin)
 
     def ready(self) -> Any:
         volume = wait.created(self.app, self.namespace, self.name, timeout_ms=self.timeout_ms, bound=True)
@@ -130,6 +139,12 @@ class Target:
 
     def _grow(self) -> None:
         volume = STUB.get(self.app, self.namespace, self.name)
+        if volume.status.thin:  # its node grows it for as long as it can
+            raise FailedPrecondition(
+                f"volume/{self.name} is full: node/{volume.status.node_id} has no more space for volumes",
+                reason="VolumeFull",
+                remedy="free disk space there or lend more, then repeat the command",
+            )
         size_bytes = volume.status.size_bytes
         if volume.status.node_size_bytes >= size_bytes:
             size_bytes += max(_GROWTH_BYTES_MIN, size_bytes // 8 // 2**20 * 2**20)

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from cloudless.agent.core.volumes import StoredVolume
 from cloudless.core.model import AssignedVolume
 from cloudless.core.replacing import replace
+from cloudless.resources.volume.thin import thin_size
 
 
 class FakeVolumeDisk:
@@ -22,12 +23,14 @@ class FakeVolumeDisk:
         self.failure = ""
 
     async def scan(self) -> Sequence[StoredVolume]:
-        return list(self.volumes.values())
+        return [replace(v, size_bytes=thin_size(v.used_bytes)) if v.thin else v for v in self.volumes.values()]
 
     async def create(self, volume: AssignedVolume) -> None:
         self._enter()
         if volume.uid not in self.volumes:
-            self.volumes[volume.uid] = StoredVolume(volume.uid, volume.namespace, volume.name, volume.size_bytes)
+            self.volumes[volume.uid] = StoredVolume(
+                volume.uid, volume.namespace, volume.name, volume.size_bytes, thin=volume.thin
+            )
             self.history.append(("create", volume.uid))
 
     async def record_epoch(self, uid: str, epoch: int) -> None:
@@ -36,7 +39,7 @@ class FakeVolumeDisk:
 
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None:
         self._enter()
-        self.volumes[uid] = replace(self.volumes[uid], size_bytes=size_bytes)
+        self.volumes[uid] = replace(self.volumes[uid], size_bytes=size_bytes, thin=False)
 
     async def delete(self, uid: str) -> None:
         self._enter()

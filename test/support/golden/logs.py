@@ -88,6 +88,7 @@ from cloudless.testing.golden import secret_versions as golden_secret_versions
 from cloudless.testing.golden import step_jobs as golden_step_jobs
 from cloudless.testing.golden import stops as golden_stops
 from cloudless.testing.golden import storage_nodes as golden_storage_nodes
+from cloudless.testing.golden import thin_volumes as golden_thin_volumes
 from cloudless.testing.golden import workflow_runs as golden_workflow_runs
 
 TRUST_DOMAIN = "golden.local"
@@ -198,6 +199,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "app_updates": lambda: _encoded(golden_app_updates.commands()),
     "stops": lambda: _encoded(golden_stops.commands()),
     "app_networks": lambda: _encoded(golden_app_networks.commands()),
+    "thin_volumes": lambda: _encoded(golden_thin_volumes.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),

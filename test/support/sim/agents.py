@@ -23,6 +23,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.core.storage.volume_tasks import FEATURE as SNAPSHOTS
+from cloudless.resources.volume.thin import FEATURE as THIN
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
 from cloudless.testing.sim.hosts import Host
@@ -238,6 +239,8 @@ class SimAgent(Host):
         lent_gib = 14 if self.world.profile.transfers else 6
         lent = replace(self._owner.reported, volume_bytes=2**40 if self.capacity is ROOMY else lent_gib * 2**30)
         names = ("containerd.volumes", *([SNAPSHOTS] if self.world.profile.transfers else []))
+        if self.capacity is ROOMY or self.identity[-1:] in "13579":  # the others stand for older agents
+            names += (THIN,)
         return replace(info, owner=lent, features=tuple(Feature(name, True) for name in names))
 
     def _usage(self) -> NodeUsage:

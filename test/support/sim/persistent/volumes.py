@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 _WRITTEN_BYTES = 96 * 2**20  # by a running writer between two looks
 _USED_BYTES_MAX = 3 * 2**30
+_THIN_BYTES_MAX = 2**30
 _ENDED = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 
 
@@ -91,7 +92,7 @@ class VolumeChecks:
                 continue
             old, new = volume.status, after.status
             assert new.node_id == old.node_id, f"volume {name} moved from {old.node_id} to {new.node_id}"
-            assert new.size_bytes >= old.size_bytes, f"volume {name} shrank"
+            assert new.thin or new.size_bytes >= old.size_bytes, f"volume {name} shrank"
             self._counts["volumes grown"] += new.size_bytes > old.size_bytes
             self._counts["volumes lost"] += new.phase is VolumePhase.LOST and old.phase is not new.phase
             if old.phase is VolumePhase.READY and not volume.deleting and old.node_id not in state.nodes:
@@ -124,6 +125,7 @@ class VolumeChecks:
         for volume in held:
             status, earlier = volume.status, was.get(volume.status.uid)
             more = status.size_bytes > earlier.status.size_bytes if earlier else status.phase is VolumePhase.CREATING
+            more = more and not (status.thin and earlier)  # its node bounds it, and the log only follows
             if more and (owner := state.nodes[status.node_id].device.owner) is not None:
                 reserved = sum(each.status.size_bytes for each in held if each.status.node_id == status.node_id)
                 assert reserved <= owner.volume_bytes, f"volumes reserve more than {status.node_id} lends"
@@ -185,7 +187,8 @@ class VolumeChecks:
         for agent in self._world.devices():
             stored = agent.device.volume_disk.volumes
             for _, uid in self._mounts(agent):
-                used = min(stored[uid].used_bytes + _WRITTEN_BYTES, stored[uid].size_bytes, _USED_BYTES_MAX)
+                room_bytes = _THIN_BYTES_MAX if stored[uid].thin else min(stored[uid].size_bytes, _USED_BYTES_MAX)
+                used = min(stored[uid].used_bytes + _WRITTEN_BYTES, room_bytes)
                 stored[uid] = replace(stored[uid], used_bytes=used)
 
     # The end
@@ -206,6 +209,8 @@ class VolumeChecks:
             if volume.deleting or status.phase is not VolumePhase.READY or uid not in stored:
                 return f"volume {name} is {'being deleted' if volume.deleting else status.phase}"
             agent, on_disk = stored[uid]
+            if on_disk.thin and status.thin and agent.identity == status.node_id:
+                continue
             if (agent.identity, on_disk.size_bytes) != (status.node_id, status.size_bytes):
                 return f"volume {name} differs from its record on {agent.name}"
             if not volume.spec.size_bytes and on_disk.used_bytes > 0.8 * on_disk.size_bytes:
