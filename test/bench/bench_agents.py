@@ -47,7 +47,7 @@ from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 OUT = Path(__file__).parents[2] / "build" / "bench" / "agents.json"
 AT_ONCE = 64
 ENROL_AT_ONCE = 8  # the enrolment listener admits few concurrent calls
-RSS_MIB_MAX = 2048  # of a small server with 4 GiB
+RSS_MIB_MAX = 2048  # half of a small server with 4 GiB
 WRITES_PER_S = 100
 Row = dict[str, Any]
 
@@ -75,7 +75,7 @@ async def scraped(address: str) -> list[tuple[str, float]]:
 
 
 async def lateness(address: str) -> list[tuple[float, float]]:
-    """How often the coordinator's event loop was late by at most so many ms."""
+    """A histogram of the coordinator's event loop lag, in ms."""
     return [
         (float(name.partition('le="')[2].partition('"')[0]) * 1000, count)
         for name, count in await scraped(address)
@@ -105,7 +105,7 @@ def device() -> types_pb2.DeviceInfo:
 
 
 class Coordinator:
-    """The process, which keeps its API port through a restart."""
+    """The coordinator's process, which keeps its API port across a restart."""
 
     def __init__(self, directory: Path, settings: dict[str, str]) -> None:
         self.directory, self.settings = directory, settings
@@ -288,7 +288,7 @@ class Bench:
         }
 
     async def writes(self, seconds: float) -> Row:
-        """A write every 10 ms, one at a time, while everything else goes on."""
+        """Writes every 10 ms, one at a time, in the background."""
         path = "/cloudless.api.v1.WorkloadService/ApplyWorkloads"
         client = await UnaryLoad.connect(self.address, self.admin, path)
 

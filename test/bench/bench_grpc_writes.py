@@ -73,7 +73,7 @@ THREE = "UpdateWorkload, three members"
 ETCD = "etcd Put, three members"
 OUT = Path(__file__).parents[2] / "build" / "bench" / "grpc_writes.json"
 
-ROUNDS = itertools.count()  # over all measurements: a write that changes nothing is cheaper
+ROUNDS = itertools.count()  # shared by all measurements, because a write that changes nothing is cheaper
 
 Write = Callable[[int], Awaitable[object]]
 Request = Callable[[int], bytes]
@@ -167,7 +167,7 @@ async def load(
             client.close()
 
 
-# Made beforehand, as etcd's are in `bench_raft`: the client shares the processors with what it measures.
+# Built in advance, as for etcd in `bench_raft`, because the client shares the CPUs with the servers.
 UPDATES = itertools.cycle(
     [fill(control_pb2.UpdateWorkloadRequest(), number).SerializeToString() for number in range(NAMES * 100)]
 )

@@ -63,7 +63,7 @@ def built(commit: str) -> Path:
 
 
 def start_released(fabric: LocalFabric, plan: AgentPlan, tree: Path) -> None:
-    """With those of the fabric's flags that the release knows."""
+    """Starts the released agent with the fabric's flags that it supports."""
     environment, spawn = {"PYTHONPATH": str(tree)}, fabric.spawn
 
     def released(name: str, argv: Sequence[str]) -> int:

@@ -36,7 +36,7 @@ AT_ONCE = 4  # an agent's limit on concurrent operations
 COMMAND = ("sleep", "100000")
 PERIOD_S = 10
 SETTLE_S = 10.0
-ALL_S = 300.0  # for all replicas to start, to end or to be found again
+ALL_S = 300.0  # the timeout for all replicas to start, stop or be adopted
 DEFAULT = control_pb2.ListOptions(namespace="default")
 
 
@@ -78,7 +78,7 @@ class Ctr:
         subprocess.run([*self._base, *arguments], check=True, capture_output=True)
 
     def run(self, containers: int) -> tuple[float, float]:
-        """Seconds until all run, and MiB that their shims need; then removes them."""
+        """Returns the seconds until all run and the MiB that their shims use, then removes them."""
         names = [f"b{number}" for number in range(containers)]
         with ThreadPoolExecutor(AT_ONCE) as pool:
             began = time.perf_counter()
@@ -157,7 +157,7 @@ class Node:
         return Shims(self._daemon.address, self._namespace)
 
     def at_rest(self, seconds: float) -> dict[str, float]:
-        """CPU of agent, containerd and shims in % of a core, over a time in which nobody asks for anything."""
+        """The idle CPU use of the agent, containerd and the shims, in % of a core."""
         time.sleep(SETTLE_S)
         agent, shims = self._local.pid(f"agent-{NODE}"), self.shims()
         daemon = self._daemon.process()

@@ -43,7 +43,7 @@ class Way:
 
 
 class Bench:
-    """Starts programs on the hosts, and ends them."""
+    """Starts and stops programs on the hosts."""
 
     def __init__(self, net: Underlay, folder: Path, stack: ExitStack) -> None:
         self.net, self.folder, self._stack = net, folder, stack
@@ -157,7 +157,7 @@ def measure(bench: Bench, way: Way, seconds: float) -> dict[str, Any]:
 
 
 def report(ways: list[Way], found: dict[str, list[dict[str, Any]]]) -> None:
-    """Ratios are to nebula, where it is there; else to the bare cable."""
+    """Ratios are relative to nebula if it is installed, and otherwise to the bare link."""
     table = Report("overlay", "Between two hosts on one cable; ratios are to nebula")
     base = "nebula" if "nebula" in found else ways[0].name
     judged = base == "nebula"

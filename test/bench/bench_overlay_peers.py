@@ -86,7 +86,7 @@ async def hub(folder: Path, count: int, rest_s: float) -> dict[str, float]:
                 )
                 await asyncio.sleep(0.05)
             reached_s, reached_cpu_s = time.monotonic() - began, cpu_s(os.getpid()) - cpu
-            await asyncio.sleep(1)  # what follows a handshake
+            await asyncio.sleep(1)  # let the traffic after the handshakes settle
             gc.collect()
             used, cpu = process.memory_info().rss - before, cpu_s(os.getpid())
             await asyncio.sleep(rest_s)

@@ -158,7 +158,7 @@ def main() -> None:
             break  # the only other member with these entries has dropped some that it acknowledged
     promised = list(acknowledged)
 
-    # The leader crashes here. What it still had to send is gone with it; c is reachable now.
+    # The leader crashes here, and its unsent messages are lost. c is reachable now.
     a.destroy()
     members["b"]._SyncObj__transport.up = {"c"}
     members["c"]._SyncObj__transport.up = {"b"}

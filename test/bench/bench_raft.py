@@ -130,7 +130,7 @@ def verdict(met: bool) -> str:
 
 
 def commits(directory: Path, seconds: float) -> list[dict[str, Any]]:
-    """Ours and etcd's in turns, since a shared machine is not equally fast all the time."""
+    """Alternates between Cloudless and etcd, because a shared machine's speed varies."""
     rows: list[dict[str, Any]] = []
     print(f"{'commits, 3 members':<22}{'ours/s':>9}{'p50':>8}{'p99':>8}{'etcd/s':>9}{'p50':>8}{'p99':>8}{'ratio':>7}")
     (directory / "ours").mkdir()

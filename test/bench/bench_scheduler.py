@@ -52,7 +52,7 @@ from cloudless.testing.scheduler.plain_scheduler import PlainBoard
 SIZES = (100, 1_000, 5_000, 20_000, 100_000)
 FILLS = (0, 50, 95)
 RUNS = {100: 200, 1_000: 200, 5_000: 200, 20_000: 60, 100_000: 30}
-PLAIN_RUNS = {100: 20, 1_000: 9, 5_000: 3}  # with more nodes it takes seconds for each
+PLAIN_RUNS = {100: 20, 1_000: 9, 5_000: 3}  # with more nodes, each run takes seconds
 BATCH = 200  # replicas per plan
 HEARTBEATS = 16
 FILLING = 100  # workloads that the nodes run already

@@ -60,7 +60,7 @@ def sink() -> None:
 
 
 class Source:
-    """What it measures is printed as one line of JSON."""
+    """Prints its measurements as one line of JSON."""
 
     def __init__(self, to: str, control: str, seconds: float) -> None:
         self._to, self._seconds = to, seconds
@@ -116,7 +116,7 @@ class Source:
         _, before, _ = self.how_much()
         began = time.perf_counter()
         while (passed := time.perf_counter() - began) < self._seconds:
-            for _ in range(min(int(passed * per_s) - sent, 32)):  # what was missed is not caught up in one burst
+            for _ in range(min(int(passed * per_s) - sent, 32)):  # do not catch up on missed sends in one burst
                 there.send(data)
                 sent += 1
             time.sleep(0.0002)

@@ -71,7 +71,7 @@ class Member:
         self.engine: Any = store._engine
 
     async def load(self, in_flight: int, seconds: float) -> dict[str, float]:
-        """Commits per second and their latency with so many callers on this member."""
+        """Commit throughput and latency with this many callers on this member."""
         latencies: list[float] = []
         began = time.perf_counter()
         end = began + seconds
@@ -95,7 +95,7 @@ class Member:
         return {"before_mib": before, "after_mib": resident_mib(), "index": self.store.snapshot.index}
 
     async def snapshot(self) -> dict[str, float]:
-        """Writes one now."""
+        """Writes a snapshot now."""
         began = time.perf_counter()
         writer = self.store._snapshot_writer
         writer._due_index = 0

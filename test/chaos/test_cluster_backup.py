@@ -189,14 +189,14 @@ def test_backups_under_load_restore_to_a_new_cluster(fabric, tmp_path):
     assert info.state_hash in events
     assert str(info.index) in re.findall(r"\d+", events)
 
-    # It keeps what runs, gets rid of what the backup does not know, and takes new assignments.
+    # It keeps its running replicas, stops those that the backup lacks, and accepts new assignments.
     fabric.wait_for(lambda: not sleepers(LATE), what="what is not in the backup to be stopped", timeout_s=60)
     assert sleepers(KEPT) == pids
     fabric.ctl("scale", "workload", "kept", "--replicas", "3", "--wait", "--timeout", "60s")
     assert pids < sleepers(KEPT)
     assert len(sleepers(KEPT)) == 3
 
-    # Then it is made a cluster of two again.
+    # Then the cluster grows to two members again.
     token = fabric.ctl("cluster", "add", "c5").stdout.strip()
     fabric.add_coordinator("c5", token=token)
     fabric.wait_voters(["c4", "c5"], timeout_s=60)

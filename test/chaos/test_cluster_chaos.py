@@ -206,7 +206,7 @@ def test_coordinator_partition(cluster):
         alone = cluster.rng.choice((cluster.fabric.leader(), *IDS))
         groups = [[alone], cluster.others(alone)]
         cluster.net.split(*groups)
-        if cluster.rng.random() < 0.5:  # and from everybody else
+        if cluster.rng.random() < 0.5:  # also cut it off from all others
             cluster.net.cut(alone, "gateway")
             cluster.net.cut("gateway", alone)
         cluster.writers.wait_for_more()

@@ -35,8 +35,8 @@ pytestmark = [pytest.mark.xdist_group("cluster-members"), pytest.mark.timeout(12
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
 SEED = chaos_seed()
-VOTE_S = 60.0  # an idle machine needs two
-NUMBERS = itertools.count(4)  # of coordinators: ids are used once
+VOTE_S = 60.0  # an idle machine needs 2 s
+NUMBERS = itertools.count(4)  # coordinator numbers; ids are never reused
 
 
 class Operator:
@@ -96,7 +96,7 @@ class Operator:
         assert "new id" in said["remedy"]
 
     def doctor(self) -> list[str]:
-        """What is wrong, apart from the backups, which are all on this one machine."""
+        """The doctor's findings, except those about backups, which are all on this machine."""
         findings = json.loads(self.fabric.ctl("cluster", "doctor", "-o", "json", check=False).stdout)
         wrong = (each for each in findings if each["level"] != "ok" and each["check"] != "backups")
         return [f"{each['check']}: {each['text']}" for each in wrong]

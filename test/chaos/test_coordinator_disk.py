@@ -92,7 +92,7 @@ def test_full_disk_refuses_writes_until_space_is_freed(fabric):
         assert refused.returncode != 0
         assert "space" in refused.stderr
         assert "Traceback" not in refused.stderr
-        known = tokens(fabric)  # reads go on
+        known = tokens(fabric)  # reads still work
         ballast.unlink()
         fabric.ctl("token", "create", "--node", "after")
         assert len(tokens(fabric)) == len(known) + 1

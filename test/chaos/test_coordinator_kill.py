@@ -114,7 +114,7 @@ def test_no_acknowledged_write_is_lost(tmp_path):
                 time.sleep(rng.uniform(0.05, 1.0))
                 fabric.kill("coordinator")
                 fabric.start_coordinator()
-                acknowledged = dict(writers.acknowledged)  # before the listing: the writers go on meanwhile
+                acknowledged = dict(writers.acknowledged)  # copy before listing, because the writers keep running
                 stored = writers.stored()
                 missing = {i for i, pattern in acknowledged.items() if i not in stored.get(pattern, ())}
                 assert not missing, f"seed {SEED}: {len(missing)} acknowledged writes are gone"
@@ -125,7 +125,7 @@ def test_no_acknowledged_write_is_lost(tmp_path):
         stored = writers.stored()
         assert all(len(ids) == 1 for ids in stored.values()), "a repeated write had a second effect"
 
-        # the container never stopped, and its agent came back by itself
+        # the container never stopped, and its agent reconnected automatically
         fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the agent to return", timeout_s=60)
         fabric.wait_for(
             lambda: [r["status"]["phase"] for r in fabric.get("replicas")] == ["Ready"],

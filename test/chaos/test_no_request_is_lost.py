@@ -75,7 +75,7 @@ class Load:
         assert self._known.wait(60)
 
     def _follow(self) -> None:
-        with contextlib.suppress(Exception):  # the channel is closed under it in the end
+        with contextlib.suppress(Exception):  # the channel is closed at the end of the test
             for message in self._watch:
                 ready = dict(self._ready)
                 if message.HasField("replica"):

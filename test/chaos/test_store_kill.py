@@ -40,7 +40,7 @@ def test_no_acknowledged_write_is_lost_to_kill_9(tmp_path):
     # A busy machine writes less between two kills, and needs more of them.
     while kills < ROUNDS or (kills < 10 * ROUNDS and not (snapshots and len(acknowledged) > ROUNDS * 5)):
         number, kills = kills, kills + 1
-        # Most kills hit it while it writes; every fourth at any moment of its start, recovery included.
+        # Most kills come during writes. Every fourth comes at a random point of the startup, including recovery.
         starting = number % 4 == 3
         output = run_until_killed(
             writer(data, "--run", f"r{number}", "--in-flight", rng.choice((1, 8, 64)), "--snapshot-entries", 150),
@@ -75,7 +75,7 @@ def test_a_second_process_is_refused_while_the_first_lives(tmp_path):
 
 @pytest.fixture
 def killed(tmp_path) -> tuple[Path, dict[str, int]]:
-    """A data directory as a kill left it, and what was acknowledged."""
+    """A data directory after a kill, and the acknowledged writes."""
     data = tmp_path / "data"
     output = run_until_killed(writer(data, "--in-flight", 1, "--snapshot-entries", 10**6), after_s=0.2, once="ack 30 ")
     assert len(output.acknowledged) > 20

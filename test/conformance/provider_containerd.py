@@ -16,7 +16,7 @@ from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 
 class Device(programs.ShellDevice):
-    """The machine's one agent with a data folder of its own; the image is there from the beginning."""
+    """The machine's only agent, with its own data directory and the image already imported."""
 
     def __init__(self, machine, place):
         self._machine = machine

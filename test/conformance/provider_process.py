@@ -1,5 +1,4 @@
-"""ProcessRuntime under the conformance suite: with all that this machine has, and as on a device where no cgroup
-can be written."""
+"""ProcessRuntime under the conformance suite, with all of this machine's features and without writable cgroups."""
 
 import functools
 import os

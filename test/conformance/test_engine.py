@@ -510,7 +510,7 @@ async def test_disk_failure_stops_only_its_member(cluster: Cluster):
     failure = await asyncio.wait_for(store.wait_failed(), 60)
     assert (failure.reason, store.failure, store.leading) == ("DiskFailed", failure, False)
     assert told == [True, False]
-    for _ in range(3):  # what was applied before comes first
+    for _ in range(3):  # earlier applied changes come first
         with contextlib.suppress(Unavailable):
             await asyncio.wait_for(anext(watch), 5)
     with pytest.raises(Unavailable):

@@ -1,4 +1,4 @@
-"""What clients may rely on, whichever gRPC server a coordinator has."""
+"""The behaviour that clients may rely on with either gRPC server."""
 
 from __future__ import annotations
 
@@ -368,7 +368,7 @@ async def test_concurrent_calls_above_the_stream_limit(fabric: Fabric) -> None:
 
     fabric.methods["Wait"] = grpc.unary_unary_rpc_method_handler(handler)
     call = fabric.channel.unary_unary("/test.T/Wait")
-    await fabric.round_trip()  # the client knows how many it may begin
+    await fabric.round_trip()  # the client has now received the stream limit
     total = 2500 if fabric.kind == "http2" else 1000  # grpcio's server refuses some calls beyond this
     calls = [asyncio.ensure_future(call(b"%d" % number)) for number in range(total)]
     while begun < min(total, 1024):

@@ -67,7 +67,7 @@ async def look(runtime, sandbox, name="main"):
 
 
 async def until(check, *, within_s=60.0):
-    """Polls, for the few things that no event announces."""
+    """Polls for conditions that no event announces."""
     deadline = time.monotonic() + within_s
     while not (found := await check()):
         assert time.monotonic() < deadline, "it did not happen in time"
@@ -84,7 +84,7 @@ async def exited(runtime, sandbox, name="main"):
 
 
 def log(runtime, sandbox, name="main"):
-    """All that was logged; a runtime may make the file with the first byte."""
+    """The whole log. A runtime may create the file only at the first output."""
     path = runtime.log_path(sandbox.replica_id, name)
     return path.read_text() if path.exists() else ""
 
@@ -229,7 +229,7 @@ async def test_the_exit_code_is_kept(device, runtime, code):
 
 
 async def test_an_attempt_that_has_exited_does_not_run_twice(device, runtime):
-    """An agent that was killed after the start repeats it."""
+    """An agent that was killed after starting a container repeats the start."""
     sandbox, _ = await launch(device, runtime, Print("x", exit_code=3), attempt=2)
     view = await exited(runtime, sandbox)
     assert await runtime.start_container(sandbox, sandbox.spec.containers[0], attempt=2) == view
@@ -358,7 +358,7 @@ async def next_event(events, replica_id, kind):
 async def test_start_and_exit_are_announced(device, runtime):
     events = runtime.events()
     ticks = asyncio.ensure_future(anext(events))
-    await asyncio.sleep(0.05)  # a listener is there once its first wait began
+    await asyncio.sleep(0.05)  # a listener is registered once its first wait has begun
     sandbox, _ = await running(device, runtime)
     first = await asyncio.wait_for(ticks, 60)
     assert first.replica_id == sandbox.replica_id

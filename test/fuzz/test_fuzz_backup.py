@@ -1,4 +1,4 @@
-"""A backup that is not exactly what was written is refused, whatever happened to it."""
+"""A backup with any alteration is refused."""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ def varint(value):
 
 
 def longer(data, more):
-    """The same varint, written with more bytes than it needs."""
+    """The same varint, encoded with extra bytes."""
     return data if more == 0 else data[:-1] + bytes([data[-1] | 128]) + b"\x80" * (more - 1) + b"\0"
 
 

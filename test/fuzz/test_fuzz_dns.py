@@ -1,4 +1,4 @@
-"""Whatever comes to the resolver's port, from replicas or from other servers, is answered, passed on or dropped."""
+"""Fuzzes the resolver: any input from replicas or upstream servers is answered, forwarded or dropped."""
 
 from __future__ import annotations
 

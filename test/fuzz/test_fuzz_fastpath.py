@@ -23,7 +23,7 @@ def sides():
 
 
 def checksum(data):
-    """0 where the data hold their own checksum (RFC 1071)."""
+    """Returns 0 for data that includes its correct checksum (RFC 1071)."""
     total = sum(struct.unpack(f"!{(len(data) + 1) // 2}H", data + b"\0" * (len(data) % 2)))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
@@ -60,7 +60,7 @@ def test_unauthenticated_datagram_is_left_to_python_or_dropped(sides, datagram):
 payloads = st.binary(max_size=300)
 good = payloads.map(lambda data: packet(ONE, TWO, data)) | payloads.map(lambda data: packet_ipv6(ONE, TWO, data))
 bad = st.one_of(
-    payloads.map(lambda data: packet(TWO, ONE, data)),  # not the peer's
+    payloads.map(lambda data: packet(TWO, ONE, data)),  # not from the peer's subnet
     payloads.map(lambda data: packet(ONE, "10.160.2.9", data)),  # for no local replica
     payloads.map(lambda data: packet(ONE, TWO, data)[:-1]),
     payloads.map(lambda data: packet_ipv6(TWO, ONE, data)),

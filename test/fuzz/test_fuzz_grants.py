@@ -29,7 +29,7 @@ TIMES = st.integers(-(2**63), 2**63 - 1)
 
 @cache
 def world() -> tuple[Coordinator, AssignmentVerifier]:
-    with tempfile.TemporaryDirectory() as name:  # the authority is needed in memory alone
+    with tempfile.TemporaryDirectory() as name:  # the CA is needed only in memory
         fabric = Fabric(Path(name) / "ca")
         return Coordinator(fabric, fabric.clock), grants(fabric)
 

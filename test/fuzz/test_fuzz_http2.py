@@ -73,7 +73,7 @@ def library():
 
 
 def check(records, begun):
-    """`begun`: streams that have a request and are not gone."""
+    """`begun`: the open streams that have a request."""
     for what, stream, payload in records:
         if what == http2.UNARY:
             head, data = payload

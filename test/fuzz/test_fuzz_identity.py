@@ -1,4 +1,4 @@
-"""Whatever bytes come from outside, identity's parsers answer or raise a CloudlessError; nothing else escapes."""
+"""Fuzzes the identity parsers: for any bytes, they return a result or raise a CloudlessError."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""Image archives from anywhere: whatever the bytes, either images or InvalidArgument, in bounded time."""
+"""Fuzzes image archives: any bytes give images or InvalidArgument, in bounded time."""
 
 import contextlib
 import gzip

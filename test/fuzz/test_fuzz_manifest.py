@@ -1,4 +1,4 @@
-"""The manifest reader on arbitrary and mutated input: it answers with workloads or with problems, nothing else."""
+"""Fuzzes the manifest reader: any input gives workloads or a list of problems."""
 
 from __future__ import annotations
 

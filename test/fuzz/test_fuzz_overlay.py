@@ -1,4 +1,4 @@
-"""What arrives on the mesh's UDP port and inside its datagrams: any bytes at all."""
+"""Fuzzes the mesh's UDP port and the contents of its datagrams."""
 
 from contextlib import suppress
 from ipaddress import IPv6Address

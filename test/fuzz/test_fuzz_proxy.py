@@ -1,4 +1,4 @@
-"""Whatever a program of the device sends to the proxy is understood or refused; without a password nobody gets in."""
+"""Fuzzes the proxy: any request is parsed or refused, and none is admitted without a password."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ append_entries = st.builds(
     runs=st.lists(runs, max_size=2),
     entries=st.lists(st.binary(max_size=3), max_size=3),
 )
-# In one part or in several, as protobuf may have it.
+# Split into one or more parts, as protobuf allows.
 parts = st.lists(append_entries.map(lambda inner: pb.RaftMessage(append_entries=inner).SerializeToString()), max_size=3)
 
 

@@ -1,4 +1,4 @@
-"""Seccomp profiles from anywhere: whatever the text, either a profile that can be compiled or InvalidArgument."""
+"""Fuzzes seccomp profiles: any text gives a profile that compiles, or InvalidArgument."""
 
 import json
 from importlib.resources import files

@@ -1,4 +1,4 @@
-"""Parsers of the bytes on disk: whatever the bytes, a documented error or a sound result."""
+"""Fuzzes the parsers of on-disk data: any bytes give a valid result or a documented error."""
 
 import contextlib
 import itertools

@@ -53,7 +53,7 @@ async def test_owner_with_an_expired_certificate_regains_access(tmp_path: Path) 
     before = {path: path.stat().st_mtime_ns for path in data.rglob("*")}
     made = tmp_path / "admin.yaml"
     command = ("cluster", "admin-context", "--data-dir", str(data), "--output", str(made))
-    # Without a coordinator that runs.
+    # Without a running coordinator.
     shown = await ctl(tmp_path, *command)
     assert (shown.code, shown.out) == (0, f"{made}: context 'fabric.example' of user/admin\n"), shown.err
     assert "# not verified, because no coordinator answers" in shown.err
@@ -84,7 +84,7 @@ async def test_admin_context_grants_no_roles(tmp_path: Path) -> None:
         revoked = await ctl(tmp_path, *command)
         assert revoked.err.startswith("error: user admin has been revoked\nhint: nothing was written")
         assert (stranger.code, revoked.code, made.exists()) == (1, 1, False)
-        # To stdout, for a pipe into `config import -`; the addresses are those that the coordinator tells.
+        # To stdout, for a pipe into `config import -`. The addresses are those that the coordinator advertises.
         shown = await ctl(tmp_path, *command[:-1], "-", "--user", "ann", "--ttl", "1h")
         context = contexts.decode(shown.out.encode(), source="stdout").get()
         assert (context.name, context.user, context.coordinators) == ("ann@fabric.example", "ann", (c.api_address,))

@@ -78,7 +78,7 @@ def _without_certificate(c: RunningCoordinator, address: str) -> grpc.aio.Channe
 
 
 async def test_without_a_certificate_only_enrolment_and_health_are_served(c: RunningCoordinator) -> None:
-    """A scan of both ports: every RPC there is, and one that there is not."""
+    """Scans both ports with every RPC, and with one that does not exist."""
     async with _without_certificate(c, c.enroll_address) as channel:
         for method in [*_every_rpc(), "/made.up.Service/Method"]:
             failure = await _call(channel, method)

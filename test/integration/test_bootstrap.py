@@ -50,7 +50,7 @@ async def test_first_start_creates_a_private_data_directory_and_an_admin(tmp_pat
 
 
 async def test_a_restart_changes_nothing(tmp_path: Path) -> None:
-    # Other ports would be announced.
+    # Different ports would cause an announcement.
     ports = {f"listen__{listener}": f"127.0.0.1:{free_port()}" for listener in ("api", "enroll", "member")}
     async with running_coordinator(tmp_path, **ports) as first:
         root = first.coordinator.identity.authority.root_sha256
@@ -240,7 +240,7 @@ class Process:
         return self
 
     async def until_ready(self) -> dict[str, Any]:
-        """The log line that says that it serves."""
+        """Waits for the log line that reports readiness."""
         return await self.until("coordinator.ready")
 
     async def until(self, event: str) -> dict[str, Any]:

@@ -275,7 +275,7 @@ async def test_a_fabric_of_three_is_restored_while_two_of_the_lost_ones_still_ru
             assert state_hash(c4.state) == state_hash(c1.state)
             used = await failure_of(_add(c1, "c2"))
             assert used.reason == "CoordinatorIdUsed"
-            # The others have heard nothing of it.
+            # The other coordinators are unaware of it.
             leader = await old.leader()
             assert await _add(leader, "c5")
             assert [name for _, name in leader.state.workloads] == ["web"]

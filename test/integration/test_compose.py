@@ -23,7 +23,7 @@ COMPILER = ("gcc", "libc6-dev", "libpython3-dev")
 SINGLE = ("-f", "docker-compose.yml")
 THREE = (*SINGLE, "-f", "docker-compose.ha.yml")
 STATUS = ("--stale", "cluster", "status", "-o", "json")
-PORTS = {"coordinator": 8443, "coordinator-2": 8453, "coordinator-3": 8463}  # of coordinators, on the machine itself
+PORTS = {"coordinator": 8443, "coordinator-2": 8453, "coordinator-3": 8463}  # the coordinators' ports on the host
 
 
 class Cluster:
@@ -217,7 +217,7 @@ def has_caught_up(cluster, name, index):
 
 @pytest.mark.parametrize("files", [SINGLE, THREE], ids=["single", "three"])
 def test_the_observe_profile_is_well_formed(files):
-    """These images are not built here, so that nothing of them runs."""
+    """These images are not built here, so they are not run."""
     settings = ("--env-file", "deployments/docker/observe.env")
     command = [program("docker-compose"), *files, *settings, "config"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)

@@ -48,7 +48,7 @@ async def runtime(place):
 
 
 def stored(place):
-    """Everything that images take up in containerd."""
+    """All image data in containerd."""
     return (
         place.ctr("images", "list", "-q"),
         place.ctr("content", "list", "-q"),

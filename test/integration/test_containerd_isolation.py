@@ -336,7 +336,7 @@ async def test_the_images_stop_signal_is_used(runtime):
 
 
 async def test_final_output_is_kept_in_both_streams(runtime):
-    """A shim that is told one name for both streams loses the end of stderr about once in twenty."""
+    """A shim that gets one file for both streams loses the end of stderr about once in twenty runs."""
     names = [f"r{n}" for n in range(40)]
     outputs = await asyncio.gather(*(run(runtime, "echo out; echo err >&2; exit 3", name=name) for name in names))
     assert {"".join(sorted(text.splitlines(keepends=True))) for _, text in outputs} == {"err\nout\n"}

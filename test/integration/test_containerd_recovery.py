@@ -162,7 +162,7 @@ async def test_event_stream_ends_on_disconnect_and_resumes(machine, runtime):
     waiting = asyncio.ensure_future(anext(again))
     async with asyncio.timeout(60):
         attempt = 0
-        while not waiting.done():  # nothing tells when containerd has taken the subscription
+        while not waiting.done():  # containerd does not confirm the subscription
             await runtime.stop_container("r1", "main", grace_ms=0)
             attempt += 1
             await runtime.start_container(sandbox, sandbox.spec.containers[0], attempt=attempt)
@@ -404,7 +404,7 @@ async def test_program_started_during_a_containerd_kill_is_terminated(machine, r
 async def test_leftovers_of_a_killed_agent_are_removed_at_the_next_start(place, runtime):
     await launch(runtime, make("keep"))
     await launch(runtime, make("half"))
-    # killed in the middle of a removal: the sandbox's own record is gone, the rest is not
+    # killed during a removal: the sandbox's record is gone, but its other resources remain
     await runtime._tasks.remove(labels.sandbox_id("half"))
     await runtime.close()
     namespaces.create(place.data_dir / "netns" / "stray")

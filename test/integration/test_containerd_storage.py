@@ -226,7 +226,7 @@ async def test_mounted_files_are_read_only_and_secrets_stay_in_memory(machine, p
         return {"password": b"hunter2-hunter2", "version": b"%d\n" % len(asked)}
 
     async def runs(attempt):
-        """With an agent of its own."""
+        """Runs the container with a new agent."""
         agent = ContainerdRuntime(place.config, data_dir=place.data_dir, clock=SystemClock(), read_secret=read_secret)
         await agent.start()
         try:

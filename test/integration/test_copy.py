@@ -82,7 +82,7 @@ def test_directory_tree_round_trips(fabric: LocalFabric, work: Path, tree: Path,
     assert listing(tmp_path / "into") == listing(tree)
     here(fabric, "cp", "box:there/program", str(tmp_path))
     assert (tmp_path / "program").read_bytes() == b"#!/bin/sh\n"
-    here(fabric, "cp", "box:/tmp", str(tmp_path / "into"), check=False)  # all that it has, under its name
+    here(fabric, "cp", "box:/tmp", str(tmp_path / "into"), check=False)  # the whole directory, under its own name
     assert listing(tmp_path / "into/tmp/there/tree") == listing(tree)
 
 

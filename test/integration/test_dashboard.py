@@ -27,7 +27,7 @@ async def test_dashboard_survives_the_loss_of_its_coordinator(tmp_path: Path) ->
         app = App(environment={"CLOUDLESS_CONFIG": str(leader.admin_context)})
         async with shown(app) as screen:
             await screen.until("1 nodes 1/1", "2/2    Available")
-            await screen.become(lambda: len(app.client.addresses) == 3)  # it has learnt of the others
+            await screen.become(lambda: len(app.client.addresses) == 3)  # it has learned of the other coordinators
             await cluster.kill(next(name for name, member in cluster.members.items() if member is leader))
             await cluster.leader()
             await kept.put_workload("later")

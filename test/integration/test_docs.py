@@ -88,7 +88,7 @@ def run(checkout, blocks):
 
 
 def squeezed(line):
-    """A line without what varies: widths and numbers."""
+    """Normalizes a line's variable parts: widths and numbers."""
     return re.sub(r"\d+", "0", " ".join(line.split()))
 
 

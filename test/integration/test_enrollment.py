@@ -1,4 +1,4 @@
-"""Enrolment against a real coordinator: each refusal with its own reason and status, and what a repeat costs."""
+"""Enrolment against a real coordinator: the reason and status of each refusal, and the cost of a retry."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _NOW_MS = 1_700_000_000_000
 
 
 class Clock:
-    """Real but for an offset, so that certificates and TLS agree and tokens can be made to expire."""
+    """The real time plus an offset, so that TLS accepts the certificates while tokens can be made to expire."""
 
     def __init__(self) -> None:
         from cloudless.aio.clock import SystemClock

@@ -26,7 +26,7 @@ from cloudless.testing.missing import missing
 ENROLL = "/cloudless.api.v1.EnrollmentService/Enroll"
 ELSEWHERE = "127.0.0.3"
 DOCUMENT = Path(__file__).parents[2] / "docs" / "security.md"
-# How many connections each address gets; the last is from another one, which is not held up.
+# The connection limit for each address. The last connection is from another address, and is not blocked.
 CONNECTS = """
 import socket
 for address, other in (("127.0.0.1", "127.0.0.3"), ("::1", None)):
@@ -77,7 +77,7 @@ async def seen_from(source: str, address: str) -> AsyncIterator[str]:
 
 
 class Strangers:
-    """Calls without a certificate that never send their request."""
+    """Unauthenticated calls that never send their request."""
 
     def __init__(self, c: RunningCoordinator, address: str) -> None:
         self._credentials = grpc.ssl_channel_credentials(c.admin.bundle_pem)
@@ -96,7 +96,7 @@ class Strangers:
             self.calls += new
 
     async def refusals(self, count: int) -> set[str]:
-        """Why this many were refused."""
+        """The reasons for this many refusals."""
 
         def refused() -> list[Any]:
             ended = [call for call in self.calls if call.done()]

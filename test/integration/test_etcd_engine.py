@@ -1,5 +1,5 @@
-"""The etcd engine against a real etcd: several stores on one log, and what happens when etcd is killed, frozen, full,
-compacted by somebody else, or written by a stranger."""
+"""The etcd engine against a real etcd: several stores on one log, and an etcd that is killed, frozen, full, or
+compacted or written by another client."""
 
 import asyncio
 import contextlib
@@ -180,7 +180,7 @@ async def test_snapshots_replace_the_log_and_a_new_member_begins_with_one(stores
         kept = sum(len(decode_entries(pair.value, first_index=1)) for pair in left.kvs)
         snapshots: set[bytes] = set()
         async with asyncio.timeout(60):
-            while len(snapshots) != 1:  # older ones go in the background
+            while len(snapshots) != 1:  # older snapshots are deleted in the background
                 parts = await client.range(
                     f"/{request.node.name}/snapshots/".encode(), f"/{request.node.name}/snapshots0".encode()
                 )
@@ -267,7 +267,7 @@ async def test_a_frozen_etcd_ends_leadership_before_the_lease_and_nothing_is_ack
                 await put(store, "not-acknowledged")
             with pytest.raises(Unavailable):
                 await store.read_barrier()
-            await until(lambda: not store.leader_id)  # `cluster doctor` and alerts say it
+            await until(lambda: not store.leader_id)  # `cluster doctor` and alerts report it
         finally:
             etcd.send(signal.SIGCONT)
         await until(lambda: store.leading, timeout_s=60)
@@ -290,14 +290,14 @@ async def test_a_full_etcd_refuses_and_recovers(tmp_path, stores):
         kept = store.snapshot.index
         client = EtcdClient(EtcdConfig(endpoints=(etcd.endpoint,)))
         try:
-            await client.delete(b"/nothing")  # deletions are still taken
+            await client.delete(b"/nothing")  # deletions are still accepted
         except DiskFull:
             pass
         finally:
             await client.close()
         run = ["etcdctl", f"--endpoints={etcd.endpoint}"]
         environment = {"ETCDCTL_API": "3", "PATH": "/usr/bin:/bin"}
-        # What an operator does: a larger quota, and the alarm off.
+        # The operator's fix: raise the quota and clear the alarm.
         etcd.kill()
         etcd._argv = [part for part in etcd._argv if "quota" not in part]
         etcd.start()
@@ -395,7 +395,7 @@ async def test_coordinator_starts_while_the_first_etcd_endpoints_are_down(tmp_pa
     )
     try:
         await put(store, "alice")
-        store._engine._client._at = 0  # as when they are lost later
+        store._engine._client._at = 0  # as when the endpoints fail later
         await store.read_barrier()
     finally:
         await store.close()

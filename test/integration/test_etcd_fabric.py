@@ -38,7 +38,7 @@ def test_devices_follow_after_etcd_was_restored_from_an_older_state(tmp_path):
             shutil.copytree(etcd.directory / "data", tmp_path / "yesterday")
             etcd.start()
             etcd.wait_ready()
-            for number in range(300):  # a day's changes
+            for number in range(300):  # a day's worth of changes
                 fabric.call("TokenService", "CreateToken", control_pb2.CreateTokenRequest(node_pattern=f"n{number}"))
             run(fabric, "lost")  # so the device has seen a revision that etcd will not reach for a long time
 

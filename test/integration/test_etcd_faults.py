@@ -143,7 +143,7 @@ async def test_write_refused_for_space_is_absent_when_another_took_its_index(sto
     client.appends = iter(["refused", "refused"])
     with pytest.raises(DiskFull):
         await put(store, "alice")
-    client.watching.clear()  # it does not hear of the other one's write
+    client.watching.clear()  # it does not see the other member's write
     await put(other, "bob")
     with pytest.raises(DiskFull):
         await put(store, "carol")
@@ -263,7 +263,7 @@ async def test_unwatchable_backlog_is_read_even_if_etcd_is_initially_down(stores
     plain, refused = client.txn, [Unavailable("etcd does not answer"), DiskFull("etcd has no room")]
 
     async def txn(compare, success, failure=()):
-        if not compare and refused:  # the first question of a reader
+        if not compare and refused:  # a reader's first query
             raise refused.pop()
         return await plain(compare, success, failure)
 

@@ -50,7 +50,7 @@ def config(etcd, tmp_path):
 
 
 async def until_done(work):
-    """What `work` answers once it is no longer refused."""
+    """Retries `work` until it is no longer refused, and returns its result."""
     async with asyncio.timeout(SOON_S):
         while True:
             try:

@@ -16,7 +16,7 @@ from cloudless.testing.identity import Fabric
 
 pytestmark = pytest.mark.timeout(300)
 
-# Every write to a file fails, whoever writes; folders are still made.
+# Every file write fails, for any user. Directories can still be created.
 FULL = "ulimit -f 0; trap '' XFSZ; exec \"$@\""
 
 

@@ -50,7 +50,7 @@ async def test_a_workload_is_made_read_changed_and_deleted(coordinator):
         assert (await answer_of(http.get("/v1/workloads?namespace=shop")))["workloads"] == []
         scaled = await answer_of(http.post("/v1/workloads/web:scale", json={"replicas": 5}))
         assert scaled["workload"]["spec"]["replicas"] == 5
-        # curl -d says that it sends a form
+        # curl -d declares its body as a form
         plain = {"Content-Type": "application/x-www-form-urlencoded"}
         changed = http.put("/v1/workloads/web", data=json.dumps(WEB), headers=plain)
         assert (await answer_of(changed))["workload"]["spec"]["replicas"] == 2
@@ -248,7 +248,7 @@ async def test_head_matches_get(coordinator, path):
             assert (answer.status, answer.content_type) == (wanted.status, wanted.content_type)
             assert (answer.content_length is None) == (wanted.content_length is None)
             assert await answer.read() == b""
-        # The connection is good for the next request.
+        # The connection is still usable for the next request.
         assert (await answer_of(http.get("/v1/workloads")))["workloads"] == []
     authorization = coordinator.coordinator.rpc._authorization
     await eventually(lambda: not authorization._streams, what="the streams to end")

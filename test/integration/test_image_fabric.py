@@ -49,7 +49,7 @@ def fabric(tmp_path_factory, registry, private):
 
 @pytest.fixture
 def newcomer(fabric, registry):
-    """A second node, which has nothing yet."""
+    """A second node, which has no images yet."""
     settings = {"registries-insecure": f"http://{registry.address}"}
     plan = AgentPlan(name="n2", index=2, zone="attic", settings=settings)
     try:
@@ -209,7 +209,7 @@ def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, regist
     assert registry.address in status["message"]
     assert status["containers"][0].get("restartCount", 0) == 0
 
-    def shown():  # between two attempts; during one it is Pulling
+    def shown():  # between two attempts; during an attempt, the reason is Pulling
         text = fabric.ctl("get", "replicas").stdout
         return "(RegistryUnavailable)" in text or "(ImagePullBackOff)" in text
 
@@ -345,7 +345,7 @@ def test_a_policy_lets_only_signed_images_start(fabric, registry):
         statement = signer.statement(f"{registry.address}/team/signed", image.digest)
         registry.push("team/signed", signature_tag(image.digest), signatures_image([statement]))
         fabric.ctl("wait", "workload/signed", "--for", "ready", "--timeout", "60s")
-    # the registry is gone: one more replica verifies what is kept
+    # without the registry, another replica is verified with the stored signatures
     fabric.ctl("scale", "workload", "signed", "--replicas", "2", "--wait", "--timeout", "60s")
     events = events_of(fabric, "security.policy_violation")
     assert [e["resource"] for e in events] == ["workload/default/signed"]

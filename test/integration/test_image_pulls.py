@@ -129,7 +129,7 @@ async def node(machine, tmp_path):
 
 
 def says(word, *, extra=b"", layers=()):
-    """An image whose program prints a word."""
+    """An image whose program prints this word."""
     files = make_layer({"etc/word": word.encode(), "etc/extra": extra})
     return make_image([registries.shell_layer(), *layers, files], command=("/bin/cat", "/etc/word"))
 
@@ -170,7 +170,7 @@ async def test_basic_auth(node, tmp_path):
         assert "alice" in str(refused)
         assert "wrong" not in str(refused)
 
-        secrets.write_text(registries.docker_config(registry.address))  # read again by itself
+        secrets.write_text(registries.docker_config(registry.address))  # reloaded automatically
         assert await node.output(name) == "basic"
 
         secrets.chmod(0o640)
@@ -199,7 +199,7 @@ async def test_token_auth_with_a_token_that_expires_during_the_pull(node, tmp_pa
             await node.open(insecure=plain, credentials_file=secrets)
             before = len(tokens.asked)
             assert await node.output(name) == "token"
-            assert tokens.asked[before:] == ["repository:team/app:pull"]  # one token for all of it
+            assert tokens.asked[before:] == ["repository:team/app:pull"]  # one token for the whole pull
 
             tokens.life_s = 1  # the registry allows a minute of skew; the node does not know that
             again = registry.push("public/app", "2", says("anonymous, twice", extra=b"2"), headers=shown)
@@ -273,7 +273,7 @@ async def test_a_download_resumes_after_a_dropped_connection(node, registry):
         through = name.replace(registry.address, proxy.address)
         assert await node.output(through) == "cut"
         assert proxy.done == 2
-        assert proxy.passed < size + 2 * 2**20  # what had come was not fetched again
+        assert proxy.passed < size + 2 * 2**20  # downloaded data was not fetched again
         assert len([r for r in registry.requests() if r.startswith("GET") and image.layers[-1] in r]) == 3
     finally:
         proxy.close()
@@ -289,7 +289,7 @@ async def test_failed_pull_is_resumed_by_the_next_agent(node, registry):
         await node.open(insecure=plain)
         pulling = asyncio.ensure_future(node.pull(through))
         await node.until_received(image.layers[-1], megabytes=3)
-        await node.open(insecure=plain)  # the agent ends and comes again
+        await node.open(insecure=plain)  # the agent restarts
         await asyncio.gather(pulling, return_exceptions=True)
         assert node.place.ctr("images", "list", "-q") == []
         before, proxy.stall_after = proxy.passed, 0
@@ -379,7 +379,8 @@ async def test_mirrors_are_tried_first_and_skipped_on_failure(node, registry, tm
         assert await node.output(name) == "mirrored"
         assert any(f"/blobs/{image.layers[0]}" in r for r in mirror.requests())
         taken = [r for r in registry.requests() if "team/mirrored" in r and r.startswith("GET")]
-        assert taken == [f"GET /v2/team/mirrored/blobs/{image.layers[-1]}"]  # the one that the mirror had damaged
+        # only the blob that the mirror had corrupted
+        assert taken == [f"GET /v2/team/mirrored/blobs/{image.layers[-1]}"]
 
 
 async def test_plain_http_and_unchecked_tls_only_when_stated(node, registry):
@@ -524,7 +525,7 @@ async def test_containerd_that_is_killed_in_the_middle_costs_one_attempt(node, r
             while (await node.runtime.describe())[0].available is False:
                 await asyncio.sleep(0.05)
         assert await node.output(through) == "killed"
-        assert proxy.passed - before < 4 * 2**20  # what containerd had is still there
+        assert proxy.passed - before < 4 * 2**20  # containerd's partial content was kept
     finally:
         proxy.close()
         await asyncio.to_thread(machine.daemon.start)
@@ -581,7 +582,7 @@ async def test_only_signed_images_start(node, tmp_path):
         sign(registry, [theirs], signed, repository="team/app")
         assert (await refusal(node.prepare(name, keys=keys))).reason == "SignatureInvalid"
 
-        # a good signature of another image, moved over; one of the same bytes under another name
+        # a valid signature copied from another image, and one for the same bytes under another name
         sign(registry, [ours], signed, repository="team/app", digest=other.digest)
         refused = await refusal(node.prepare(name, keys=keys))
         assert refused.reason == "SignatureInvalid"
@@ -619,12 +620,12 @@ async def test_a_multi_platform_image_is_verified_by_its_index(node, registry, t
         statement = ours.statement(f"{registry.address}/team/index-signed", index)
         registry.push("team/index-signed", signature_tag(index), signatures_image([statement]))
         wrong = ImageSigner().statement(f"{registry.address}/team/index-signed", index)
-        mirror.push("team/index-signed", signature_tag(index), signatures_image([wrong]))  # is passed over
+        mirror.push("team/index-signed", signature_tag(index), signatures_image([wrong]))  # it is skipped
         assert await node.output(name, keys=[ours.public_pem]) == "own"
 
 
 async def test_signatures_come_with_an_archive(node, tmp_path):
-    """As `cosign save` writes one, and tar packs it."""
+    """The archive is the output of `cosign save`, packed with tar."""
     ours, name = ImageSigner(), "registry.lan/team/carried:1"
     image = says("carried")
     index = registries.make_index({f"linux/{registries.ARCHITECTURE}": image})

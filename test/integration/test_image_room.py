@@ -142,7 +142,7 @@ async def test_disk_pressure_cancels_pulls_before_evicting_replicas(node, regist
     assert "during the pull" in refused.message
     assert node.kept() == []
 
-    # The next attempt looks first whether there is room.
+    # The next attempt first checks for free space.
     proxy.stall_after, before = 0, proxy.passed
     refused = await node.refusal(name)
     assert refused.reason == "DiskFull"
@@ -182,4 +182,4 @@ async def test_a_pull_may_take_days(node, registry, proxy, monkeypatch):
     proxy.stall_after = 0
     proxy.hang_up()
     assert (await pulling).digest == image.digest
-    assert proxy.passed < 7 * MIB  # nothing came twice
+    assert proxy.passed < 7 * MIB  # nothing was downloaded twice

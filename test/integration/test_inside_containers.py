@@ -157,7 +157,7 @@ def test_paths_prepared_by_a_container_cannot_escape_its_root(
 
 
 class Uploading:
-    """A `cp -` that has begun and waits for more."""
+    """A `cp -` that has started and waits for more input."""
 
     def __init__(self, fabric: LocalFabric, to: str) -> None:
         import tarfile

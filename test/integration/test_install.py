@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 INSTALL = "/srv/cloudless/deployments/install"
 IMAGE = "cloudless.local/box:1"
 RESOLVED = {"PIP_NO_DEPS": "1"}  # the first installation of each role shows that its dependencies resolve
-# A container and a plain process, each of which is known by how long it sleeps.
+# A container and a plain process, each identified by its sleep duration.
 WORK = f"""\
 apiVersion: cloudless.dev/v1
 kind: Volume
@@ -120,7 +120,7 @@ def machine(tmp_path: Path, bytecode: Path) -> Iterator[Machine]:
 
 
 def pids(machine: Machine) -> list[str]:
-    """Of the container's and the plain program, and of the ingress proxy."""
+    """The pids of the container's program, the plain process and the ingress proxy."""
     programs = ("/.*/sleep 77001", "/.*/sleep 77002", "/.*/haproxy -D .*")
     return [machine.run("pgrep", "-x", "-f", program).stdout for program in programs]
 
@@ -142,7 +142,7 @@ def install(machine: Machine) -> None:
     assert "this device is enrolled" in machine.run("sh", stdin=f"cd /srv\n{shown['command']}\n").stdout
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert machine.run("find", "/etc", "/var", "-name", "join.token").stdout == ""
-    assert "eyJ" not in machine.run("journalctl", "-o", "cat").stdout  # how every token begins
+    assert "eyJ" not in machine.run("journalctl", "-o", "cat").stdout  # the prefix of every token
 
 
 def put_to_work(machine: Machine) -> list[str]:
@@ -171,7 +171,7 @@ def test_install_upgrade_rollback_and_uninstall_of_a_device(machine: Machine) ->
     machine.run("sh", "-c", UNTIL_SERVING, timeout_s=120)
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert pids(machine) == before
-    # The new programs, and those that the plain process was started with.
+    # Both the new programs and those that the plain process was started with.
     assert len(machine.run("find", "/opt/cloudless", "-maxdepth", "1", "-name", "release.*").stdout.split()) == 2
 
     machine.run("sh", "-c", BREAK)

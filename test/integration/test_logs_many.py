@@ -1,4 +1,4 @@
-"""Logs of many replicas and what they use: in order, in part when a node is away, over failovers, a hundred at once."""
+"""Logs and usage of many replicas: ordering, unreachable nodes, failovers, and a hundred concurrent readers."""
 
 from __future__ import annotations
 

@@ -128,7 +128,7 @@ async def test_create_with_a_host_port_conflict_reports_the_conflict(channel: gr
 
 
 async def test_a_refused_update_stays_refused(channel: grpc.aio.Channel) -> None:
-    """The first attempt may still be on its way when the second one is told that there is no such workload."""
+    """The first attempt may still be in flight when the second one gets "not found"."""
     workloads = control_pb2_grpc.WorkloadServiceStub(channel)
     for _ in range(2):
         error = await failure_of(workloads.UpdateWorkload(CHANGES["UpdateWorkload"], metadata=ONCE))

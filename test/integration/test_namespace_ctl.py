@@ -1,4 +1,4 @@
-"""What becomes of a namespace whose manifest is deleted, against a real coordinator."""
+"""Deleting a namespace's manifest, against a real coordinator."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Replica networking with other firewalls, an untrusted underlay and a busy kernel.
 
-Each test has a machine of its own, which is a network namespace, so that it may change all of it.
+Each test runs in its own network namespace, so it may change any network setting.
 """
 
 import asyncio

@@ -82,7 +82,7 @@ async def network(clean, tmp_path):
 
 @pytest_asyncio.fixture
 async def dual(clean, tmp_path):
-    """As `network`, where replicas have IPv6 as well."""
+    """Like `network`, with IPv6 for the replicas."""
     if cause := why_no_ipv6():
         missing(cause)
     subnets = Subnets(spare_subnet(), ipv6=Embedding("test"))
@@ -161,7 +161,7 @@ def ask_datagram(host, port):
 
 
 def host_address():
-    """An address of this machine that is neither loopback nor a bridge of ours; None: it has none."""
+    """An address of this machine other than loopback and the agents' bridges, or None."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect(("192.0.2.1", 9))
@@ -293,7 +293,7 @@ async def test_replicas_of_one_workload_share_a_host_port(network, unused_tcp_po
         assert {connect()[0] for _ in range(6)} == {"old"}
         await network.set_serving(frozenset({"new"}))
         assert {connect()[0] for _ in range(6)} == {"new"}
-        for name, connection in both.items():  # through three tables since it was made
+        for name, connection in both.items():  # the connection has survived three table updates
             connection.sendall(b"still there")
             assert connection.recv(100) == b"still there", name
         await network.set_serving(frozenset())
@@ -372,7 +372,7 @@ async def test_replicas_cannot_reach_the_host_loopback(network):
     await network.ensure("one", [])
 
     def prepare():
-        """As a replica with power over its own network would: 127.0.0.1 by way of the bridge."""
+        """Routes 127.0.0.1 through the bridge, as a replica that controls its own network could."""
         for command in (
             "ip addr del 127.0.0.1/8 dev lo",
             f"ip route add 127.0.0.1/32 via {network.gateway} dev eth0",
@@ -474,12 +474,12 @@ async def test_an_address_that_no_service_has_is_refused_at_once(network):
     for _ in range(2):
         with pytest.raises(ConnectionRefusedError):
             ask_from(network, "client", "10.199.0.1", 80)
-        network.isolation.is_lost(())  # it is written anew, after the other
+        network.isolation.is_lost(())  # it is rewritten, after the other table
         await network.isolation.write()
 
 
 def connect_as(network, replica, host, port, source):
-    """From an address that the replica gives itself."""
+    """Connects from a source address that the replica assigns itself."""
 
     def connect():
         subprocess.run(["ip", "addr", "replace", f"{source}/32", "dev", "eth0"], check=True)
@@ -577,7 +577,8 @@ async def test_external_ranges_derive_from_the_fabric_networks(network, world):
         await network.isolation.write()
 
     with serving(world, "site", 80), serving(world, "site", 81), serving(world, "site", 53, kind=socket.SOCK_DGRAM):
-        with pytest.raises(TimeoutError):  # it may be a replica that this node has not heard of yet
+        # dropped silently, because the source may be a replica that this node does not know yet
+        with pytest.raises(TimeoutError):
             ask_from(network, "nowhere", site, 80, timeout=0.3)
         await know("192.0.2.0/24")
         assert ask_from(network, "held", site, 80).startswith("site")
@@ -691,7 +692,7 @@ async def test_close_leaves_no_table_update_in_flight(clean, tmp_path, monkeypat
     await network.start({})
     await network.ensure("one", [])
     monkeypatch.setattr(nft, "run", slow)
-    network._subnets.use(frozenset())  # as the last replica does that leaves
+    network._subnets.use(frozenset())  # as when the last replica leaves
     await asyncio.to_thread(began.wait, 20)
     asyncio.get_running_loop().call_later(0.1, may_end.set)
     await network.close()

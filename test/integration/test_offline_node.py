@@ -124,7 +124,7 @@ def test_offline_node_obeys_its_leases_and_rejects_a_forged_journal(fabric: Loca
     fabric.wait_for(lambda: log_of(fabric).count('"event": "supervisor.ready"') >= 4, what="the agent", timeout_s=60)
     assert device.runs() == []
 
-    # A coordinator is back, and with it everything.
+    # A coordinator returns, and all replicas start again.
     fabric.start_coordinator()
     device.wait_runs("day", "short", timeout_s=60)
     fabric.wait_for(lambda: ready(fabric) == 2, what="both to be ready", timeout_s=60)

@@ -49,7 +49,7 @@ kind: Service
 metadata: {{name: pair}}
 spec: {{workload: pair, ports: [{{port: 80, targetPort: http, nodePort: 3080}}], ipFamilies: [IPv4, IPv6]}}
 """
-# Sends back what comes; prints that it listens.
+# An echo server, which prints a line when it is listening.
 CALLER = """
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -148,7 +148,7 @@ def pair(fabric):
 
 
 class Tap:
-    """All IPv4 packets that pass a link from now on: one of this machine, or of a network namespace."""
+    """Captures all IPv4 packets on a link of this machine or of a network namespace."""
 
     def __init__(self, link, *, namespace=None):
         def opened():
@@ -179,7 +179,7 @@ def ping(fabric, source, target, *options):
 
 
 class Conversation:
-    """One connection from a replica to another, through which lines of any length go and come back."""
+    """One connection between two replicas, which echoes lines of any length."""
 
     def __init__(self, kind, source, target, *, times=1, ipv6=False):
         self.source = source.ipv6 if ipv6 else source.address
@@ -297,7 +297,7 @@ def test_remote_host_is_unreachable_from_replicas(fabric, pair):
 
 
 def wait_for_way(fabric):
-    """Agents that have just begun take a moment to be in the network."""
+    """Newly started agents take a moment to join the network."""
     ping = ("network", "ping", "n1", "n2", "-c", "1")
     fabric.wait_for(lambda: fabric.ctl(*ping, check=False).returncode == 0, what="a way to n2", timeout_s=60)
 
@@ -418,7 +418,7 @@ def test_connections_and_dns_work_without_coordinators(fabric, pair):
 
 
 def test_node_that_blocks_inbound_traffic_is_still_reachable(fabric, pair):
-    """As behind a home router: it may begin connections, and gets answers to them."""
+    """As behind a home router, it can open connections and receive their replies."""
     one, two = pair
     rules = "ct state established,related accept; udp dport 1024-65535 drop"
     for rule in rules.split("; "):

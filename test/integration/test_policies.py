@@ -1,4 +1,4 @@
-"""Policies through the API of a real coordinator: what they refuse, report, and let run."""
+"""Policies through the API of a real coordinator: denials, audit reports and admissions."""
 
 from __future__ import annotations
 

@@ -238,7 +238,7 @@ def test_a_coordinator_fails_and_new_connections_work(fabric: LocalFabric, forwa
         connection = first.enter_context(forwarding.connect())
         connection.sendall(b"echo one")
         assert connection.recv(100) == b"echo one"
-        # the first address of the context is the one that ctl asks first
+        # ctl tries the context's first address first
         fabric.kill_coordinator("c1")
         with contextlib.suppress(ConnectionResetError):
             assert connection.recv(1) == b""

@@ -66,7 +66,7 @@ class Disk:
         self.cut_at_once()
 
     def cut_at_once(self):
-        """As `cut`, without anything that was not synced."""
+        """Like `cut`, but drops all unsynced data."""
         shutil.copyfile(self._image, self._left)
 
     def boot(self):

@@ -25,7 +25,7 @@ from cloudless.errors import Unavailable
 
 SHELL = ("/bin/busybox", "sh", "-c")
 
-# An agent in a process of its own: starts one container, says where it is, and waits to be killed.
+# An agent in its own process. It starts one container, prints its progress, and waits to be killed.
 AGENT = """
 import asyncio, structlog, sys
 from pathlib import Path

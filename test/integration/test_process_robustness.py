@@ -19,7 +19,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
 
 MIB = 2**20
-# Slowly, as a leak does: the heap doubles up to 1 MiB, and then grows by as much.
+# Grows slowly, like a leak: the heap doubles up to 1 MiB, and then grows by 1 MiB at a time.
 GROW = """
 x=0123456789abcdef i=0
 while [ $i -lt 60 ]; do i=$((i+1)); if [ $i -lt 17 ]; then x=$x$x; else eval v$i=$x; fi; done
@@ -119,7 +119,7 @@ def test_container_nice_value_is_never_below_that_of_the_agent(own):
 
 
 async def test_job_that_exits_zero_during_shutdown_is_not_completed(runtime):
-    """Everything gets SIGTERM then, the container's supervisor too."""
+    """At shutdown every process gets SIGTERM, including the container's supervisor."""
     await start(runtime, "trap 'exit 0' TERM; echo ready; while :; do sleep 0.01; done")
     log = runtime.log_path("r1", "main")
     async with asyncio.timeout(60):

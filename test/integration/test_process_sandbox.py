@@ -1,4 +1,4 @@
-"""What a sandboxed process may not do, tried for real."""
+"""Runs forbidden operations in real sandboxed processes."""
 
 import asyncio
 import contextlib
@@ -218,7 +218,7 @@ async def test_dangerous_commands_fail(bare, command):
 
 
 async def test_a_container_leaves_no_process_behind(bench):
-    """Not even one that has its own session and a dead parent."""
+    """This includes an orphan with its own session."""
     mark = uuid.uuid4().hex
     sandbox = await bench.start(f"setsid sh -c 'setsid sleep 1000.{int(mark[:6], 16)} & exit' & sleep 0.2; echo end")
     view = await bench.end(sandbox)
@@ -310,7 +310,7 @@ async def test_rlimits(bench):
 
 
 async def test_growing_over_the_limit_without_cgroups_is_reported_as_oom(bare):
-    """Slowly, as a leak does; a single allocation of twice the limit fails by itself."""
+    """The memory grows slowly, like a leak. A single allocation of twice the limit would simply fail."""
     limits = ResourceAmounts(memory_bytes=24 * MIB)
     resources = Resources(requests=limits, limits=limits)
     double, keep = "x=$x$x", "eval v$i=$x"
@@ -361,7 +361,7 @@ async def test_an_exec_is_as_confined_as_its_container(bench):
 
 
 async def test_a_private_terminal_is_used_as_it_is(bench, monkeypatch):
-    """Android makes them so, and lets no app change them."""
+    """Android creates terminals as private, and lets no app change them."""
     openpty = os.openpty
 
     def private():

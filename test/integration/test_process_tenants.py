@@ -28,7 +28,7 @@ class Device:
         self.runtime = None
 
     async def boot(self):
-        """A new agent, in the place of the one before."""
+        """Replaces the agent with a new one."""
         if self.runtime is not None:
             await self.runtime.close()
         self.runtime = ProcessRuntime(self._directory, clock=SystemClock(), cgroup_prefix=self._prefix)
@@ -42,7 +42,7 @@ class Device:
         return (await self.runtime.start_container(sandbox, program, attempt=attempt)).pid
 
     async def run(self, replica, script, **how):
-        """What one more program in the replica prints."""
+        """Runs an exec in the replica, and returns its output."""
         session = await self.runtime.exec(ExecRequest(replica, "main", (*SHELL, script), **how))
         try:
             return b"".join([data async for _, data in session.output()]).decode()
@@ -77,7 +77,7 @@ async def device(tmp_path):
 
 
 async def test_a_replica_cannot_signal_another(device, monkeypatch):
-    """Also where Landlock does not prevent it: before Linux 6.12 (ABI 6)."""
+    """This also holds before Linux 6.12 (ABI 6), where Landlock does not prevent it."""
     handled = landlock.handled
     monkeypatch.setattr(landlock, "handled", lambda abi: handled(min(abi, 5)))
     other = await device.start("theirs")
@@ -90,7 +90,7 @@ async def test_a_replica_cannot_signal_another(device, monkeypatch):
 @pytest.mark.parametrize("mounts", [True, False], ids=["mounts", "no mounts"])
 @pytest.mark.parametrize("context", [None, SecurityContext(run_as_user=54_321)], ids=["own users", "one user"])
 async def test_replica_terminal_is_inaccessible_to_other_replicas(device, monkeypatch, context, mounts):
-    """Not even that of a replica whose workload asks for the same user."""
+    """This also holds if another workload requests the same user."""
     if not mounts:
         monkeypatch.setattr(confine.Confinement, "private_tmp", False)
     names = []

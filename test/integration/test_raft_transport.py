@@ -44,7 +44,7 @@ def fabric(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def stranger(tmp_path_factory):
-    """Another authority that calls itself by the same name."""
+    """A different CA with the same name."""
     return Fabric(tmp_path_factory.mktemp("stranger") / "ca")
 
 
@@ -79,7 +79,7 @@ class Member:
         self.transport.connect({other.name: other.address for other in (self, *others)})
 
     async def sent(self, to, message):
-        """Once there is a connection."""
+        """Sends once there is a connection."""
         async with asyncio.timeout(60):
             while not self.transport.send(to.name, message):
                 await asyncio.sleep(0.005)
@@ -108,7 +108,7 @@ def connections():
 
 @pytest.fixture
 async def members(fabric):
-    """Makes members that are closed in the end, and checks that nothing of them is left."""
+    """Creates members, closes them afterwards, and checks for leftovers."""
     made = []
 
     def make(name, **options):
@@ -283,7 +283,7 @@ async def test_port_in_use_and_invalid_address_fail_at_once(members, fabric):
             Member(fabric, "b", listen=bad)
 
 
-# who is refused
+# refused callers
 
 
 async def refused_caller(member, credentials, said):
@@ -420,7 +420,7 @@ async def test_a_slow_handshake_ends_in_time(members):
     assert (await a.refusal()).reason == "HandshakeTimeout"
 
 
-# whom this member dials
+# outgoing connections
 
 
 @contextlib.asynccontextmanager
@@ -492,7 +492,8 @@ async def test_being_refused_is_not_reported_as_a_refusal(members, fabric):
     b.start()
     a.start(b)
     assert (await b.refusal()).reason == "WrongCluster"
-    assert (await b.refusal()).reason == "WrongCluster"  # it goes on trying: clusters can be told apart later
+    # it keeps retrying, because the clusters may be distinguished later
+    assert (await b.refusal()).reason == "WrongCluster"
     assert a.refused.empty()
 
 
@@ -595,8 +596,8 @@ async def test_newest_connection_of_a_member_wins(members, fabric):
 
 
 async def test_sender_detects_a_silent_partition(members):
-    """Packets vanish without a word: the other side's kernel still has the connection, but nobody reads from it, as
-    behind a cut. (A real cut needs a namespace; TCP's user timeout treats both alike.)"""
+    """Simulates silent packet loss: the peer's kernel keeps the connection, but nothing reads from it. A real partition
+    needs a namespace, but TCP's user timeout treats both alike."""
     timing = TransportTiming(hello_s=30.0, retry_s_min=0.01, retry_s_max=0.05, silence_s=0.5)
     a, b = members("a", timing=timing), members("b", timing=timing)
     a.start(b)

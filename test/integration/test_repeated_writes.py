@@ -100,7 +100,7 @@ async def test_write_sent_during_coordinator_downtime_is_applied(tmp_path: Path)
 
 
 async def test_leader_plans_store_no_request_results(c: RunningCoordinator) -> None:
-    """Its plans are never repeated."""
+    """The leader never retries its plans."""
 
     def planned() -> list[str]:
         return [event.request_id for event in c.state.events if event.actor == "system/reconciler"]

@@ -210,7 +210,7 @@ async def test_a_grpc_check_reaches_the_replicas_address(node):
     async with node.agent():
         await node.assign(wanted)
         await node.until(lambda: "connection refused" in node.status("web-1").message)
-        # in the replica's network, where no image with a gRPC server is at hand
+        # runs in the replica's network, because no image with a gRPC server is available
         namespace = node.runtime._sandboxes.network_namespace("web-1")
         command = ["nsenter", f"--net={namespace}", sys.executable, "-c", GRPC_SERVER]
         server = subprocess.Popen(command, stdout=subprocess.PIPE)

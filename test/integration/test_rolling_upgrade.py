@@ -52,7 +52,7 @@ class Upgrading:
         return member
 
     async def agree(self) -> str:
-        """The hash of the state that all of them come to hold."""
+        """Waits until all coordinators have the same state, and returns its hash."""
         members = self.cluster.members.values()
 
         def hashes() -> set[tuple[int, str]]:

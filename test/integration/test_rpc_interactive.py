@@ -108,7 +108,7 @@ async def c(tmp_path: Path) -> AsyncIterator[RunningCoordinator]:
 
 
 async def _until(c: RunningCoordinator, condition: Callable[[State], Any]) -> Any:
-    """The first true answer of `condition` over the replicated state."""
+    """Waits until `condition` is true for the replicated state, and returns its result."""
     snapshot = c.store.snapshot
     found = condition(snapshot.state)
     watch = c.store.watch(snapshot.index)
@@ -206,7 +206,7 @@ async def test_a_slow_client_slows_the_node_down(c: RunningCoordinator) -> None:
         call = _stub(channel).Logs(control_pb2.LogsRequest(replica_id=replica.id, tail_lines=-1))
         received = len((await call.read()).data)
         last = -1
-        while sent != last:  # until the node is held up
+        while sent != last:  # until back-pressure blocks the node
             last = sent
             await asyncio.sleep(0.2)
         assert sent < 300, "100 MiB must not be buffered for a stalled reader"
@@ -241,7 +241,7 @@ async def test_the_nodes_error_reaches_the_client(
 
 
 async def _shell(channel: AgentChannel, opening: session_pb2.OpenChannel) -> None:
-    """Echoes its input in capitals, says the size of its terminal, ends with 42 when input ends."""
+    """Echoes its input in capitals, prints its terminal size, and exits with status 42 at EOF."""
     await channel.send(ready=session_pb2.ChannelReady())
     await channel.send(stderr=" ".join(opening.exec.command).encode())
     while (frame := await channel.receive()) is not None:
@@ -469,7 +469,7 @@ async def test_blob_transfer_fails_over_to_another_node(c: RunningCoordinator) -
         await _replica(c)
         async with Agent(c, await c.node("n2"), play), Agent(c, await c.node("n3"), play):
             await _until(c, lambda state: all(state.nodes[n].state is NodeState.READY for n in ("n2", "n3")))
-            async with asyncio.timeout(25):  # less than the silence after which a sender is given up
+            async with asyncio.timeout(25):  # shorter than the timeout for a silent sender
                 assert await fetch("web:1") == layer
             with pytest.raises(FailedPrecondition) as refused:
                 await fetch("other:1")

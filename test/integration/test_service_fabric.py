@@ -71,7 +71,7 @@ spec:
   egress: {{allow: []}}
   termination: {{gracePeriod: 1s}}
 """
-# Of the service `echo` alone.
+# For the service `echo` only.
 OPENED = """
 apiVersion: cloudless.dev/v1
 kind: Service
@@ -277,7 +277,7 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
         assert {place.udp(address) for _ in range(10)} == set(networks)
     with pytest.raises(ConnectionRefusedError):
         inside.tcp("10.193.64.99")
-    # As a program in the container does it: by the short name, through its own resolv.conf.
+    # Resolve the short name through the container's resolv.conf, as its program would.
     assert fabric.ctl("exec", first, "--", "nc", "echo", "80").stdout in networks
 
     (near,) = inside.resolve("near.default.svc.cloudless")

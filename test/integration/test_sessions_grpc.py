@@ -127,7 +127,7 @@ async def test_a_session_and_a_channel_both_ways(coordinator):
             assert (await channel.receive()).end.exit_code == 7
             assert await channel.receive() is None
         assert await node.dialled[0].code() is grpc.StatusCode.OK
-        # Closed by the coordinator, in the midst of a wait.
+        # The coordinator closes the channel while the node is waiting.
         channel = await coordinator.hub.open_channel("n1", LOGS)
         waiting = asyncio.ensure_future(channel.receive())
         await channel.send(pb.ChannelResponse(stdin=b"hello"))
@@ -138,7 +138,7 @@ async def test_a_session_and_a_channel_both_ways(coordinator):
 
 
 async def test_a_killed_agent_is_detected_through_its_streams(tmp_path):
-    # A break counts as one only within two intervals of the last heartbeat.
+    # A broken stream counts as a break only within two intervals of the last heartbeat.
     running = running_coordinator(tmp_path, session__heartbeat_interval_ms=4000)
     async with running as coordinator, connected(coordinator) as node:
         channel = await coordinator.hub.open_channel("n1", LOGS)

@@ -189,7 +189,7 @@ async def _images(member: RunningCoordinator) -> Any:
 
 
 async def test_acknowledged_write_is_visible_on_other_coordinators(cluster: Cluster) -> None:
-    """Reads, and the checks before writes: on every other coordinator, at once."""
+    """Reads and the checks before writes see it at once on every other coordinator."""
     members = list(cluster.members.values())
     channels = [member.channel() for member in members]
     workloads = [_stub(channel, "WorkloadService") for channel in channels]

@@ -323,8 +323,8 @@ async def test_join_interrupted_after_the_identity_step_is_completed(tmp_path: P
 
 
 async def test_cluster_id_is_known_before_the_transport_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Survivors of a lost cluster have the same authority, and dial the address that a restored one may take over:
-    only the cluster's id keeps them out."""
+    """Survivors of a lost cluster share the CA, and dial an address that a restored cluster may reuse. Only the cluster
+    id keeps them out."""
     known: list[str] = []
     start = TlsTransport.start
 
@@ -368,7 +368,8 @@ async def test_single_engine_data_directory_converts_to_a_cluster(tmp_path: Path
 
 @pytest.mark.parametrize("asked", ["c1", "c2"])
 async def test_coordinators_on_an_etcd(tmp_path: Path, asked: str) -> None:
-    """The engine has no members of its own; how coordinators join, are told of and removed is the same."""
+    """This engine has no membership of its own, but coordinators join, are announced and are removed in the same
+    way."""
     changes = {
         "store__engine": "etcd",
         "store__etcd__endpoints": (shared_etcd(),),

@@ -1,4 +1,4 @@
-"""One trace shows a workload's way from the command to the ready replica; without a collector nothing changes."""
+"""One trace covers a workload from the command to the ready replica. Without a collector, behaviour is unchanged."""
 
 from __future__ import annotations
 

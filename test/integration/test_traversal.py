@@ -13,7 +13,7 @@ from cloudless.testing.fixtures.traversal import fabric_behind_nats, needs_relay
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(300)]
 
-# `scripts/bench traversal` has all
+# `scripts/bench traversal` covers all combinations
 KINDS = {"n1": RESTRICTED, "n2": RESTRICTED, "n3": SYMMETRIC}
 
 

@@ -37,7 +37,7 @@ def run_on(net, host):
 
 
 def one_way(net, source, target, *, wait_s=60.0):
-    """Whether a datagram arrives, whatever the way back."""
+    """Whether a datagram arrives, regardless of the return path."""
     address = net.gateway if target == "gateway" else net.address(target)
     command = [*run_on(net, target), RECEIVE, address, str(wait_s)]
     receiver = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)

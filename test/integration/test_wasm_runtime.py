@@ -1,4 +1,4 @@
-"""WebAssembly modules under the real engine: what they see, how they end, and that nothing of them stays."""
+"""WebAssembly modules under the real engine: their environment, termination and cleanup."""
 
 import asyncio
 import time
@@ -32,7 +32,7 @@ PROGRAMS = {
     # Says "ready" and loops for ever.
     "loop": f"""(module {WRITE} (memory (export "memory") 1) (data (i32.const 16) "ready\\n") {SAY}
         (func (export "_start") (call $say (i32.const 16) (i32.const 6)) (loop (br 0))))""",
-    # Takes memory, 1 MiB at a time, and traps where it gets no more.
+    # Allocates 1 MiB at a time, and traps when an allocation fails.
     "eat": """(module (memory (export "memory") 1) (func (export "_start")
         (loop (if (i32.eq (memory.grow (i32.const 16)) (i32.const -1)) (then unreachable)) (br 0))))""",
     # Writes the environment as WASI hands it over: NAME=value, each ended by a NUL.
@@ -71,7 +71,7 @@ def sandbox_of(name: str, *, memory_bytes: int = 64 * MIB, cpu_millis: int = 0, 
 
 @pytest_asyncio.fixture
 async def device(tmp_path):
-    """(open a runtime as a starting agent does, its folder); purged at the end, with nothing left."""
+    """Yields a function that opens a runtime as a starting agent does, and its directory. Purged afterwards."""
     prefix = f"cloudless-wasm-{uuid.uuid4().hex[:8]}"
     opened = []
 
@@ -220,7 +220,7 @@ async def test_exec_in_a_module_is_refused(device, tmp_path):
 
 
 async def test_one_spec_runs_on_whichever_runtime_a_device_has(device, tmp_path):
-    """An image, a module and a process in one container: here there is no runtime of images."""
+    """The container names an image, a module and a process. This device has no runtime for images."""
     wasm = await device()
     processes = ProcessRuntime(tmp_path / "process", clock=SystemClock(), cgroup_prefix=f"clv-{uuid.uuid4().hex[:8]}")
     await processes.start()

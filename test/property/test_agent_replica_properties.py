@@ -1,4 +1,5 @@
-"""The replica's step against a world that fails at random: nothing runs twice, numbers grow, all converges."""
+"""Runs the replica's step function against random failures: nothing runs twice, run numbers grow, and the state
+converges."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every domain type survives the way to its proto message, over the wire, and back."""
+"""Every domain type round-trips through its proto message and the wire format."""
 
 from __future__ import annotations
 

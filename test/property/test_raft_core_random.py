@@ -1,4 +1,4 @@
-"""Whole clusters of cores under everything that may go wrong; `python -m cloudless.testing.raft.core` runs more."""
+"""Whole clusters of cores under all kinds of faults. `python -m cloudless.testing.raft.core` runs more seeds."""
 
 from __future__ import annotations
 

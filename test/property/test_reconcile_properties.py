@@ -32,7 +32,7 @@ FREE = [
     Placement(spread=(SpreadConstraint("zone", 1),)),
     Placement(anti_affinity=(AntiAffinity("", "node", False),)),
 ]
-# db has at most three replicas, so that it leaves one of the four nodes to those that keep away from it.
+# db has at most three replicas, so that one of the four nodes stays free for workloads with an anti-affinity to it.
 PLACEMENTS = {
     "web": st.sampled_from([*FREE, Placement(anti_affinity=(AntiAffinity("db", "node", True),))]),
     "db": st.sampled_from(FREE),

@@ -128,7 +128,7 @@ class Watched(JobFabric):
                 self.join(name)
             self.apply(c.ReportNode(name, NodeState.READY, "healed", device()))
             self.apply(c.UpdateNode(name, cordoned=False))
-        self.now_ms += 6 * HOUR  # every clock is right again; none was further behind
+        self.now_ms += 6 * HOUR  # every clock is correct again; none was further behind than this
         self.dirty |= set(self.state.workloads)
         self.settle()
 
@@ -140,7 +140,7 @@ LASTS = st.lists(st.sampled_from([1, SECOND, 40 * SECOND, 15 * MINUTE]), min_siz
 @settings(deadline=None, max_examples=60)
 @given(SCHEDULES, COMPLETIONS, LIMITS, OUTCOMES, LASTS, st.lists(st.one_of(CALM), min_size=4, max_size=12))
 def test_bounds_hold_while_nodes_are_available(schedule, completion, limits, outcomes, lasts, operations):
-    """Whatever fails, drains, is missed or is started by hand: never more at once than the manifest says."""
+    """Failures, drains, missed times and manual runs never exceed the manifest's concurrency limits."""
     fabric = Watched(outcomes, lasts)
     spec = job(schedule=schedule, **completion, **limits)
     fabric.put("work", spec)

@@ -111,7 +111,7 @@ def specs(draw):
 
 @st.composite
 def clusters(draw):
-    """A state with a few nodes, a workload to place and one that is in the way."""
+    """A state with a few nodes, a workload to place, and a competing workload."""
     state = State.empty("t")
     for number in range(draw(st.integers(0, 6))):
         state = state.with_node(draw(nodes(number)))
@@ -172,7 +172,7 @@ def may_run(state, record, node):
 
 
 def kept_out(state, record, node):
-    """Whether a replica of another workload that must be apart from this one is in the same place."""
+    """Whether the same topology domain has a replica of another workload with an anti-affinity to this one."""
     return any(
         place_of(state.nodes[r.node_id], term) == place_of(node, term)
         for r in state.replicas.values()

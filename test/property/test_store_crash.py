@@ -146,7 +146,7 @@ def simulate(seed: int, rounds) -> tuple[str, int, float]:
 
 @pytest.mark.slow
 @given(rounds=rounds, seed=st.integers(0, 2**32))
-@example(rounds=[(1, 1, 16, "close")], seed=0)  # the cut is still to come when the last round is over
+@example(rounds=[(1, 1, 16, "close")], seed=0)  # the power cut is still pending after the last round
 @settings(max_examples=150, deadline=None)
 def test_acknowledged_writes_survive_whatever_happens(rounds, seed):
     simulate(seed, rounds)

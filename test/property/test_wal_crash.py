@@ -52,7 +52,7 @@ steps = st.lists(
 
 @dataclasses.dataclass(frozen=True)
 class Model:
-    """What the log must contain. Entries up to `covered` may be gone: a snapshot has them."""
+    """The entries that the log must contain. Those up to `covered` may be missing, because a snapshot has them."""
 
     entries: dict[int, LogEntry] = dataclasses.field(default_factory=dict)
     last: int = 0
@@ -83,7 +83,8 @@ def the_one_that_matches(log: Log, models: list[Model]) -> Model:
 
 
 def prepare(log: Log, disk: SimDisk, model: Model, step, term: int) -> tuple[Callable[[], None], list[Model]]:
-    """The operation, and the models that a crash inside it may leave; the last one is what it must leave."""
+    """Returns the operation, and the models that a crash during it may leave. The last model is the result without a
+    crash."""
     kind, number, size = step
     if kind in ("append", "full"):
         group = [LogEntry(model.last + 1 + i, term, bytes([i]) * size) for i in range(number)]
@@ -263,7 +264,7 @@ def recovered(disk: SimDisk) -> tuple[Storage, Counting]:
 
 
 def a_turn(storage: Storage, host: Counting, rng: random.Random, acknowledged: list[int]) -> None:
-    """Some entries, and often a snapshot: of this member's own state, or one that is ahead of its log."""
+    """Appends some entries, and often saves a snapshot, either of its own state or from beyond its log."""
     for _ in range(rng.randrange(12)):
         index = storage.wal.last_index + 1
         storage.wal.append([LogEntry(index, 1, b"%d" % index * 20)], hard_state=HardState(1, f"c{index}"))

@@ -19,7 +19,8 @@ ROLLING = Rollout(RolloutStrategy.ROLLING_UPDATE, max_surge=1)
 
 
 class Race:
-    """Node a with all replicas of a service goes away; a plan replaces them elsewhere, and the node returns."""
+    """Node a, which has all replicas of a service, disconnects. A plan replaces them elsewhere, and the node
+    returns."""
 
     def __init__(self):
         self.fabric = fabric = Fabric()

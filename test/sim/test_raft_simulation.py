@@ -18,8 +18,8 @@ from cloudless.testing.soak import repetitions
 SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", 100))
 CHUNK = 50  # seeds per test, so that the workers can share them
 
-# Seeds that found something once: a write whose repetition was refused although its first attempt was accepted (258);
-# a snapshot that ended while a store that closes handed leadership over (8683).
+# Regression seeds. 258: a retry was refused although its first attempt was accepted. 8683: a snapshot finished while a
+# closing store transferred leadership.
 FOUND = (258, 8683)
 
 
@@ -37,8 +37,8 @@ def test_nothing_acknowledged_is_lost_under_any_fault(first: int) -> None:
 
 @pytest.mark.parametrize("first", range(1, 241, 60))
 def test_power_cut_at_any_write_is_survived(first: int) -> None:
-    """Each operation of one member's disk is the last one once: entries, votes, segments, snapshots, compaction.
-    Without SOAK=1, every fifth operation is."""
+    """Cuts the power at each operation of one member's disk: entries, votes, segments, snapshots and compaction.
+    Without SOAK=1, only every fifth operation is tested."""
     cuts = 0
     numbers = range(first, first + 60, 60 // repetitions(60))
     for number in numbers:

@@ -14,7 +14,7 @@ from cloudless.testing.sim.lifecycle import Lifecycle
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 
-# Second devices of an identity, while coordinators now and then do not hear of each other's agents.
+# Duplicate devices, while coordinators sometimes lack each other's observations.
 TWINS = Profile(
     agents=5,
     safety_s=14.0,

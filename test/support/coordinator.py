@@ -128,7 +128,7 @@ class RunningCoordinator:
             return str((await stub.CreateApiToken(request)).bearer_token)
 
     def bearer(self, token: str = "") -> Credentials:
-        """Credentials without a certificate: this token, or nothing."""
+        """Credentials without a certificate, and with this token if one is given."""
         return dataclasses.replace(self.admin, key_pem=b"", chain_pem=b"", token=(lambda: token) if token else None)
 
     async def token(self, **fields: Any) -> str:
@@ -138,7 +138,7 @@ class RunningCoordinator:
         return str(answer.jwt)
 
     async def node(self, name: str, *, key: PrivateKey | None = None, jwt: str = "") -> Credentials:
-        """A node, enrolled over the wire."""
+        """A node, enrolled through the real listener."""
         done = await enroll(jwt or await self.token(node_pattern=name), name, key=key)
         return done.credentials
 
@@ -205,7 +205,7 @@ def _new_addresses() -> dict[str, str]:
 
 
 class Cluster:
-    """Several coordinators of one fabric, in this event loop. `members`: those that run, by id."""
+    """Several coordinators of one fabric, in this event loop. `members` has the running ones, by id."""
 
     def __init__(self, directory: Path, *, clock: Clock | None = None, **changes: Any) -> None:
         self.directory = directory

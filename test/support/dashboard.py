@@ -69,7 +69,7 @@ class Screen:
 async def shown(
     app: App, *, first: Resource = WORKLOAD, size: tuple[int, int] = (100, 24), namespace: str = "default"
 ) -> AsyncIterator[Screen]:
-    """The dashboard of an app, which is closed afterwards."""
+    """Runs an app's dashboard, and closes it afterwards."""
     dashboard = Dashboard(app, first=first, namespace=namespace)
     try:
         async with dashboard.run_test(size=size, notifications=True) as pilot:

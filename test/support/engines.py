@@ -140,7 +140,7 @@ async def _raft(directory: Path) -> AsyncIterator[Backend]:
 
 
 class _Etcd(Backend):
-    """Coordinators on a real etcd, below a prefix of their own."""
+    """Coordinators on a real etcd, under their own prefix."""
 
     def __init__(self, directory: Path) -> None:
         prefix = f"/{directory.name}-{uuid.uuid4().hex[:8]}/"
@@ -309,7 +309,7 @@ class Cluster:
                 await asyncio.sleep(0.002)
 
     async def converge(self) -> Ledger:
-        """Waits until every running member has applied what is acknowledged; returns the state, equal everywhere."""
+        """Waits until every running member has applied all acknowledged writes, and returns their common state."""
         leader = await self.leader()
         index = await leader.read_barrier()
         for store in self.stores.values():

@@ -121,7 +121,7 @@ def _purge(local: LocalFabric, agents: Sequence[AgentPlan]) -> None:
 def containers_fabric(directory: Path) -> Iterator[LocalFabric]:
     """A fabric of `CONTAINER_NODES` with containerd, and with the images `WEB` and `BOX` imported."""
     require_containerd()
-    # Virtual IPs of its own: the node itself would reach those of another fabric on this machine.
+    # Its own virtual IP range, because otherwise the node would reach another fabric's services on this machine.
     settings = {"network-services": "10.193.64.0/24", "metrics-listen-tls": "127.0.0.1:0"}
     with running_fabric(
         directory, tag="cltest", agents=CONTAINER_NODES, coordinator_settings=settings, in_process_ctl=True

@@ -129,7 +129,7 @@ class SimClock:
 
 
 def run(main: Callable[[SimLoop], Coroutine[Any, Any, T]], *, limit_s: float = 36_000.0) -> T:
-    """Runs one simulation to its end on a fresh loop, and closes whatever it left."""
+    """Runs one simulation on a fresh loop, and closes whatever it left open."""
     loop = SimLoop(limit_s=limit_s)
     try:
         asyncio.set_event_loop(loop)

@@ -336,7 +336,7 @@ def workloads(draw: st.DrawFn) -> tuple[Metadata, WorkloadSpec]:
 
 @st.composite
 def _of_runs(draw: st.DrawFn, spec: WorkloadSpec) -> WorkloadSpec:
-    """The same containers as a job or a cron."""
+    """A job or a cron with the same containers."""
     cron = draw(st.booleans())
     missed = draw(st.none() | st.sampled_from(MissedRuns))
     concurrency = [None, ConcurrencyPolicy.ALLOW, ConcurrencyPolicy.FORBID]

@@ -44,7 +44,7 @@ _NUMBERS = {
     "userfaultfd": (323, 282),
 }
 _NEW_USER, _NEW_NAMESPACE, _NEW_NET = 0x10000000, 0x00020000, 0x40000000
-_SHM = "/dev/shm"  # a tmpfs of the container's own  # noqa: S108
+_SHM = "/dev/shm"  # the container's own tmpfs  # noqa: S108
 _OTHER = 4242  # another user
 
 libc = ctypes.CDLL(None, use_errno=True)

@@ -52,7 +52,7 @@ class Spawn:
 
 @dataclass(frozen=True, slots=True)
 class Spin:
-    """Uses as much CPU as one thread can."""
+    """Keeps one thread busy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,8 +114,8 @@ CAPABILITIES = frozenset(
         "memory-limit",  # a container over its limit is killed and reported as OOM-killed
         "cpu-limit",
         "pids-limit",
-        "network",  # a listening container is reached at the address and port of the sandbox's view
-        "real-processes",  # stats, environment, no_new_privs: what only a real process has
+        "network",  # a listening container is reachable at the address and port in the sandbox's view
+        "real-processes",  # features of a real process: stats, environment and no_new_privs
         "seccomp",
         "images",  # import_image and images; `RuntimeDevice.image_archive` gives one to import
     }
@@ -155,7 +155,7 @@ class RuntimeDevice(ABC):
         ports: tuple[ContainerPort, ...] = (),
         env: tuple[EnvVar, ...] = (),
     ) -> Container:
-        """A container that does `program`."""
+        """A container that runs `program`."""
 
     def image_archive(self, reference: str) -> Path:
         """An OCI archive to import under this reference. Only asked of providers with `images`."""

@@ -45,8 +45,8 @@ def run_until_killed(
     give_up_s: float = 30.0,
     environment: dict[str, str] | None = None,
 ) -> Output:
-    """Starts the program and kills it (SIGKILL) `after_s` seconds after a line that begins with `once` came, or
-    after its start when `once` is empty. A program that ends by itself earlier is not killed."""
+    """Starts the program and sends SIGKILL `after_s` seconds after it prints a line that starts with `once`. If `once`
+    is empty, the time counts from the start. A program that exits earlier is not killed."""
     with subprocess.Popen(
         argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env={**os.environ, **(environment or {})}
     ) as process:

@@ -285,7 +285,7 @@ class FakeControl:
         return lambda: not self._stopping and self._epoch == epoch and bool(context.is_active())
 
     def place(self, workload: Any) -> None:
-        """Gives a workload the replicas that it wants."""
+        """Creates a workload's desired replicas."""
         namespace, name = workload.metadata.namespace, workload.metadata.name
         mine = sorted(key for key, r in self.replicas.items() if (r.namespace, r.workload) == (namespace, name))
         for key in mine[workload.spec.replicas :]:
@@ -335,8 +335,8 @@ class FakeControl:
 
 
 def _echo(start: Any, requests: Iterator[Any]) -> Iterator[Any]:
-    """The program that `exec` runs unless a test sets another: `cat` echoes stdin, `exit N` ends with N, anything
-    else prints its words."""
+    """The default program of `exec`: `cat` echoes stdin, `exit N` exits with status N, and anything else prints its
+    arguments."""
     words = list(start.command)
     if words[:1] == ["exit"]:
         yield control_pb2.ExecResponse(exit_code=int(words[1]))

@@ -167,7 +167,7 @@ class SimDisk:
         return self._base() + self._delayed_s
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
-        """Runs the work at once and returns after as much (virtual) time as the disk took for it."""
+        """Runs the work at once, and returns after the virtual time that the disk took for it."""
         before = self._delayed_s
         try:
             return work()

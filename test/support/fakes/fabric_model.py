@@ -145,7 +145,7 @@ class Fabric:
         return applied
 
     def set_clock(self, jump_ms: int) -> None:
-        """The coordinator's clock jumps, and the coordinator sees it."""
+        """Makes the coordinator's clock jump, which the coordinator notices."""
         before_ms, self.now_ms = self.now_ms, self.now_ms + jump_ms
         self.clock_stability = ClockStability(self.now_ms, (self.clock_stability.since_ms or START_MS, before_ms))
         self.wake_at_ms.clear()
@@ -251,7 +251,7 @@ class Fabric:
         raise AssertionError(f"not stable after {rounds_max} rounds")
 
     def advance(self, ms: int) -> None:
-        """Lets time pass, stopping at each deadline that the loop asked to be woken at."""
+        """Advances time, and stops at each deadline that the loop requested."""
         until = self.now_ms + ms
         while self.wake_at_ms and (next_ms := min(self.wake_at_ms.values())) <= until:
             self.now_ms = max(self.now_ms, next_ms)

@@ -17,7 +17,7 @@ from cloudless.core.model import Event
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """Sets a name to a number; a negative one is refused, and removes nothing."""
+    """Sets a name to a number. A negative number is refused without any effect."""
 
     name: str
     value: int

@@ -59,7 +59,7 @@ class MemberNetwork:
         if through_wire:
             self._wire = encode, decode
         self._live: dict[str, MemberTransport] = {}
-        self._cut: dict[tuple[str, str], int] = {}  # directed; the number tells one cut from the next
+        self._cut: dict[tuple[str, str], int] = {}  # directed; the number identifies each cut
         self._cuts = 0
         self._slow_s: dict[tuple[str, str], float] = {}
 

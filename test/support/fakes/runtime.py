@@ -236,7 +236,7 @@ class FakeDevice:
         self.events.publish(RuntimeEvent(replica_id, container, "exit"))
 
     def power_cycle(self) -> None:
-        """The device restarts: everything that ran was killed; records and logs remain."""
+        """Reboots the device. All containers are killed, but records and logs remain."""
         for replica_id, sandbox in self.sandboxes.items():
             for name in sandbox.containers:
                 self.exit(replica_id, name, code=137)

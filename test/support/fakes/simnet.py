@@ -82,7 +82,7 @@ class SimNetwork:
                 self._orphans.setdefault(host, []).append(stream.peer)
 
     def returned(self, host: str) -> None:
-        """The host is back, and knows nothing of its connections."""
+        """The host returns, and has forgotten its connections."""
         for stream in self._orphans.pop(host, []):
             self.call_later(self._delay(), stream.give_up)
 

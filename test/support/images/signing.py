@@ -40,7 +40,7 @@ class ImageSigner:
         return signature
 
     def statement(self, reference: str, digest: str) -> tuple[bytes, bytes]:
-        """The document that says that `digest` is `reference` (`registry/repository`), and its signature."""
+        """The document that binds `digest` to `reference` (`registry/repository`), and its signature."""
         data = payload(reference, digest)
         return data, self.sign(data)
 

@@ -78,7 +78,7 @@ def _parsed(data: bytes) -> session_pb2.ConnectResponse:
 
 
 class LoadAgent(asyncio.Protocol):
-    """Made by `connect`. `connected` becomes true with the Welcome; `lost` says why the session ended."""
+    """Created by `connect`. `connected` becomes true at Welcome. `lost` is the reason why the session ended."""
 
     def __init__(self, name: str, authority: str, device: types_pb2.DeviceInfo, on_word: Callable[[], None]) -> None:
         self.name = name

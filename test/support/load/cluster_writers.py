@@ -39,7 +39,7 @@ class Writers:
         context = contexts.load(fabric.context_file).get()
         self.acknowledged: dict[str, str] = {}
         self.failed: list[CloudlessError] = []
-        self.outage = False  # every coordinator may be down at once, for longer than a client waits for one to answer
+        self.outage = False  # whether all coordinators may be down for longer than a client's timeout
         self._stop = threading.Event()
         self._clients = [
             Client(

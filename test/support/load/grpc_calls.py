@@ -64,7 +64,7 @@ class UnaryLoad(asyncio.Protocol):
         self._answered: set[int] = set()
         self._buffer = bytearray()
         self._send_window = 65_535
-        self._held: deque[tuple[bytes, int]] = deque()  # frames, and how much of the window they need
+        self._held: deque[tuple[bytes, int]] = deque()  # frames, with the flow-control window that each needs
         self._out: list[bytes] = []
         self._transport: asyncio.Transport
 

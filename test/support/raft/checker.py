@@ -37,7 +37,7 @@ class Checker:
                 if index > log.base_index:
                     self.check(log.term_at(index) == term, "a leader lacks a committed entry", after.id, index, term)
         if before.role is Role.LEADER is after.role and before.term == after.term:
-            self.check(log.last_index >= before.log.last_index, "a leader cut its log", after.id)
+            self.check(log.last_index >= before.log.last_index, "a leader truncated its log", after.id)
         self.check(after.term >= before.term, "a term went back", before, after)
         self.check(after.term > before.term or before.vote in ("", after.vote), "two votes", before, after)
         self.check(after.commit_index >= before.commit_index, "the commit index went back", before, after)
@@ -49,7 +49,7 @@ class Checker:
             and after.configuration is after.configurations[-1]
             and after.configurations[0].index <= after.commit_index
             and after.voters == after.configuration.voters,
-            "a state that cannot be",
+            "inconsistent state",
             event,
             after,
         )
@@ -61,7 +61,7 @@ class Checker:
         """Checks log matching by induction: an index and term identify an entry, and also its predecessor."""
         for index in range(first, log.last_index + 1):
             entry = log.at(index)
-            self.check(entry.index == index, "an entry at the wrong place", entry, index)
+            self.check(entry.index == index, "an entry at the wrong index", entry, index)
             before = log.term_at(index - 1)
             assert before is not None
             known = self.entries.setdefault((index, entry.term), (entry.data, before))
@@ -71,7 +71,9 @@ class Checker:
         for index in range(first, last + 1):
             entry = node.log.at(index)
             self.check(self.committed.setdefault(index, entry.term) == entry.term, "committed twice", node.id, entry)
-            self.check(self.applied.setdefault(index, entry.data) == entry.data, "applied two things", node.id, entry)
+            self.check(
+                self.applied.setdefault(index, entry.data) == entry.data, "applied different entries", node.id, entry
+            )
         self.commit_index = max(self.commit_index, last)
 
     def sent(self, node: Node, message: msg.Message, to: str) -> None:
@@ -81,13 +83,15 @@ class Checker:
             self.check(disk.hard_state.term >= message.term, "a vote that is not on the disk", node.id, message)
             self.voted(node.id, message.term, to)
         elif type(message) is msg.RequestVote and not message.pre:
-            self.check(disk.hard_state.term >= message.term, "a candidate without a disk", node.id, message)
+            self.check(disk.hard_state.term >= message.term, "campaigned before its term was durable", node.id, message)
             self.voted(node.id, message.term, node.id)
         elif type(message) is msg.AppendResponse and message.success and message.match_index:
             durable = max(disk.log.last_index, disk.snapshot.index if disk.snapshot else 0)
-            later = node.state is not None and node.state.term > message.term  # cut by a later leader's entries
+            later = node.state is not None and node.state.term > message.term  # truncated by a later leader
             self.check(later or durable >= message.match_index, "acknowledged too early", node.id, message, durable)
-            self.check(disk.hard_state.term >= message.term, "acknowledged in a forgotten term", node.id, message)
+            self.check(
+                disk.hard_state.term >= message.term, "acknowledged before its term was durable", node.id, message
+            )
 
     def voted(self, voter: str, term: int, candidate: str) -> None:
         known = self.votes.setdefault((voter, term), candidate)

@@ -227,7 +227,7 @@ class Cluster:
                 return
             node.syncing = False
             done, node.writes = node.writes[:count], node.writes[count:]
-            if done:  # else a snapshot's installation waited for them
+            if done:  # otherwise a snapshot installation was waiting for them
                 for write in done:
                     node.disk.write(write)
                 last = done[-1]

@@ -65,7 +65,7 @@ class Looked:
 
 @dataclass(slots=True)
 class Candidate:
-    """A node on the working copy."""
+    """A node in the scheduler's working copy of the state."""
 
     node: Node
     usage: NodeUsage | None

@@ -59,7 +59,7 @@ class Work:
         try:
             await self._world.write(wish, request_id=f"work-{self._count}")
         except CloudlessError as error:
-            # A workload that is still being deleted cannot be written yet, a rollout has nothing to promote, ...
+            # For example, a workload is still being deleted, or a rollout has nothing to promote.
             if error.code not in REFUSED:
                 raise
             return

@@ -71,7 +71,7 @@ class Departures:
 
 @dataclass(slots=True)
 class _Removed:
-    """A device that had a session when its node was removed, and what ran on it."""
+    """A device that had a session when its node was removed, and its replicas at that time."""
 
     agent: SimAgent
     process: object

@@ -158,7 +158,7 @@ class Nemesis:
         await self.vanish(self._holder(), longer_s=16.0)
 
     async def wipe_disk(self) -> None:
-        """It comes back with its identity and without its volumes."""
+        """The device returns with its identity but without its volumes."""
         agent = self._agent()
         agent.power_cycle()
         self._world.volumes.wipe(agent)
@@ -180,7 +180,7 @@ class Nemesis:
         self._world.network.quality.loss = 0.0
 
     async def flap(self) -> None:
-        """A link that comes and goes."""
+        """A link that repeatedly fails and recovers."""
         name = self._agent().name
         ways = [way for other in self._names() for way in ((name, other), (other, name))]
         for _ in range(self._rng.randint(2, 5)):
@@ -228,7 +228,7 @@ class Nemesis:
         self._agent().clock.skew_ms += self._rng.randint(-JUMP_MS, JUMP_MS)
 
     async def twin(self) -> None:
-        """A disk was copied: another device has the identity of one."""
+        """Simulates a cloned disk, which gives a second device the same identity."""
         agent = self._agent()
         if agent.identity in self._world.twins or self._departures.has_left(agent.identity):
             return

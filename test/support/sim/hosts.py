@@ -58,7 +58,7 @@ class Host(ABC):
         self._restart = loop.call_at(loop.time() + after_s, self.start, context=outside)
 
     def spawn(self, work: Coroutine[Any, Any, Any], *, may_fail: bool = False) -> None:
-        """A task of the process; an error in it is an error of the run."""
+        """Starts a task in the process. An error in it fails the run."""
         process = self.process
         assert process is not None
         task = self.world.loop.create_task(work, context=process.context)

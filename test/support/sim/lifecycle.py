@@ -54,7 +54,8 @@ class Lifecycle:
         self._counts = counts
         self._pressed = pressed
         self._paused: dict[WorkloadKey, _Paused] = {}
-        self._given_up: dict[WorkloadKey, tuple[int, WorkloadSpec]] = {}  # rolled back: generation and template
+        # the generation and template that were rolled back
+        self._given_up: dict[WorkloadKey, tuple[int, WorkloadSpec]] = {}
 
     def check(self, command: commands.Command, planned_on: State, before: State, state: State) -> None:
         """Call after each entry that changes the state. `planned_on` is the state from which a plan was made."""
@@ -77,7 +78,7 @@ class Lifecycle:
         self._hold(command, state)
 
     def _hold(self, command: commands.Command, state: State) -> None:
-        """Notes which rollouts are paused."""
+        """Records which rollouts are paused."""
         key = _key_of(command)
         record = state.workloads.get(key) if key else None
         if key is None:
@@ -275,7 +276,7 @@ class Lifecycle:
     # -- type system --------------------------------------------------------------------------------------
 
     def _one_each(self, key: WorkloadKey, before: State, state: State) -> None:
-        """A node has one replica of a system workload, or as many as it had."""
+        """Checks that a node has at most one replica of a system workload, or no more than before."""
         now, earlier = _by_node(state, key), _by_node(before, key)
         for node_id, count in now.items():
             assert count <= max(1, earlier.get(node_id, 0)), f"{_name(key)}: {count} replicas on {node_id}"
@@ -351,7 +352,7 @@ class Lifecycle:
                 continue
             here = planned_on.replicas_on(replica.node_id)
             if ahead and any(other.stopping and not is_preempted(other) for other in here):
-                continue  # nothing is preempted where something else has to stop first
+                continue  # no preemption happens while another replica must stop first
             without = planned_on
             for gone in (replica.id, *leaving):
                 without = without.without_replica(gone)

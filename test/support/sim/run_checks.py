@@ -57,7 +57,7 @@ class RunChecks:
         self._alone(key, was, record)
 
     def _begun(self, key: WorkloadKey, record: WorkloadRecord, run: JobRun) -> None:
-        """Each due time has one run."""
+        """Checks that each due time has one run."""
         assert run.number > 0, f"{key[1]}: a run without a number"
         if run.manual or not run.scheduled_at_ms:
             return

@@ -85,7 +85,7 @@ def kind_of(name: str) -> WorkloadType:
 
 
 def behaviour_of(arguments: tuple[str, ...], attempt: int) -> Behaviour:
-    """What one attempt of a container with these arguments does."""
+    """The behaviour of one attempt of a container with these arguments."""
     _, word, ms = arguments
     match word:
         case "slow":
@@ -130,7 +130,7 @@ class Author:
         self._version = 0
 
     def first(self, name: str) -> tuple[Metadata, WorkloadSpec]:
-        """A workload of the kind that its name says."""
+        """The first version of a workload, whose type follows from its name."""
         match kind_of(name):
             case WorkloadType.SERVICE:
                 spec = self._service()

@@ -53,7 +53,7 @@ class Client:
         self._rng = rng
         self._target: SimMember | None = None
         self._operations = 0
-        self._seen: dict[str, Any] = {}  # what it read last, by key
+        self._seen: dict[str, Any] = {}  # the last value that it read, by key
 
     async def run(self) -> None:
         world = self._world
@@ -100,7 +100,7 @@ class Client:
         return False
 
     async def write(self, kind: str, key: str, *, attempts: int = ATTEMPTS_MAX) -> bool:
-        """Each value is written once in a run."""
+        """Each value is written only once in a run."""
         self._operations += 1
         value = self._operations * 100 + self._number
         request_id = f"{self._name}-{self._operations}"
@@ -164,7 +164,7 @@ class Client:
         store, engine, oracle = member.store, member.engine, self._world.oracle
         assert store is not None
         assert engine is not None
-        # Some writes are the leader's own work: they may only be committed while it leads.
+        # Some writes are fenced: they may be committed only while this member leads.
         term = engine.term if engine.leading and self._rng.random() < 0.3 else None
 
         async def work() -> tuple[bool, int]:

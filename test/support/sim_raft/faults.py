@@ -113,7 +113,7 @@ class Nemesis:
                 member.start_later(self._rng.uniform(0.0, 1.0))
 
     async def stop(self) -> None:
-        """SIGTERM: it closes its store, and ends when that is done or after two seconds."""
+        """Simulates SIGTERM: the member closes its store, and exits when that is done or after two seconds."""
         live = self._world.live()
         if not live:
             return
@@ -279,7 +279,7 @@ class Nemesis:
             self._changes -= 1
 
     async def replace(self) -> None:
-        """A disk is lost; its member comes back under another id."""
+        """A member loses its disk, and rejoins under another id."""
         if self._changes or not self._alone():
             return
         try:
@@ -301,7 +301,7 @@ class Nemesis:
         """Usually serializes membership changes. Sometimes two overlap, to test that one is rejected."""
         if self._changes and self._rng.random() < 0.8:
             return False
-        # A member that was lost stays one of the voters until it is removed; another one must not be lost meanwhile.
+        # A lost member remains a voter until it is removed, so no other member may be lost meanwhile.
         if any(self._world.members[name].gone for name in self._voters()):
             return False
         self._changes += 1

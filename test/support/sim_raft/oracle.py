@@ -361,7 +361,7 @@ class Oracle:
     def _acknowledges(self, process: Process, message: msg.AppendResponse) -> None:
         seen = self.members[process.name]
         state = seen.state
-        # In a later term the log may have changed since; then this message is of no use to its receiver either.
+        # In a later term the log may have changed, but the receiver then ignores this message anyway.
         if state is not None and state.term == message.term and message.match_index > seen.promised_to:
             term = state.log.term_at(message.match_index)
             if term is not None:

@@ -39,7 +39,7 @@ class _QuorumLost(Exception):
     lost. No more writes are possible, so the run shows only safety."""
 
 
-LIVENESS_S: Final = 60.0  # virtual; timeouts that grew on a slow disk have to shrink again
+LIVENESS_S: Final = 60.0  # virtual seconds; timeouts that grew on a slow disk need time to shrink
 CHECK_STEPS_MAX: Final = 300_000
 
 
@@ -117,7 +117,7 @@ async def _run(loop: ProcessLoop, rng: random.Random, profile: Profile, oracle: 
     for key in sorted(history.operations):
         if not await final.read(key, attempts=50):
             oracle.fail("liveness", f"{key} cannot be read")
-    # A transfer that was asked for while there were faults may be carried out only now.
+    # A transfer that was requested during the faults may happen only now.
     limit_s = loop.time() + LIVENESS_S
     while (leader := world.leader()) is None or leader.store is None:
         _in_time(world, limit_s, "nobody leads")

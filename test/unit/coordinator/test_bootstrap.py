@@ -1,4 +1,4 @@
-"""Whether a coordinator may begin a log: only where it cannot have acknowledged anything yet."""
+"""A coordinator may create a log only if it cannot have acknowledged any entry yet."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""cloudlessctl's commands against a coordinator in memory: what they print, send, and end with."""
+"""cloudlessctl's commands against an in-memory coordinator: their output, requests and exit status."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ def test_remote_text_is_sanitized_in_tables(ctl: Ctl, fabric: FakeControl) -> No
 
 
 def test_get_of_several_types_prints_one_list(ctl: Ctl, fabric: FakeControl) -> None:
-    """As data, whatever is asked for together is one JSON document, or YAML that `apply -f` reads."""
+    """In a data format, the combined result is one JSON document, or YAML that `apply -f` reads."""
     for what in (["workloads,nodes"], ["workload/web", "node/n1"]):
         items = json.loads(ctl("get", *what, "-o", "json").out)["items"]
         documents = list(yaml.safe_load_all(ctl("get", *what, "-o", "yaml").out))
@@ -480,7 +480,8 @@ def test_exec_gives_output_and_the_remote_exit_code(ctl: Ctl, fabric: FakeContro
 def test_exec_takes_a_program_without_two_dashes_before_it(
     ctl: Ctl, fabric: FakeControl, words: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cloudless.ctl.commands.exec._Session.read_stdin", lambda session: None)  # it is no file here
+    # stdin is not a real file here
+    monkeypatch.setattr("cloudless.ctl.commands.exec._Session.read_stdin", lambda session: None)
     outcome = ctl("exec", *words, "echo", "-n", "-c", "hello")
     assert (outcome.code, outcome.out) == (0, "echo -n -c hello\n")
 

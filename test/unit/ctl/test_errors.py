@@ -1,4 +1,4 @@
-"""What cloudlessctl refuses, so that a slip in a script does no harm: empty values, parts of names, contexts."""
+"""cloudlessctl rejects likely mistakes in scripts: empty values, partial names and conflicting contexts."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_zero_duration_does_not_become_the_default(fabric: FakeControl, ctl: C
     assert (done.code, "must be more than 0" in done.err) == (2, True), done.err
 
 
-# values that are empty, as those of a script's variable that is not set
+# empty values, as from an unset variable in a script
 
 
 @pytest.mark.parametrize("empty", ["", " "])
@@ -132,7 +132,7 @@ def test_wait_for_drained_rejects_a_schedulable_node(ctl: Ctl, fabric: FakeContr
 
 @pytest.mark.parametrize("words", [["drain", "laptop-9"], ["wait", "node/laptop-9", "--for", "drained"]])
 def test_wait_for_drained_never_reads_stale(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
-    """It would not know yet of a replica that was placed there a moment ago."""
+    """A stale read could miss a replica that was just placed there."""
     fabric.put("replica", "web-00000", None)
     assert ctl("cordon", "laptop-9").code == 0
     assert ctl(*words, "--stale").code == 0

@@ -145,7 +145,7 @@ def test_renewal_keeps_a_concurrently_replaced_certificate(ctl: Ctl, control: Fa
 
 
 def doctor(ctl: Ctl) -> dict[str, str]:
-    """What the doctor finds of the certificate."""
+    """The doctor's finding about the certificate."""
     found = json.loads(ctl("doctor", "-o", "json").out)
     return next(finding for finding in found if finding["check"] == "certificate")
 

@@ -1,4 +1,4 @@
-"""deployments/install refuses what it does not understand, before it does anything."""
+"""deployments/install rejects invalid arguments before it changes anything."""
 
 import subprocess
 from pathlib import Path

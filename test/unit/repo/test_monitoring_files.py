@@ -1,4 +1,4 @@
-"""What is under deployments for Prometheus and Grafana is well formed, and each alert says what to do."""
+"""The Prometheus and Grafana files under deployments are well formed, and each alert names a next step."""
 
 import json
 import re
@@ -73,7 +73,7 @@ def test_dashboards_ask_the_sources_that_are_provisioned():
             for x in range(at["x"], at["x"] + at["w"])
             for y in range(at["y"], at["y"] + at["h"])
         ]
-        assert len(cells) == len(set(cells)), f"{board['title']}: panels lie on each other"
+        assert len(cells) == len(set(cells)), f"{board['title']}: panels overlap"
         assert max(x for x, _ in cells) < 24
 
 

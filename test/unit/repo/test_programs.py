@@ -1,4 +1,4 @@
-"""The programs as their surroundings see them: exit codes, what systemd does about them, and a log of JSON alone."""
+"""The programs' external behaviour: exit statuses, systemd's reaction to them, and a log that has only JSON."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/requirements.md claims nothing that does not exist."""
+"""Every test that docs/requirements.md cites exists."""
 
 import re
 from pathlib import Path

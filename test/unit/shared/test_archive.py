@@ -97,7 +97,8 @@ def test_tree_round_trips(source: Path, tmp_path: Path, size: int) -> None:
 def test_other_tar_programs_read_the_archive(source: Path, tmp_path: Path) -> None:
     data, _ = packed(source)
     with tarfile.open(fileobj=io.BytesIO(data)) as archive:
-        archive.extraction_filter = lambda member, _: member  # links that lead elsewhere too: written by this test
+        # also allow links that point outside, because this test wrote the archive
+        archive.extraction_filter = lambda member, _: member
         archive.extractall(tmp_path / "out")
     assert tree(tmp_path / "out/source") == tree(source)
 
@@ -219,7 +220,7 @@ def test_devices_pipes_and_sockets_are_left_out_and_named(tmp_path: Path) -> Non
 def test_existing_file_is_replaced_only_when_complete(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"old")
     data = entry("file", data=b"n" * 2000, mode=0o600) + END
-    for end in (1200, len(data) - 1024):  # in the midst of the content; whole, without the archive's end
+    for end in (1200, len(data) - 1024):  # cut in the middle of the content, and complete but without the end marker
         with pytest.raises(BadArchive, match="too early"):
             unpacked(data[:end], tmp_path)
         assert [at.name for at in tmp_path.iterdir()] == ["file"]

@@ -80,7 +80,7 @@ def section(name: bytes, data: bytes) -> bytes:
 
 
 def file_of(*sections: bytes, header: bytes | None = None, magic: bytes = backup.MAGIC, version: int = 1) -> bytes:
-    """A file whose checksums are right, whatever else it is."""
+    """A file with correct checksums and arbitrary content."""
     header = backup.encode_header(info_of()) if header is None else header
     data = struct.pack("<8sII", magic, version, len(header)) + header + b"".join(sections) + bytes(2)
     return data + hashlib.sha256(data).digest()

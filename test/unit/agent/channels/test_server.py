@@ -1,4 +1,4 @@
-"""Channels of an agent: logs, exec, image import and list, and what is left when the other side disappears."""
+"""An agent's channels: logs, exec, image import and list, and cleanup when the peer disconnects."""
 
 from __future__ import annotations
 
@@ -207,7 +207,7 @@ async def test_following_ends_when_the_peer_disconnects(node: Node, end: Excepti
     ],
 )
 async def test_closed_channel_is_freed_without_the_garbage_collector(node: Node, order: dict[str, Any]) -> None:
-    """A stream that stays keeps the connection to the coordinator open."""
+    """A leaked stream would keep the connection to the coordinator open."""
 
     async def program(request: ExecRequest, streams: FakeExec) -> int:
         await asyncio.sleep(60)
@@ -462,7 +462,7 @@ BLOB = bytes(range(256)) * (6 * 2**20 // 256)
 
 @pytest.fixture
 def sharing(node: Node) -> Node:
-    """A node that gives one other node at a time the blob of an image."""
+    """A node that serves an image's blob to one peer at a time."""
     node.device.blobs["r.lan/team/app", "sha256:1"] = BLOB
     node.why = ""  # type: ignore[attr-defined]
     blobs = BlobServer(node.runtime, at_once=1, why_not_serving=lambda: node.why)  # type: ignore[attr-defined]

@@ -71,7 +71,7 @@ def with_disk(**changes: int) -> Reading:
         (with_disk(free_bytes=GIB - 1), LIMITS, ("disk",)),
         (with_disk(inodes_free=29), LIMITS, ("disk",)),
         (with_disk(inodes_free=0, inodes=0), LIMITS, ()),  # the file system reports no inodes
-        # thresholds of their own: a twentieth, at most 100Mi and 1Gi
+        # small devices use a threshold of 5 %, capped at 100Mi of memory and 1Gi of disk
         (dataclasses.replace(FINE, memory_available_bytes=99 * MIB), Limits(), ("memory",)),
         (dataclasses.replace(FINE, memory_available_bytes=99 * MIB, memory_bytes=512 * MIB), Limits(), ()),
         (with_disk(free_bytes=GIB // 2, size_bytes=8 * GIB), Limits(), ()),
@@ -167,9 +167,9 @@ class Node:
         self.clock = Clock()
         self.directory = directory
         self.free_bytes = 50 * GIB
-        self.holding: set[str] = set()  # evicted, and not yet cleared away
+        self.holding: set[str] = set()  # evicted, but not yet cleaned up
         self.unused: list[int] = []  # bytes that the removal of each unused image gives back
-        self.half_done = 0  # bytes of pulls that ended before their images were whole
+        self.half_done = 0  # bytes of incomplete pulls
         (directory / "proc").mkdir()
         self.available(GIB)
         here = System.here()
@@ -313,7 +313,7 @@ async def test_disk_pressure_prunes_images_before_evicting(node: Node) -> None:
     await node.after(RELEASE_MS + 1_000)
     assert node.watch.active == ()
 
-    node.free_bytes, node.unused = GIB // 2, [1]  # they do not help
+    node.free_bytes, node.unused = GIB // 2, [1]  # removing them frees too little
     await node.after(SETTLE_MS + 1_000)
     assert (node.unused, node.evicted) == ([], [])
     await node.after(EVICTION_INTERVAL_MS + 1_000)

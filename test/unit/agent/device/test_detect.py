@@ -1,4 +1,4 @@
-"""Four devices as trees of files: what the agent says about each."""
+"""Device detection on four fake file trees."""
 
 import asyncio
 import dataclasses
@@ -371,7 +371,7 @@ def test_runtimes_are_carried_over(make, tmp_path):
 
 
 def test_storage_offer_is_stable_as_the_disk_fills(make, tmp_path):
-    """Workloads fill what they were given; the offer stays. Another disk is another offer."""
+    """Workloads that fill their share do not change the offer. A different disk does."""
     system = make(VPS)
     assert capacity.storage_free(system, tmp_path / "data") == 1000 * 4096
     fuller = types.SimpleNamespace(f_bavail=10, f_bfree=20, f_blocks=5000, f_frsize=4096)

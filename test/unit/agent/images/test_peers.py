@@ -80,7 +80,7 @@ class Others:
             stream.answer(NotFound("none of 3 other nodes gives it", reason="NoNeighbour"))
             return
         node = self.nodes[name]
-        if isinstance(node, list):  # what it says first
+        if isinstance(node, list):  # its first messages
             if node:
                 stream.answer(node.pop())
                 return
@@ -122,7 +122,7 @@ class World:
         self.sources = Sources(self.registry, self.neighbours)
 
     async def layer(self, *, held=b""):
-        """As the puller does it: into a store that checks the digest, and keeps what a failure left."""
+        """Fetches as the puller does, into a store that checks the digest and keeps partial downloads."""
         store, self.kinds, self.seen = bytearray(held), [], set()
         route = self.sources.route(APP, DIGEST, size=len(DATA), progress=self.progress)
         while True:
@@ -228,7 +228,8 @@ def test_corrupt_data_is_discarded_and_its_sender_excluded():
 def test_data_beyond_the_blob_size_is_cut_off():
     async def tell(world):
         assert await world.layer() == ["n1"]
-        assert await world.neighbours.document(APP, DIGEST, world.progress) is None  # no document is so long
+        # the size exceeds the limit for documents
+        assert await world.neighbours.document(APP, DIGEST, world.progress) is None
 
     story(tell, Others(n1=gives(DATA * 3)))
 

@@ -125,7 +125,7 @@ def test_failed_pull_backs_off_except_for_manual_pulls():
         for _ in range(8):
             again = await failure(world.get())
             assert again.reason == "RegistryUnavailable"
-            assert again is not world.error  # each has one of its own
+            assert again is not world.error  # each waiter gets its own exception
         gaps = [round(b[0] - a[0] - 0.5) for a, b in zip(world.begun, world.begun[1:], strict=False)]
         assert gaps == [1, 2, 4, 8, 16, 30, 30]
         assert world.told[0][1:] == (

@@ -186,7 +186,7 @@ def test_manifest_digest_is_computed_locally(serve):
     lying = serve(lambda h: h.reply(200, MANIFEST, Docker_Content_Digest=other))
     assert fails(lying, manifest).reason == "DigestMismatch"
     assert fails(server, lambda r, ref: r.manifest(ref, other)).reason == "DigestMismatch"
-    assert len(server.seen) == 3  # not asked twice: it would lie again
+    assert len(server.seen) == 3  # not retried, because it would send the same bad data
 
 
 @pytest.mark.parametrize("said", ["", "sha512:" + "0" * 128, "sha256:../../names", "sha256:" + "0" * 5000])
@@ -322,7 +322,7 @@ def test_redirect_to_another_host_drops_credentials(serve):
 
 
 async def test_explicit_default_port_is_the_same_host_for_redirects():
-    """The Authorization header goes on to it."""
+    """The Authorization header is kept."""
     shown = []
 
     def answer(request):
@@ -341,7 +341,7 @@ async def test_explicit_default_port_is_the_same_host_for_redirects():
 
 
 def test_cookies_are_not_shared_between_workloads(serve):
-    """Some registries know by a cookie who logged in."""
+    """Some registries track the login in a cookie."""
 
     def answer(handler):
         if "Cookie" in handler.headers or "Authorization" in handler.headers:
@@ -548,7 +548,8 @@ def test_certificate_outside_its_validity_suggests_checking_the_clock(serve, tmp
 
 
 def test_a_ca_without_key_usage_is_trusted_as_docker_trusts_it(serve, tmp_path, monkeypatch):
-    """`openssl req -x509` makes such a CA. Python 3.13 and newer refuse it by default; older ones are made to here."""
+    """`openssl req -x509` makes such a CA. Python 3.13 and newer refuse it by default, and the test makes older
+    versions do so too."""
     key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     (tmp_path / "names").write_text("subjectAltName=IP:127.0.0.1")
     for arguments in (

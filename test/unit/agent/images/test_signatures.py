@@ -141,7 +141,7 @@ def test_a_bad_rule_is_refused_when_it_is_written(effect, keys, match, path):
 
 
 class Shelf:
-    """Signatures beside one image; `here` says whether that is on the node."""
+    """The signatures of one image. `here` tells whether the image is on the node."""
 
     def __init__(self, *, here=True):
         self.here = here
@@ -156,7 +156,7 @@ class Shelf:
 
 
 class Remote(Registry):
-    """Answers from `places`: by host, the signatures that it has of DIGEST; an exception is raised."""
+    """`places` maps each host to its signatures of DIGEST, or to an exception to raise."""
 
     def __init__(self, **places):
         super().__init__(RegistriesConfig(mirrors={"registry.lan": "mirror.lan"} if len(places) > 1 else {}))

@@ -101,7 +101,7 @@ async def test_a_log_is_rotated_and_followed_across(tmp_path: Path) -> None:
 
 
 async def test_a_log_that_cannot_be_indexed_is_still_rotated(tmp_path: Path) -> None:
-    """On a full disk: its writer must not stop the node."""
+    """This happens on a full disk, and the log's writer must not be able to stall the node."""
     path = tmp_path / "main.log"
     append(path, b"x" * 4096)
     files.index_of(path).mkdir()  # nothing can be written there

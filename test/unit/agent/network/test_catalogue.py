@@ -78,7 +78,7 @@ async def test_incremental_catalog_matches_a_full_catalog(rig: Rig, tmp_path: Pa
             at += 1
             change(f"s{at}" if change == rig.put else f"s{at - 5}")
         version = await rig.settled()
-        if number != 2:  # it was away, and hears of both at once
+        if number != 2:  # it was offline, and receives both changes at once
             follower.take(list(rig.catalogue.since(known)))
             known = version
             parts = list(rig.catalogue.since(0))
@@ -162,7 +162,7 @@ def test_a_copy_that_a_full_disk_refused_is_saved_later(tmp_path: Path, monkeypa
         copy.take([session_pb2.Catalogue(revision=8, full=True, network=NETWORK)])
         await asyncio.sleep(1)
         keeping.cancel()
-        with pytest.raises(asyncio.CancelledError):  # and no error of the disk
+        with pytest.raises(asyncio.CancelledError):  # not a disk error
             await keeping
 
     run(story)

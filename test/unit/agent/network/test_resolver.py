@@ -31,7 +31,7 @@ def known() -> ServiceResolver:
 
 
 class World(asyncio.DatagramProtocol):
-    """Answers each question with the address 1.2.3.4, after one answer to another question."""
+    """Sends a mismatched response first, and then answers each query with 1.2.3.4."""
 
     def __init__(self) -> None:
         self.asked = 0

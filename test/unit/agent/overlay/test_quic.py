@@ -23,7 +23,7 @@ from cloudless.testing.network.mesh import BadLine, MeshNode, know, packet
 
 
 class MemoryStream:
-    """The agent's end of a channel on which nobody says anything."""
+    """The agent's end of a silent channel."""
 
     def __init__(self):
         self.sent = []
@@ -148,7 +148,7 @@ async def test_peer_without_a_certificate_is_refused(fabric):
 
 
 async def test_an_impostor_does_not_answer_for_a_node(fabric, tmp_path):
-    """Whoever sits at the peer's address without its certificate gets nothing."""
+    """A host at the peer's address that lacks its certificate receives nothing."""
     one, impostor = MeshNode("a", fabric.member("node", "a")), MeshNode("b", fabric.member("node", "c"))
     genuine = Peer("b", "another key", ("10.160.1.0/24",), impostor.peer().endpoints)
     one.mesh.update([one.peer(), genuine])
@@ -264,7 +264,7 @@ async def test_full_size_echo_returns_and_oversized_one_does_not_block(pair):
     one, two = pair
     neighbour = await one.mesh.reach("b")
     assert await one.mesh.round_trip_s(neighbour, size_bytes=1280) is not None
-    two.mesh.mtu = 1200  # its own limit: it does not answer what it could not send
+    two.mesh.mtu = 1200  # its own limit: it does not answer probes larger than it can send
     assert await one.mesh.round_trip_s(neighbour, size_bytes=1280) is None
     assert await one.mesh.round_trip_s(neighbour, size_bytes=1200) is not None
     assert await two.sends(one, b"x" * 1000)

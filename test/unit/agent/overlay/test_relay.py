@@ -137,7 +137,7 @@ def test_relay_bandwidth_is_limited_per_member_and_in_total():
 
 @pytest.fixture
 async def apart(tmp_path):
-    """Two nodes that know no address of each other, and a coordinator."""
+    """A coordinator, and two nodes that do not know each other's addresses."""
     fabric = Fabric(tmp_path / "ca")
     members = {name: fabric.member("node", name) for name in "ab"}
     udp = UdpSocket("127.0.0.1", 0)

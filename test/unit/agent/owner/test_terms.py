@@ -1,4 +1,4 @@
-"""The owner's terms: hours, battery, pauses, the files they stand in, and what the node does about them."""
+"""The owner's terms: hours, battery, pauses, their files, and their enforcement."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def at(day: str, time: str) -> dict[str, int]:
         ("22:00-06:00", "Tue", "06:00", False),
         ("Mon-Fri 18:00-23:00", "Fri", "22:59", True),
         ("Mon-Fri 18:00-23:00", "Sat", "20:00", False),
-        ("Sun 22:00-06:00", "Mon", "05:00", True),  # the days are those on which it begins
+        ("Sun 22:00-06:00", "Mon", "05:00", True),  # the days refer to the window's start
         ("Sun 22:00-06:00", "Sun", "05:00", False),
         ("Sat-Mon 08:00-09:00", "Sun", "08:30", True),
         ("Sat-Mon 08:00-09:00", "Tue", "08:30", False),

@@ -27,7 +27,7 @@ from cloudless.testing.simloop import SimClock, run
 
 
 class FakeNode:
-    """What a link sees of the supervisor."""
+    """The supervisor, as a link sees it."""
 
     def __init__(self) -> None:
         self.reports = StatusReports()
@@ -98,7 +98,7 @@ class World:
         self.peers: list[Peer] = []
         self.attempts: list[tuple[float, str]] = []
         self.down: set[str] = set()
-        self.hanging: set[str] = set()  # they take the connection and say nothing
+        self.hanging: set[str] = set()  # these accept the connection but never respond
         self.leaderless: set[str] = set()
         self.addresses = ("a",)
         self.orders: list[tuple[pb.OpenChannel, Any]] = []
@@ -409,7 +409,7 @@ def test_device_change_between_hello_and_welcome_is_reported(on_world, beside: b
                 w.session.rotate()
             number = int(beside)
             await w.until(lambda: len(w.peers) > number and w.peers[number].got)
-            assert not w.peers[number].reports()  # it is not welcomed yet
+            assert not w.peers[number].reports()  # it has not received Welcome yet
             w.device = DeviceInfo(device_class=DeviceClass.PHONE)
             w.session.device_changed()
             await w.until(lambda: len(w.peers[number].heartbeats()) > 1)
@@ -476,7 +476,7 @@ def test_an_agent_whose_identity_is_taken_over_waits_for_minutes(on_world) -> No
             await asyncio.sleep(400)
         times = [at for at, _ in w.attempts]
         pauses = [round(later - earlier - 2) for earlier, later in itertools.pairwise(times)]
-        assert pauses == [45, 90, 180]  # doubling from a minute, less what the jitter takes
+        assert pauses == [45, 90, 180]  # doubling from one minute, minus the jitter
 
     on_world(story)
 
@@ -574,7 +574,7 @@ def test_a_silent_coordinator_is_left_before_the_node_counts_as_unreachable(on_w
             await w.until(lambda: w.session.connected)
             await asyncio.sleep(20)
             assert len(w.peers) == 1
-            w.peers[0].acks = False  # as when its process is stopped: the connection stands
+            w.peers[0].acks = False  # as when its process is stopped, the connection stays open
             began = _now()
             while len(w.peers) == 1 or not w.peers[1].heartbeats():
                 connected.append(w.session.connected)

@@ -1,4 +1,4 @@
-"""The journal: what it keeps, and what it does with files that are broken, foreign or half written."""
+"""The journal's contents, and its handling of corrupt, foreign and partial files."""
 
 from __future__ import annotations
 

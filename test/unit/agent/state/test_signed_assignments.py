@@ -1,4 +1,4 @@
-"""Signed assignments that a node is given: those that are not for it, or not as they were signed, are refused."""
+"""A node refuses signed assignments that are for another node or were altered."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ Tell = Callable[[str, str], None]
 
 
 class Registry:
-    """Lets a pull end when the test says, and counts what was asked of it."""
+    """Finishes pulls on demand, and counts the requests."""
 
     def __init__(self, node: Node) -> None:
         self.asked = 0
@@ -73,7 +73,7 @@ def test_slow_pull_is_reported_and_blocks_no_other_replica(on_node) -> None:
             node.device.prepare = at_once
             await supervisor.assign(2, [*slow, assignment("quick")])
             await node.until_phase("quick", ReplicaPhase.READY)
-            await asyncio.sleep(1_000)  # far beyond what an operation may take
+            await asyncio.sleep(1_000)  # far beyond an operation's timeout
             assert supervisor.phase("slow-1") is ReplicaPhase.STARTING
             registry.here.set()
             await node.until_phase("slow-1", ReplicaPhase.READY)

@@ -1,4 +1,5 @@
-"""What a node runs after an offline restart, when the disk was full or a link broke while its set was being kept."""
+"""The replicas that a node runs after an offline restart, if a full disk or a broken link interrupted the saving of its
+assignments."""
 
 from __future__ import annotations
 

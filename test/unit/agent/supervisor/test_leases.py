@@ -1,4 +1,4 @@
-"""Leases on virtual time: what a node without a coordinator keeps, stops, and starts again after a reboot."""
+"""Leases on virtual time: which replicas a disconnected node keeps, stops, and restarts after a reboot."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_renewals_are_frequent_enough_for_the_shortest_lease(leases: list[int], 
     [
         (None, 5_000_000, 10, 5_000_000),
         (None, 5, 10, LEASE.issued_at_ms),  # a clock in 1970
-        (TimePoint(3_000_000, 500, "b1"), 9_000_000, 2_500, 3_002_000),  # the same boot: the wall clock has no say
+        (TimePoint(3_000_000, 500, "b1"), 9_000_000, 2_500, 3_002_000),  # in the same boot, the wall clock is ignored
         (TimePoint(3_000_000, 500, "b1"), 5, 2_500, 3_002_000),
         (TimePoint(3_000_000, 500, "b0"), 9_000_000, 2_500, 9_000_000),  # another boot
         (TimePoint(3_000_000, 500, "b0"), 5, 2_500, 3_002_500),  # another boot, and no clock: the uptime counts

@@ -90,7 +90,7 @@ def test_evicted_replica_frees_its_space_without_a_coordinator(on_node) -> None:
             status = supervisor.reports.get("db-0").status
             assert (status.phase, status.reason) == (ReplicaPhase.FAILED, "Evicted")
             assert not supervisor.reports.get("db-0").gone, "its coordinator has yet to stop it"
-        async with node.agent() as supervisor:  # the agent restarts, still without one
+        async with node.agent() as supervisor:  # the agent restarts, still without a coordinator
             await asyncio.sleep(60)
             assert supervisor.reports.get("db-0").status.reason == "Evicted"
             assert node.starts()["db-0"] == 1

@@ -1,4 +1,4 @@
-"""The supervisor with the runtime in memory, on virtual time: what it starts, adopts, restarts and removes."""
+"""The supervisor with an in-memory runtime, on virtual time: starts, adoption, restarts and removal."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ def test_the_first_restarts_are_no_crash_loop(on_node, code: int) -> None:
                 said.append(node.reason())
             assert said == ["Restarting", "Restarting", "CrashLoopBackOff", "CrashLoopBackOff"]
             await node.until_phase("web-1", ReplicaPhase.READY)
-            await asyncio.sleep(601)  # it ran well for long: the count starts afresh
+            await asyncio.sleep(601)  # after a long healthy run, the failure count resets
             node.device.exit("web-1", "main", code=code)
             await node.until(lambda: node.reason() == "Restarting")
 

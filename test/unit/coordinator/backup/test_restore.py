@@ -298,7 +298,7 @@ async def test_a_directory_in_use_is_left_alone(good: Path, tmp_path: Path) -> N
     assert (type(error), error.reason) == (FailedPrecondition, "DataDirNotEmpty")
     (config.data_dir / "log" / "something").unlink()
     (config.data_dir / "log").rmdir()
-    (config.data_dir / "lock").write_bytes(b"17")  # of the coordinator that restores
+    (config.data_dir / "lock").write_bytes(b"17")  # the lock of the restoring coordinator
     assert restore.restore_if_asked(config) is not None
 
 

@@ -71,7 +71,7 @@ class Scheduled:
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """The loop, as a coordinator runs it; it must not end by itself."""
+        """Runs the loop as a coordinator does. It must never exit on its own."""
         task = asyncio.create_task(self.backups.run())
         try:
             yield

@@ -1,4 +1,4 @@
-"""Which addresses are given out: this coordinator's first, then those of the others that the log knows."""
+"""The advertised addresses: this coordinator's first, then the others' from the log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The reconcile loop over a real store. Virtual time where time matters, real time where blocking does."""
+"""The reconcile loop over a real store. Timing tests use virtual time, and blocking tests use real time."""
 
 import asyncio
 import dataclasses
@@ -63,7 +63,7 @@ class Fixture:
             self.store,
             name="test",
             dirty=lambda batch: sorted({change.key for change in batch.changes}),
-            all_keys=lambda state: sorted(state.values),  # else in the order of hashes, which differ from run to run
+            all_keys=lambda state: sorted(state.values),  # otherwise in hash order, which differs between runs
             reconcile=recorded,
             rng=random.Random(7),
             actor="system/test",

@@ -1,4 +1,4 @@
-"""One time for deadlines, whichever coordinator leads and whatever its wall clock does."""
+"""Deadlines use one fabric time, regardless of the leader and its wall clock."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ from cloudless.testing.raft.engines import MapHost, Member, Members, run
 
 
 async def alone(member: Member, host: MapHost) -> SingleEngine:
-    """This member's folder, opened by the other engine."""
+    """This member's directory, opened by the other engine."""
     loop = asyncio.get_running_loop()
     parts = EngineDependencies(
         directory=member.directory,

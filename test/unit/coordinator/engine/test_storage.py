@@ -23,7 +23,7 @@ GOLDEN = Path(__file__).parents[3] / "golden" / "wal"
 
 
 class Host:
-    """A `StateHost` whose state is the list of what was applied; a snapshot's body says its index and term."""
+    """A `StateHost` whose state is the list of applied entries. A snapshot's body contains its index and term."""
 
     def __init__(self) -> None:
         self.applied_index = self.applied_term = 0
@@ -190,7 +190,7 @@ def test_an_uncommitted_entry_of_a_later_term_below_an_installed_snapshot_is_dis
     storage.close()
     Snapshots(disk, DIR / "snapshots").save(snapshot(2, 2))
     before = {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")}
-    with pytest.raises(Corrupt, match="come from different histories"):  # it has not heard of a term after its own
+    with pytest.raises(Corrupt, match="come from different histories"):  # it knows of no later term
         open_storage(disk, installs=True)
     assert {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")} == before
     log = Log.open(disk, DIR / "wal", segment_bytes=400, salt=lambda: 7)

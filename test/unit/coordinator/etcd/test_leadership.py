@@ -15,7 +15,7 @@ from cloudless.testing import simloop
 
 
 class Elections:
-    """An etcd in which this member wins every election; the key's first revision is 90, and 10 more each time."""
+    """An etcd in which this member wins every election. The key's revision starts at 90 and grows by 10."""
 
     def __init__(self) -> None:
         self.revision = 80

@@ -39,7 +39,7 @@ async def test_the_leader_counts_nodes_amounts_and_replicas(store):
     await collector.count(store, live)
     assert [told("cloudless_nodes", state=state) for state in ("Ready", "Unreachable", "Lost")] == [2, 1, 0]
     amounts = [told("cloudless_cpu_cores", amount=amount) for amount in ("offered", "reserved", "used")]
-    assert amounts == [8, 1, 1.4]  # those of the ready nodes
+    assert amounts == [8, 1, 1.4]  # of the ready nodes only
     assert told("cloudless_node_cpu_cores", node="n3", amount="reserved") == 0.5
     assert [told("cloudless_node_ready", node=node) for node in ("n1", "n3")] == [1, 0]
     assert told("cloudless_node_heartbeat_age_seconds", node="n1") == 0.25

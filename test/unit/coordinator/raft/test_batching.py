@@ -1,4 +1,4 @@
-"""How long a group of proposals is gathered."""
+"""How long proposals are gathered into a group."""
 
 from __future__ import annotations
 

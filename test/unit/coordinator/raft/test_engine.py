@@ -292,7 +292,7 @@ async def test_members_are_added_promoted_and_removed_from_any_member(members: M
     assert [failure.reason for failure in four.failures] == ["MemberRemoved"]
     assert "cluster add" in four.failures[0].remedy
     for asked in (four.put("there"), four.running.read_index(), four.running.transfer("m1")):
-        with pytest.raises(Unavailable) as gone:  # another member takes it
+        with pytest.raises(Unavailable) as gone:  # another member accepts it
             await asked
         assert gone.value.reason == "MemberRemoved"
     four.engine = None
@@ -317,7 +317,7 @@ async def test_lag_metric_drops_a_removed_member(members: Members):
     leader = await members.leader()
     others = [member.name for member in members.others(leader)]
     await members.until(lambda: lagging() == set(others))
-    for count, other in enumerate(others, 1):  # the last one leaves a leader who has nothing to do
+    for count, other in enumerate(others, 1):  # the last removal leaves the leader idle
         await leader.running.remove(other)
         await members.until(lambda count=count: lagging() == set(others[count:]))
 
@@ -386,7 +386,7 @@ async def test_lagging_member_responds_to_an_unknown_leader(members: Members):
     lagging.crash()
     new = await members.add("m4")
     while await members.leader() is not new:
-        with contextlib.suppress(Unavailable):  # as long as it is not connected to those whose votes it needs
+        with contextlib.suppress(Unavailable):  # while it is not connected to the voters that it needs
             await (await members.leader()).running.transfer("m4")
     third = next(member for member in three if member is not lagging and not member.running.leading)
     await lagging.start()
@@ -692,7 +692,7 @@ async def test_stalled_leader_disk_does_not_block_writes(members: Members):
         return await run_blocking(work)
 
     writer.run_blocking = stalled
-    asyncio.get_running_loop().call_later(60, syncing.set)  # whatever fails, it comes to an end
+    asyncio.get_running_loop().call_later(60, syncing.set)  # ends the stall even if the test fails
     for number in range(20):
         async with asyncio.timeout(0.1):
             await leader.put(f"k{number}")

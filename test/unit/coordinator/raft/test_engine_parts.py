@@ -232,7 +232,7 @@ def test_forward_timeout_is_at_least_the_propose_timeout():
 
 
 class Pair:
-    """Proposals of a follower, and those of its leader, with nothing between them but lists."""
+    """A follower's and its leader's proposal handling, connected by lists."""
 
     def __init__(self, loop):
         self.loop = loop
@@ -326,7 +326,7 @@ def test_a_broken_connection_or_silence_leaves_the_outcome_unknown():
         pair.out.lost("m1")
         moved = pair.propose(b"b")
         pair.out.forward("m1")
-        pair.out.leader_is("")  # not known: the old one may still answer
+        pair.out.leader_is("")  # the leader is unknown, so the old one may still respond
         assert not moved.done()
         pair.out.leader_is("m3")
         silent = pair.propose(b"c")
@@ -530,7 +530,7 @@ def test_snapshot_transfer_restarts_when_the_leader_rewrites_the_snapshot(tmp_pa
             install=install,
         )
         receiving.store(piece(0, first, whole[:10]))
-        receiving.store(piece(10, second, whole[10:]))  # the rest of another one
+        receiving.store(piece(10, second, whole[10:]))  # the rest of another snapshot
         receiving.store(piece(0, second, whole))
         await asyncio.sleep(0.1)
         assert [event.offset for event in told] == [10, 0]

@@ -1,4 +1,4 @@
-"""Who may call what: the table is complete, and each row holds."""
+"""Access rules: the table covers every RPC, and each row is enforced."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def test_each_access_rule_can_read_the_namespace_of_its_request() -> None:
             message = by_path[name].input_type._concrete_class()
             namespaces = rule.namespaces(message)
             assert namespaces is not None
-            wide = name.endswith(("/PutPolicy", "/DeletePolicy"))  # without a namespace, of the whole fabric
+            wide = name.endswith(("/PutPolicy", "/DeletePolicy"))  # without a namespace, it applies to the whole fabric
             assert set(namespaces) <= ({"*"} if wide else {"default"}), name
 
 
@@ -232,7 +232,7 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
             allowed = {"node", "user"}
         if method.endswith("/GetStatus"):  # a member reads its acknowledged index there
             allowed = {"coordinator", "user"}
-        if METHODS[method].access.kinds <= {"secrettoken", "anonymous"}:  # not for any certificate
+        if METHODS[method].access.kinds <= {"secrettoken", "anonymous"}:  # not open to every certificate
             allowed = set()
         for kind, caller in callers.items():
             if kind not in allowed:
@@ -311,7 +311,7 @@ def test_cached_principal_is_rechecked_after_a_state_change_or_expiry(monkeypatc
 
 
 def test_certificates_that_expired_are_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A year of ten nodes, which each get a new one every day."""
+    """Simulates a year of ten nodes, each of which gets a new certificate daily."""
     world = World()
     for name in range(10):
         world.state = world.state.with_node(Node(id=f"n{name}", public_key_sha256="k1"))

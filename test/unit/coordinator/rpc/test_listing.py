@@ -37,7 +37,7 @@ from cloudless.errors import CloudlessError, InvalidArgument, NotFound
 
 
 class History:
-    """A state, the batches that led to it, and a watch over them that ends where the history ends."""
+    """A state, the batches that produced it, and a watch that ends with the last batch."""
 
     def __init__(self) -> None:
         self.state = State.empty("fabric.example")

@@ -340,7 +340,7 @@ async def test_calls_share_one_timer_and_keep_their_own_deadlines(served: Any) -
         try:
             await asyncio.sleep(float(request))
         except asyncio.CancelledError:
-            if request == b"90":  # one that ends all the same
+            if request == b"90":  # one call that completes anyway
                 return b"late"
             raise
         return b"in time"

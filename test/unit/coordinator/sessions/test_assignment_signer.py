@@ -110,7 +110,7 @@ def test_a_node_that_runs_nothing_needs_no_renewal(tmp_path: Path) -> None:
 
 
 def test_equal_assignments_have_equal_bytes(tmp_path: Path) -> None:
-    """So that a renewal of one coordinator holds for the set that another one sent."""
+    """So a renewal from one coordinator is valid for a set that another one sent."""
     fabric = Fabric(tmp_path)
     one, two = Coordinator(fabric, fabric.clock, name="c1"), Coordinator(fabric, fabric.clock, name="c2")
     assert one.grant(1, WANTED).assignments == two.grant(9, WANTED).assignments

@@ -103,7 +103,7 @@ async def test_reader_gets_buffered_frames_before_the_error(rig):
 
 @scenario
 async def test_stream_that_ends_without_an_end_frame_is_broken(rig):
-    """gRPC shows a killed client as one that ended its stream."""
+    """gRPC reports a killed client as a normal end of its stream."""
     channel, near, serving = await rig.joined()
     await near.send(log_frame(b"a"))
     await near.close()

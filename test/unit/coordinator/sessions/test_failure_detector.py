@@ -89,7 +89,7 @@ async def test_node_that_moved_during_a_leader_stall_stays_ready(rig):
 
 @scenario()
 async def test_leader_stall_past_a_timeout_does_not_mark_the_node_unreachable(rig):
-    """The node's heartbeats wait to be read; the timer that judges it comes first."""
+    """The node's heartbeats are still unread when the detector's timer fires."""
     for _ in range(3):
         await asyncio.sleep(1)
     rig.leases.heard("n1", at_ms=rig.now())
@@ -157,7 +157,7 @@ async def test_read_backlog_is_not_counted_as_node_silence(rig):
     rig.leases.heard("n1", at_ms=rig.now(), late_ms=6_000)
     assert rig.given_up() == 0
 
-    for _ in range(200):  # it has caught up, and hears the others in time
+    for _ in range(200):  # it has caught up, and reads the others' heartbeats on time
         await asyncio.sleep(0.1)
         for other in ("n2", "n3", "n4"):
             rig.leases.heard(other, at_ms=rig.now(), late_ms=0)

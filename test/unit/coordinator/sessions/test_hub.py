@@ -127,7 +127,7 @@ class Agent:
             await asyncio.wait_for(self.arrived.wait(), 60)
 
     def vanish(self):
-        """As when its process is killed: the stream breaks."""
+        """Breaks the stream, as when the agent is killed."""
         if self.beating is not None:
             self.beating.cancel()
         self.near.break_off()
@@ -277,7 +277,7 @@ async def test_assignments_follow_the_store_and_nothing_is_repeated(rig):
     got = from_proto(both.assignments[0], Assignment)
     assert (got.replica_id, got.workload, got.namespace, got.stopping) == ("r1", "web", "default", False)
     assert got.spec.containers[0].image == "web:1"
-    # Scaling and reports concern no node: nothing is sent.
+    # Scaling and reports affect no node, so nothing is sent.
     await rig.propose(c.ScaleWorkload("default", "web", 5))
     await agent.report(("r1", status(ReplicaPhase.RUNNING)))
     await agent.until("report_ack")
@@ -385,7 +385,7 @@ async def test_silence_is_noticed_then_the_lease_ends(rig):
     assert "no heartbeat" in rig.node().state_reason
     took_ms = await rig.until_node(NodeState.LOST)
     assert 59_000 <= took_ms <= 61_000
-    # It speaks again on the same stream.
+    # It resumes sending on the same stream.
     await agent.beat(77)
     assert await rig.until_node(NodeState.READY) < 200
     types = [event.type for event in rig.state.events]
@@ -528,7 +528,7 @@ def test_an_agent_that_was_restarted_gets_in_at_once(boot, tmp_path):
         await rig.until_node(NodeState.READY)
         await asyncio.sleep(7.3)
         again = (await Agent(rig, "n1", instance="i2", boot=boot).hello()).keep_beating()
-        await asyncio.sleep(0.05)  # its connection is given up a moment later
+        await asyncio.sleep(0.05)  # its connection is closed a moment later
         former.vanish()
         began_ms = rig.clock.monotonic_ms()
         await again.until("welcome")
@@ -647,7 +647,7 @@ async def test_breaches_of_the_protocol(rig):
 
 @scenario
 async def test_slow_reader_blocks_no_other_session(rig):
-    """It takes no message; its heartbeats still count, and the other node is served."""
+    """The slow node reads no messages. Its heartbeats still count, and the other node is served."""
     near, far = pair(1)
     serving = asyncio.ensure_future(rig.hub.serve("n1", far))
     await near.send(pb.ConnectRequest(hello=pb.Hello(instance_id="i1", device=to_proto(DEVICE, DeviceMessage))))
@@ -690,7 +690,7 @@ async def test_reports_survive_a_full_disk(rig):
 
 @pytest.mark.slow
 def test_a_storm_of_reconnects(tmp_path):
-    """Forty nodes that come, break, and come again in any order end up ready, each with one session."""
+    """Forty nodes that connect, disconnect and reconnect in any order end up ready, each with one session."""
 
     async def main(loop):
         rig = await Rig(loop, tmp_path).open()
@@ -719,7 +719,7 @@ def test_a_storm_of_reconnects(tmp_path):
 
 @scenario
 async def test_a_change_of_address_keeps_identity_work_and_session(rig):
-    """From the office to the train: the same agent dials from elsewhere, and its old connection hangs."""
+    """The same agent dials from a new address while its old connection hangs."""
     office = dataclasses.replace(DEVICE, addresses=("192.0.2.7",))
     train = dataclasses.replace(DEVICE, addresses=("198.51.100.9",))
     old = (await Agent(rig, "n1", address="ipv4:192.0.2.7:1").hello(device=office)).keep_beating()
@@ -758,7 +758,7 @@ async def test_clock_skew_is_measured_recorded_and_reported(rig):
         await beat(sequence, -5000 - 700 * (sequence % 5))
     assert rig.store.snapshot.index == index
     assert rig.hub.live("n1").clock_skew_ms == -5000
-    await beat(20, 8000)  # its clock was set, wrongly
+    await beat(20, 8000)  # its clock was set to a wrong time
     assert rig.node().clock_skew_ms == 8000
     assert [e.severity for e in rig.state.events if e.type == "node.clock_skewed"] == [Severity.WARNING]
     for sequence in range(21, 40):

@@ -109,7 +109,7 @@ def test_candidates_are_ordered_by_likelihood_and_locality(state):
         given = {"asker": "asker", "likely": image_access.running(state, APP), "without": (), "most": 9}
         return image_access.candidates(state, usages, **{**given, **options})
 
-    assert order()[:2] == ["n1", "near"]  # it runs there; then the same zone
+    assert order()[:2] == ["n1", "near"]  # first the node that runs it, then the same zone
     assert order()[-1] == "far"
     assert set(order()) == {"n1", "near", "there", "far"}  # excludes the requester and nodes on battery
     assert order(without=["n1"], most=1) == ["near"]

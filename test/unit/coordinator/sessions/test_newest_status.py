@@ -104,7 +104,7 @@ def test_stale_status_in_the_log_is_corrected_from_the_live_session():
 
 
 def test_a_request_for_volumes_holds_back_no_report_during_an_upgrade():
-    """A manifest that was exported from an upgraded fabric makes a new agent ask for them."""
+    """A manifest exported from an upgraded fabric makes a new agent request volumes."""
 
     async def story(loop):
         store, hub, near, tasks = await fabric(loop)

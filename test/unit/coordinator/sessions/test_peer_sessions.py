@@ -572,7 +572,7 @@ async def test_channels_reach_nodes_of_other_coordinators(rig):
     await channel.send(pb.ChannelResponse(stdin=b"in"))
     assert (await near.receive()).stdin == b"in"
 
-    # Back-pressure: nobody reads, and the node is held up.
+    # Back-pressure: nothing reads the channel, so the node blocks.
     sent = 0
 
     async def flood():
@@ -654,7 +654,7 @@ async def test_a_coordinator_that_lags_behind_stops_nothing(rig):
     await rig.deploy("r2", name="api")
     both = await first.until("assignments", lambda m: len(m.assignments) == 2)
     first.vanish()
-    view.leader_id, view.frozen = "", before  # c2 knows r1 only, and no leader
+    view.leader_id, view.frozen = "", before  # c2 knows only r1, and has no leader
     moved = Agent(rig, "n1", "c2")
     assert (await moved.until("welcome")).leaderless
     await moved.report(1, r1=ReplicaPhase.RUNNING, r2=ReplicaPhase.RUNNING)

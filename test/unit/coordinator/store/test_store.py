@@ -201,7 +201,7 @@ async def test_close_finishes_pending_proposals(disk):
     assert len((await open_store(disk)).snapshot.state.values) == 20
 
 
-# What the store does for any engine
+# Behaviour of the store on any engine
 
 
 class Unsure:

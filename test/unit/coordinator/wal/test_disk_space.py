@@ -208,7 +208,7 @@ def test_log_works_without_preallocation(disk, monkeypatch, code):
 
 
 def test_a_full_file_system_that_cannot_cut_a_file_is_stopped_and_started(disk, monkeypatch):
-    """Copy-on-write: to make a file shorter takes space."""
+    """On a copy-on-write file system, truncation needs free space."""
 
     def refuse(*_):
         raise OSError(errno.ENOSPC, "No space left on device")

@@ -26,7 +26,7 @@ def entries(log: Log) -> list[bytes]:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_data_lost_by_a_failed_sync_is_rewritten(seed: int) -> None:
-    """fsyncgate: the system's cache shows what is not on the disk, and the next sync says that all is well."""
+    """fsyncgate: the page cache shows data that is not on the disk, and the next sync reports success."""
     disk = SimDisk(seed)
     log = opened(disk)
     log.append([LogEntry(1, 1, b"one")], hard_state=HardState(1, "m1"))

@@ -19,7 +19,7 @@ from cloudless.coordinator.wal.syncer import Syncer
 from cloudless.errors import Unavailable
 from cloudless.testing.missing import missing
 
-FIRST = 17  # the entries before it make the disk a trusted one
+FIRST = 17  # the earlier entries establish that the disk is fast
 
 
 class Member:

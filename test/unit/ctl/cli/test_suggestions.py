@@ -397,12 +397,12 @@ def test_help_does_not_truncate_command_summaries(ctl: Ctl) -> None:
     assert ctl("config", "use", "test").out == "now using context 'test'\n"
 
 
-# what tables and descriptions tell
+# tables and descriptions
 
 
 @pytest.fixture
 def unreachable(fabric: FakeControl) -> FakeControl:
-    """n2 does not answer; its replica was last heard to be ready."""
+    """n2 is unreachable, and its replica was last reported as ready."""
     fabric.nodes["n2"].node.state = types_pb2.NODE_STATE_UNREACHABLE
     return fabric
 
@@ -552,7 +552,7 @@ def test_exec_uses_shell_exit_codes_for_a_program_that_cannot_run(
 
 
 def test_drain_reports_replicas_that_were_not_rescheduled(ctl: Ctl, fabric: FakeControl) -> None:
-    """As the coordinator does it: one replica moves to n2, for the other there is no room."""
+    """As the coordinator would, it moves one replica to n2 and finds no capacity for the other."""
     moved, waits = types_pb2.Replica(), types_pb2.Replica()
     for made, name in ((moved, "web-00008"), (waits, "web-00009")):
         made.CopyFrom(fabric.replicas["web-00000"])

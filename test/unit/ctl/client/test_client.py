@@ -1,4 +1,4 @@
-"""The client: idempotency keys, repeats, deadlines, and watches that go on."""
+"""The client: idempotency keys, retries, deadlines, and resumed watches."""
 
 from __future__ import annotations
 
@@ -321,7 +321,7 @@ def test_get_watch_shows_each_change(control: FakeControl, tmp_path: Path) -> No
 
 
 def test_exec_sends_stdin_and_its_end(control: FakeControl, tmp_path: Path) -> None:
-    """As a process of its own: reading stdin must not keep it from ending."""
+    """Runs as a separate process, because reading stdin must not prevent its exit."""
     ctl = Ctl(control, tmp_path)
     control.add_node("n1")
     manifest = (

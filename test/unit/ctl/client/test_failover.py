@@ -349,7 +349,7 @@ def test_exec_warns_that_the_program_may_still_run_after_a_coordinator_fails(cli
 
 
 class PeerDisconnected(grpc.RpcError):
-    """What gRPC says when a handshake is cut off."""
+    """gRPC's error for an interrupted handshake."""
 
     def code(self) -> grpc.StatusCode:
         return grpc.StatusCode.UNAVAILABLE

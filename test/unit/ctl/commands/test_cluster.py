@@ -240,7 +240,7 @@ def test_cluster_commands_print_json_and_yaml(ctl: Ctl, control: FakeControl, tm
 
 @contextlib.contextmanager
 def several(ctl: Ctl, tmp_path: Path, count: int = 3) -> Iterator[dict[str, FakeControl]]:
-    """So many coordinators with addresses of their own; the context names the first one only."""
+    """This many coordinators with their own addresses. The context names only the first."""
     with contextlib.ExitStack() as stack:
         controls = {f"c{n}": stack.enter_context(FakeControl()) for n in range(1, count + 1)}
         for name, control in controls.items():

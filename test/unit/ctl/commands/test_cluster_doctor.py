@@ -1,4 +1,4 @@
-"""What `cloudlessctl cluster doctor` says of members, disks, backups and the authority, and what to do about it."""
+"""The findings and remedies of `cloudlessctl cluster doctor` for members, disks, backups and the CA."""
 
 from __future__ import annotations
 

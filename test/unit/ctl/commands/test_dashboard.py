@@ -1,4 +1,4 @@
-"""The dashboard, driven by keys, on a coordinator in memory: what is on the screen, and how much work that is."""
+"""The dashboard, driven by keys against an in-memory coordinator: its screens and its cost."""
 
 from __future__ import annotations
 
@@ -282,14 +282,14 @@ async def test_another_coordinator_takes_over(ctl: Ctl, control: FakeControl, tm
 async def test_items_deleted_during_a_disconnect_are_dropped(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2 workloads 2/2", "db")
-        with control.lock:  # the watch ends, and comes back when its revision is not kept any more
+        with control.lock:  # the watch ends, and resumes after its revision was compacted
             control.fail("WatchWorkloads", Compacted("too old"))
             control.end_watches()
             del control.workloads["default", "db"]
         await screen.until("2 workloads 1/1", gone="db ")
 
 
-# how much work it is
+# cost
 
 
 @pytest.mark.slow

@@ -40,7 +40,7 @@ def test_demo_is_part_of_the_package(name: str) -> None:
 
 
 def test_second_up_waits_for_reconnecting_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After its coordinator ended, the agents that still run need a moment to turn to the new one."""
+    """After a coordinator restart, the running agents need a moment to reconnect."""
     away = [FailedPrecondition("node desk is not connected")] * 2
 
     def ctl(_fabric: LocalFabric, *line: str) -> str:

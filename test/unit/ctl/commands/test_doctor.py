@@ -1,4 +1,4 @@
-"""What the doctors find, of a fabric and of a device, and what they say to do."""
+"""The findings and remedies of the doctors for a fabric and a device."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changing what is there: `diff`, `edit` and `label`."""
+"""Commands that change existing resources: `diff`, `edit` and `label`."""
 
 from __future__ import annotations
 

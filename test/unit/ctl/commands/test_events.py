@@ -1,4 +1,4 @@
-"""`events -w` after a break that was too long to go on from the last event."""
+"""`events -w` after an interruption that was too long to resume from the last event."""
 
 from __future__ import annotations
 

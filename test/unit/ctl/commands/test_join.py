@@ -1,4 +1,4 @@
-"""`cloudlessctl join`: the line works in a plain shell, and the token is seen by the installer alone."""
+"""`cloudlessctl join`: the printed command works in a plain shell, and only the installer sees the token."""
 
 from __future__ import annotations
 

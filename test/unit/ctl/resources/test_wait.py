@@ -79,7 +79,7 @@ def told_anew(from_revision: int, stream: int) -> list[Any]:
 
 
 def told_anew_by_half(from_revision: int, stream: int) -> list[Any]:
-    """The end of the first listing says nothing of the second one."""
+    """The end of the first listing does not mean that the second one is complete."""
     if stream == 1:
         return [there(0), synced(5), Compacted("too slow")]
     ended = there(1)

@@ -138,7 +138,7 @@ def test_wait_for_complete_rejects_a_service(ctl: Ctl, control: FakeControl) -> 
 
 
 def rolling(control: FakeControl, phase: int, *, generation: int = 2, stable: int = 1, message: str = "") -> t.Workload:
-    """`web`, whose second generation is on its way with one of two replicas."""
+    """`web`, with one of two replicas updated to its second generation."""
     made = t.Workload(generation=generation, created_at_ms=NOW_MS - 60_000, updated_at_ms=NOW_MS)
     made.metadata.name, made.metadata.namespace = "web", "default"
     made.spec.type, made.spec.replicas = spec_pb2.WORKLOAD_TYPE_SERVICE, 2

@@ -93,7 +93,7 @@ PREPARED = f"{PATIENT}signals.prepare()\n"
     [("", FINALIZER), ("", CALLBACK), (PREPARED, FINALIZER), (PREPARED, CALLBACK), (PREPARED, SWALLOWED)],
 )
 def test_dropped_interrupt_is_raised_again(prepared: str, dropping: str) -> None:
-    """While a program loads, every import may drop one."""
+    """Any import during startup may swallow an interrupt."""
     code = f"import signal, time, weakref\nimport cloudless.aio.interrupts\n{prepared}{dropping}time.sleep(600)\n"
     assert ended(start(code)) == (-signal.SIGINT, "", "")
 

@@ -144,7 +144,7 @@ def test_exec_restores_the_terminal_when_terminated(
 
 
 def test_raw_mode_keeps_typed_ahead_input() -> None:
-    """A device may be seconds away."""
+    """The round trip to a device may take seconds."""
     master, slave = pty.openpty()
     try:
         os.write(master, b"ls\n")

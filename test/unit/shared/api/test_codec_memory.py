@@ -19,7 +19,7 @@ from cloudless.testing.missing import missing
 pytestmark = pytest.mark.slow
 
 SOURCES = sorted((Path(__file__).parents[4] / "cloudless" / "api" / "v1").glob("codec*.c"))
-# The others make large objects, which takes long.
+# The other tests create large objects, which is slow.
 CHOSEN = "any_fields or entries_with or unusual or threads or what_c or in_C"
 TESTS = [
     *("test/fuzz/test_fuzz_codec.py", "test/property/test_codec.py"),

@@ -48,7 +48,7 @@ ELAPSED = [
     (LORD_HOWE, "*/30 * * * *", "2026-10-04T01:00", "2026-10-04T03:00",
      ["04 01:30+10", "04 02:30+11", "04 03:00+11"]),
     (LORD_HOWE, "*/30 * * * *", "2026-04-05T01:00", "2026-04-05T02:00", ["05 01:30+11", "05 01:30+10", "05 02:00+10"]),
-    # where a library that moves by whole hours loses runs
+    # cases in which a library that steps by whole hours loses runs
     (LORD_HOWE, "0 */3 * * *", "2026-10-03T23:00", "2026-10-04T06:00", ["04 00:00+10", "04 03:00+11", "04 06:00+11"]),
     (LORD_HOWE, "30 * * * *", "2026-04-05T00:00", "2026-04-05T03:00",
      ["05 00:30+11", "05 01:30+11", "05 01:30+10", "05 02:30+10"]),
@@ -83,8 +83,8 @@ def test_next_due_agrees_with_due_between(zone, expression, after, until, expect
         ("@monthly", "2026-02-01T00:00"),
         ("@yearly", "2027-01-01T00:00"),
         ("0 9 * * MON-FRI", "2026-01-01T09:00"),
-        ("0 0 13 * 5", "2026-01-02T00:00"),  # one of the two
-        ("0 0 */13 * 5", "2026-02-27T00:00"),  # both: it begins with a star
+        ("0 0 13 * 5", "2026-01-02T00:00"),  # either day field matches
+        ("0 0 */13 * 5", "2026-02-27T00:00"),  # both must match, because the day field starts with a star
         ("0 0 L * *", "2026-01-31T00:00"),
         ("0 0 LW 2 *", "2026-02-27T00:00"),
         ("0 0 * * MON#2", "2026-01-12T00:00"),

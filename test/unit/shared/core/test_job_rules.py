@@ -1,4 +1,4 @@
-"""Jobs and crons in a manifest: what is refused and why, and what is filled in."""
+"""Validation and defaults of jobs and crons in a manifest."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""`replace` is `dataclasses.replace`: on every class of the model, and in what it refuses."""
+"""`replace` behaves like `dataclasses.replace` on every class of the model, including its errors."""
 
 import dataclasses
 
@@ -23,7 +23,7 @@ CLASSES = sorted(
 
 
 def instance(cls):
-    """One whose fields can be told apart; what they hold does not matter here."""
+    """An instance with a distinct value in each field."""
     return cls(**{field.name: f"old {field.name}" for field in dataclasses.fields(cls)})
 
 

@@ -1,4 +1,4 @@
-"""Label selectors: what they select, how they are written back, what is refused."""
+"""Label selectors: matching, formatting and validation."""
 
 from __future__ import annotations
 

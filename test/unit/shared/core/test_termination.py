@@ -1,4 +1,4 @@
-"""`termination` of a manifest: what is filled in, what is refused, and what is written back."""
+"""A manifest's `termination`: defaults, validation and round trips."""
 
 from __future__ import annotations
 

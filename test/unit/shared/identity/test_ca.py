@@ -137,7 +137,7 @@ def test_the_intermediate_is_renewed_while_the_root_key_is_there(ca, tmp_path):
 
 
 def test_load_without_renew_writes_nothing(ca, tmp_path):
-    """Another user's file in the place of `issuing.pem` would keep the coordinator from starting."""
+    """An `issuing.pem` owned by another user would prevent the coordinator from starting."""
     kept = (tmp_path / "ca" / "issuing.pem").read_bytes()
     late = CertificateAuthority.load(
         tmp_path / "ca", FixedClock(NOW_MS + authority.ISSUING_TTL_MS * 3 // 4), renew=False

@@ -159,7 +159,8 @@ def test_full_disk_does_not_lock_a_node_out(tmp_path):
 
 @pytest.mark.parametrize("skew_ms", [-50 * 365 * 24 * HOUR_MS, 365 * 24 * HOUR_MS])
 def test_wrong_clock_neither_skips_nor_floods_renewals(tmp_path, skew_ms):
-    """A device in 1970 renews by its monotonic clock; one in the future renews too often, but boundedly."""
+    """A device whose clock is in 1970 renews by its monotonic clock. One in the future renews too often, but at a
+    bounded rate."""
 
     async def main(loop):
         rig = Rig(loop, tmp_path, node_skew_ms=skew_ms)

@@ -1,4 +1,4 @@
-"""Signatures of coordinators: who may make one, and what shows that one was altered."""
+"""Coordinator signatures: who may sign, and how alterations are detected."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def signed(fabric: Fabric, kind: str = COORDINATOR, **how: int) -> Signature:
 def check(
     fabric: Fabric, signature: Signature, *, context: bytes = CONTEXT, data: bytes = DATA, at_ms: int | None = None
 ) -> str:
-    """Who signed, or the reason why not."""
+    """The signer, or the reason for the refusal."""
     verifier = Verifier(fabric.ca.trust_bundle_pem, fabric.trust_domain)
     try:
         moment = fabric.clock.now_ms() if at_ms is None else at_ms

@@ -90,7 +90,7 @@ def test_control_characters_are_escaped():
 
 
 class Failing(io.StringIO):
-    """Cannot be written, once."""
+    """A stream whose first write fails."""
 
     failure: Exception | None = None
 

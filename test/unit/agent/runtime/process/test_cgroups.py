@@ -1,5 +1,5 @@
-"""What is written into cgroup files, on v1, v2 and where neither can be had. (That the kernel then limits is shown
-by the conformance suite.)"""
+"""The values written to cgroup files on v1, on v2, and without cgroups. The conformance suite checks that the kernel
+enforces them."""
 
 import pytest
 

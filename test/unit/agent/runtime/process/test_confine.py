@@ -1,4 +1,4 @@
-"""What a process may ask for on a device whose agent is not root."""
+"""The users and groups that a process may request if the agent is not root."""
 
 from __future__ import annotations
 

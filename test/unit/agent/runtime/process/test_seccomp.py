@@ -1,4 +1,4 @@
-"""The system call filter: its numbers are libseccomp's, its program does what it says, on this kernel."""
+"""The system call filter: its numbers match libseccomp's, and its program works on this kernel."""
 
 import errno
 import json

@@ -1,5 +1,5 @@
-"""The AppArmor profile and the SELinux module, as their own compilers read them, and the table of what is refused. No
-kernel support is needed for that."""
+"""Checks the AppArmor profile and the SELinux module with their compilers, and the table of denied operations. Needs no
+kernel support."""
 
 import shutil
 import subprocess

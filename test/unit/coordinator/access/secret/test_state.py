@@ -172,7 +172,7 @@ def test_a_new_master_key_wraps_every_data_key_and_leaves_the_data() -> None:
         assert record.sealed.data == before[key].sealed.data
         assert record.sealed.data_key != before[key].sealed.data_key
         assert ENVELOPE.open(record) == ENVELOPE.open(before[key])
-        with pytest.raises(Corrupt):  # the former master key is of no use any more
+        with pytest.raises(Corrupt):  # the former master key can no longer decrypt it
             ENVELOPE.open(changed(record, master_key=0))
     assert log.put() == "unchanged"
     assert decode(encode(log.state, index=3, term=1))[0] == log.state

@@ -27,8 +27,8 @@ def dropped(rng, loss, count, jitter_ms=60):
 
 
 def retransmitted(rng, loss, count):
-    """As over TCP: a lost packet comes 200 ms later, and twice that with each further loss; what was sent behind it
-    waits. An agent that heard nothing for ten seconds dials anew."""
+    """Models TCP: a lost packet is resent after 200 ms, doubling with each further loss, and later packets wait. An
+    agent reconnects after ten seconds of silence."""
     at_ms = 0
     for beat in range(1, count):
         delay_ms, timeout_ms = int(rng.random() * 20), 200
@@ -44,7 +44,7 @@ def retransmitted(rng, loss, count):
 
 
 def bursts(rng, _loss, count):
-    """A link that is gone for three seconds now and then, and clean otherwise."""
+    """A link that sometimes fails for three seconds, and is otherwise clean."""
     gone_until = 0
     for beat in range(1, count):
         if rng.random() < 0.02:

@@ -22,7 +22,7 @@ def at(recorded, now_ms, **contact):
 @pytest.mark.parametrize(
     ("recorded", "now_ms", "contact", "state", "again_at_ms"),
     [
-        # ready and heard of
+        # ready, with recent heartbeats
         (READY, 150_000, {"heard_at_ms": 149_000}, None, 153_000),
         (READY, 152_999, {"heard_at_ms": 149_000}, None, 153_000),
         (READY, 153_000, {"heard_at_ms": 149_000}, UNREACHABLE, None),

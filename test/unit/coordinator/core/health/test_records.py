@@ -71,7 +71,7 @@ def test_uptime_never_lowers_availability_and_downtime_never_raises_it(record, s
 
 @given(records, spans, st.integers(0, 60 * DAY_MS))
 def test_more_uptime_never_gives_lower_availability(record, span_ms, later_ms):
-    """Ready since the record, or since some later time."""
+    """The node has been ready since the record was made, or since a later time."""
     now_ms = START_MS + span_ms
     whole = reliability.observed(node(READY, record), now_ms=now_ms, state=READY)
     part = reliability.observed(
@@ -229,7 +229,7 @@ def test_node_report_carries_reliability_and_presence(fabric):
     assert fabric.state.nodes["n1"].reliability.losses_milli == 1000
     lost = node_health.with_health(c.ReportNode("n1", LOST, "gone"), fabric.state, now_ms=now_ms + 2)
     assert fabric.apply(lost).result.accepted
-    assert fabric.state.nodes["n1"].reliability.losses_milli == 1000  # that is the same loss
+    assert fabric.state.nodes["n1"].reliability.losses_milli == 1000  # it counts as the same loss
     assert len(fabric.state.nodes["n1"].presence.online_permille) == 168
     fabric.state.validate()
 

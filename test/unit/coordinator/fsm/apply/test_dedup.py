@@ -150,7 +150,7 @@ def test_restarted_coordinator_uses_event_timestamps() -> None:
     assert since(10_000, 20_000, 90_000, ago_s=9) == 4
     assert since(10_000, 20_000, 90_000, ago_s=10) == 3  # on a tie, the earlier index is used
     assert since(10_000, 20_000, 90_000, ago_s=95) == 1
-    # A clock that was behind or ahead for a while makes no request look newer than it is.
+    # A temporarily wrong clock makes no request look newer than it is.
     assert since(10_000, 90_000, 5, 90_000, ago_s=20) == 2
     assert since(10_000, 900_000, 20_000, ago_s=20) == 2
     assert since(900_000, 20_000, ago_s=20) == 1

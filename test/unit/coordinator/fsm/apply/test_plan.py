@@ -119,7 +119,7 @@ def sharing(*replicas):
 
 
 def places(fabric, workload, **rest):
-    """Which of two replicas of a plan for node a get there."""
+    """Which of a plan's two replicas for node a are placed."""
     names = [f"{workload}-1", f"{workload}-2"]
     both = [planned(name, "a", **rest) for name in names]
     fabric.apply(plan(*sharing(*both), workload=workload))

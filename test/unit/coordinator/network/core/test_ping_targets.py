@@ -1,4 +1,4 @@
-"""Where a connection to a service or a replica goes."""
+"""The target of a connection to a service or a replica."""
 
 import pytest
 

@@ -26,7 +26,7 @@ PORTS = (ServicePort("http", 80, "8080"), ServicePort("dns", 53, "5353", Protoco
 
 @pytest.fixture
 def fabric() -> Fabric:
-    """`web` of the usual namespace on the server, and something of `games` on the phone."""
+    """`web` runs on the server in the default namespace, and a workload of `games` runs on the phone."""
     made = Fabric()
     made.join("server")
     made.apply(ReportNetwork("server", "10.160.0.0/16"))
@@ -43,7 +43,7 @@ def fabric() -> Fabric:
 
 
 def asked(fabric: Fabric, node_id: str, namespace: str, *, port: int = 8080, replica_id: str = "") -> str:
-    """The reason of the refusal; empty: it is connected."""
+    """The reason for the refusal; empty if the tunnel is allowed."""
     (web,) = fabric.replicas("web")
     try:
         found = admit(fabric.state, node_id, namespace=namespace, replica_id=replica_id or web.id, port=port)

@@ -28,7 +28,7 @@ def leader_of(voters: str) -> CoreMember:
 
 @pytest.fixture
 def leader() -> CoreMember:
-    """b answered entry 2 before c did; entry 3 is on its way to b alone."""
+    """A leader whose entry 2 was acknowledged by b before c. Entry 3 is in flight to b only."""
     leader = leader_of("abc")
     assert batches(leader.feed(ev.Propose(1))) == {"b": [2], "c": [2]}
     leader.acknowledge("b")

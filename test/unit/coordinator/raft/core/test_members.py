@@ -220,7 +220,7 @@ def test_removed_member_is_notified_and_then_ignored() -> None:
 
 
 def test_voter_with_an_uncommitted_removal_can_still_be_elected() -> None:
-    """§4.2.2, figure 4.6: only it has the entry that removes it, and its log is newer than the other's."""
+    """§4.2.2, figure 4.6: only this voter has the entry that removes it, so its log is newer than the other's."""
     before, after = configuration("ab"), configuration("b", index=2)
     member = CoreMember("a", term=1, terms=[1, 1], configurations=[before, after])
     assert [to for to, _ in member.tick()] == ["b"]

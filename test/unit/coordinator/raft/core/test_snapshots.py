@@ -140,7 +140,7 @@ def test_chunks_are_stored_in_order_and_the_snapshot_replaces_the_log() -> None:
     member.feed(ev.SnapshotStored("a", 3, 50, 8))
     member.receive("a", piece(8, 2))
     assert stored(member) == [(4, False), (8, False)]
-    # While it is installed nothing is appended, and no vote is asked for.
+    # During the installation, it appends nothing and requests no votes.
     answer = member.receive("a", AppendEntries(3, 2, 1, 60, 7, entries(3, [3])))
     assert answer == [("a", AppendResponse(3, True, 2, 7))]
     assert member.state.log.last_index == 2

@@ -115,7 +115,7 @@ async def test_burst_of_calls_pauses_reading_until_they_are_started() -> None:
         await asyncio.sleep(0)
     await turn()
     assert socket.reading
-    assert begun == 1  # the others were given up before their handlers ran
+    assert begun == 1  # the others were cancelled before their handlers ran
     assert connection.calls == {}
 
 
@@ -138,7 +138,7 @@ async def test_single_response_is_written_at_once_and_several_are_batched() -> N
     await turn()
     pieces.clear()
     waiting[0].set_result(None)
-    await asyncio.sleep(0)  # in the very turn in which its handler goes on
+    await asyncio.sleep(0)  # in the same iteration in which its handler resumes
     assert pieces == [1]
 
     connection.data_received(b"".join(call(stream) for stream in range(3, 23, 2)))

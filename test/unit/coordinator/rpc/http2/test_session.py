@@ -157,7 +157,7 @@ def test_cancelled_call_is_reported_in_every_state(session: Session) -> None:
 
 
 def _pour(session: Session, windows: Windows, stream: int, data: bytes) -> bool:
-    """Sends as much as a client may; whether that was all."""
+    """Sends as much as flow control allows, and returns whether that was everything."""
     windows.read(sent(session))
     if not windows.spend(stream, len(data)):
         return False

@@ -354,7 +354,7 @@ def test_plans_with_inconsistent_runs_are_refused_as_a_whole(fabric):
     for run in (
         dataclasses.replace(done, phase=RunPhase.RUNNING),  # it ended
         dataclasses.replace(done, number=3),  # not the next one
-        dataclasses.replace(done, number=2, phase=RunPhase.RUNNING),  # its generation has had its run
+        dataclasses.replace(done, number=2, phase=RunPhase.RUNNING),  # its generation already has a run
         dataclasses.replace(done, number=2, manual=True),
     ):
         plan = c.ApplyPlan(*KEY, runs=(run,), replicas=(c.PlannedReplica("work-zzzzz", 1, run=1),))

@@ -50,7 +50,7 @@ def metadata(name="web", *, word="true", labels=None):
 
 
 def phone():
-    """A device that does the same work, and scores lower by far."""
+    """A device that can run the same work, but scores far lower."""
     return dataclasses.replace(device(), device_class=DeviceClass.PHONE, power_source="battery", metered=True)
 
 
@@ -84,7 +84,7 @@ class Web:
         return [(e.metadata["from"], e.metadata["to"]) for e in self.told if e.type == "scheduling.rebalanced"]
 
     def until_moving(self):
-        """The two replicas of a move that has just begun: the one that goes and the one that comes."""
+        """The old and the new replica of a move that has just started."""
         for _ in range(20):
             self.fabric.now_ms = min(self.fabric.wake_at_ms.values())
             self.fabric.reconcile_one(KEY)
@@ -369,7 +369,7 @@ def test_other_kinds_never_move(kind):
 
 
 def begins(web):
-    """Whether a move would begin at any time of the next minutes, if nothing happened until then."""
+    """Whether a move would start within the next minutes if nothing else changed."""
     for later_ms in range(0, 6 * MINUTE, 9_000):
         now_ms = web.fabric.now_ms + later_ms
         plan = reconcile(web.fabric.state, *KEY, now_ms=now_ms, weights=Weights(), usage={}, id_seed=1)
@@ -425,7 +425,8 @@ def test_no_move_while_an_older_coordinator_is_a_member(crowded):
 
 
 def test_forecast_ignores_rebalancing_and_terminates(monkeypatch):
-    monkeypatch.setattr(State, "validate", lambda state: None)  # of hundreds of replicas, after each of their entries
+    # validating hundreds of replicas after each entry is too slow
+    monkeypatch.setattr(State, "validate", lambda state: None)
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=10**6, memory_bytes=2**40))
     for number in range(200):

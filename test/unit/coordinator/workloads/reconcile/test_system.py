@@ -170,7 +170,7 @@ def test_failures_back_off_while_another_node_is_full(fabric):
 
 @pytest.fixture
 def mixed():
-    """each (system), web on a, far on b, and big, which waits for room."""
+    """The workloads `each` (system), `web` on a, `far` on b, and the pending `big`."""
     fabric = Fabric()
     for name in "ab":
         fabric.join(name)
@@ -190,10 +190,10 @@ def test_which_workloads_a_change_concerns(mixed):
 
     assert dirty() == set()
     assert dirty(Change("workload", "web", NAMESPACE)) == {"web"}
-    assert dirty(Change("workload", "web", NAMESPACE, priority_fell=True)) == {"web", "big"}  # web may make room now
+    assert dirty(Change("workload", "web", NAMESPACE, priority_fell=True)) == {"web", "big"}  # web may be preempted now
     assert dirty(Change("workload", "web", "elsewhere")) == set()
     assert dirty(Change("workload", "web", NAMESPACE, metadata_only=True)) == set()
-    assert dirty(Change("workload", "big", NAMESPACE, metadata_only=True)) == {"big"}  # it waits for a place
+    assert dirty(Change("workload", "big", NAMESPACE, metadata_only=True)) == {"big"}  # it is pending
     assert dirty(Change("token", "t"), Change("user", "u")) == set()
     assert dirty(Change("replica", web.id, NAMESPACE, workload="web")) == {"web"}
     assert dirty(Change("replica", "gone", NAMESPACE, deleted=True, workload="web")) == {"web", "big"}
@@ -211,7 +211,7 @@ def test_label_change_does_not_mark_a_workload_dirty(mixed):
 
 @pytest.mark.parametrize("term", [{"workload": "cache"}, {"match_labels": {"tier": "cache"}}])
 def test_replica_with_required_affinity_is_placed_when_its_target_appears(term):
-    """However much later it comes."""
+    """This holds however much later the target appears."""
     fabric = Fabric()
     for name in "ab":
         fabric.join(name)

@@ -21,7 +21,7 @@ WEB, WORK = (NAMESPACE, "web"), (NAMESPACE, "work")
 
 @pytest.fixture(params=["seen", "not seen"])
 def set_back(request):
-    """Sets the clock back by hours; by this coordinator, or before it started."""
+    """Sets the clock back by hours, either while this coordinator runs or before it starts."""
 
     def jump(fabric, hours):
         fabric.set_clock(-hours * HOUR)

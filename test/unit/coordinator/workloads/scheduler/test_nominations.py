@@ -52,7 +52,7 @@ def full_of_low(*nodes, made=Fabric):
 
 
 def plan_all(fabric):
-    """Plans until nothing is left to plan, while no agent says anything."""
+    """Plans until nothing is left to plan, without any agent reports."""
     for _ in range(20):
         if not fabric.reconcile_dirty() and not fabric.dirty:
             return

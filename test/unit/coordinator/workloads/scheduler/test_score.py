@@ -1,4 +1,4 @@
-"""The terms of the score, and which node wins by them."""
+"""The terms of the score, and which node they select."""
 
 import dataclasses
 
@@ -96,7 +96,7 @@ def test_utilization(used, own, wanted, expected):
 
 
 def test_utilization_penalizes_replicas_of_the_same_workload():
-    """As the terms appear one after another on a node of 500m and much memory, for replicas of 50m."""
+    """Follows the terms as replicas of 50m are added to a node with 500m and ample memory."""
     ask, much = ResourceAmounts(50, 2**26), ResourceAmounts(cpu_millis=500, memory_bytes=24 * 2**30)
 
     def shown(cpu_millis: int, own: int) -> str:
