@@ -180,7 +180,7 @@ def test_resident_memory_ignores_a_process_that_has_exited(monkeypatch: pytest.M
 def test_init_is_reported_only_where_one_is_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str
 ) -> None:
-    monkeypatch.setattr(init, "find", lambda: program)
+    monkeypatch.setattr(init, "find", lambda *_: program)
     found = features(tmp_path)["containerd.init"]
     assert found.available == bool(program)
     assert (program or "install the package tini") in found.detail
