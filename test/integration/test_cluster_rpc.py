@@ -176,7 +176,7 @@ async def test_a_backup_of_a_running_coordinator(single: RunningCoordinator, tmp
     await single.put_workload("web", replicas=0)
     before = single.store.snapshot.index
     info = await take(single, tmp_path / "f.backup")
-    assert info.index > before, "it holds its own announcement, and all before it"
+    assert info.index > before, "it has every entry up to its own announcement"
     assert (info.trust_domain, info.engine) == (single.trust_domain, "single")
     (event,) = [event for event in single.state.events if event.type == "security.backup_taken"]
     assert event.actor == "user/admin"
@@ -202,13 +202,14 @@ async def test_a_restored_fabric_keeps_its_identity(tmp_path: Path) -> None:
     backup.place(path, data_dir)
     async with running_coordinator(tmp_path, store__engine="raft", data_dir=data_dir, id="c9") as new:
         await eventually(
-            lambda: any(event.type == "cluster.restored" for event in new.state.events), what="the restore to be told"
+            lambda: any(event.type == "cluster.restored" for event in new.state.events),
+            what="the restore to be reported",
         )
         assert {name: record.removed for name, record in new.state.coordinators.items()} == {
             "c1": True, "c2": True, "c9": False,
         }  # fmt: skip
         assert [name for _, name in new.state.workloads] == ["web"]
-        for person in (admin, new.admin):  # earlier certificates remain valid, and so is the new one
+        for person in (admin, new.admin):  # both the earlier certificate and the new one are valid
             async with Api(new, person) as api:
                 status = await api.GetStatus(control_pb2.GetStatusRequest())
         assert (status.role, [view.coordinator.id for view in status.coordinators]) == ("leader", ["c9"])

@@ -88,7 +88,7 @@ class Strangers:
 
     async def hold(self, count: int) -> None:
         """Returns once all have reached the coordinator."""
-        for first in range(0, count, 50):  # a connection takes 64
+        for first in range(0, count, 50):  # one connection carries at most 64 calls
             channel = grpc.aio.secure_channel(self._address, self._credentials, options=self._options)
             self._channels.append(channel)
             new = [channel.stream_unary(ENROLL)() for _ in range(first, min(first + 50, count))]

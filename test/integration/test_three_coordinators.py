@@ -308,7 +308,7 @@ async def test_join_interrupted_after_the_identity_step_is_completed(tmp_path: P
         config.data_dir.mkdir(mode=0o700)
         await join.join_if_asked(config, cluster.clock, jitter=lambda: 0.5)
         assert join.under_way(config) is not None
-        # Now without a token, and once more before it was promoted.
+        # Start it without a token, and restart it before it is promoted.
         await cluster.start("c2")
         await cluster.kill("c2")
         await cluster.start("c2")
@@ -356,7 +356,7 @@ async def test_single_engine_data_directory_converts_to_a_cluster(tmp_path: Path
         first = await cluster.start("c1")
         names = _names(first)
         assert len(names) == 25
-        assert before, "the hash moved on with the announcement of the member listener"
+        assert before, "the member listener's announcement changed the hash"
         await cluster.add("c2")
         await cluster.add("c3")
         await cluster.voters("c1", "c2", "c3")

@@ -22,7 +22,7 @@ from cloudless.wording import counted
 
 Key = tuple[str, str]  # namespace, name
 EXPLAINED_MAX: Final = 5
-_LAST_LOOK_MS: Final = 2_000  # for the check that ends a hold, even past the timeout
+_LAST_LOOK_MS: Final = 2_000  # the time allowed for the last stability check, even past the timeout
 
 
 def available(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[Any], None]) -> None:
@@ -89,7 +89,7 @@ def stopped(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[
 def _until_stable(
     app: App, keys: Collection[Key], condition: Callable[[Any], bool], *, timeout_ms: int, done: Callable[[Any], None]
 ) -> None:
-    """The timeout cuts a hold short; that is a failure only if a container has not stayed up."""
+    """If the timeout expires during the stability check, the wait fails only if a container has not stayed up."""
     text = app.environment.get(stability.STABLE_VARIABLE)
     stable_ms = 0 if text == "0" else duration_ms(text, stability.STABLE_VARIABLE) if text else stability.STABLE_MS
     end_ms = app.clock.monotonic_ms() + timeout_ms

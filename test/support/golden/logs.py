@@ -106,11 +106,11 @@ def entries() -> list[bytes]:
 
 
 def coordinator_entries() -> list[bytes]:
-    """The log of what schema 2 brought. Append only."""
+    """The log of the commands that schema 2 introduced. Append only."""
     log = _encoded(_coordinator_commands())
     log.append(log[3])  # a repeated proposal
-    log.append(b"\x08\x03" + log[0][2:])  # of a schema that does not exist yet
-    log.append(b"\x08\x01" + log[1][2:])  # a command of schema 2, said to be of schema 1
+    log.append(b"\x08\x03" + log[0][2:])  # an entry of a future schema
+    log.append(b"\x08\x01" + log[1][2:])  # a command of schema 2, marked as schema 1
     return log
 
 
@@ -130,13 +130,12 @@ def kind_entries(kind: Kind) -> list[bytes]:
 
 
 def network_entries() -> list[bytes]:
-    """Places in the overlay network: schema 7. Append only."""
+    """Overlay subnets: schema 7. Append only."""
     return _encoded(_network_commands())
 
 
 def repeat_entries() -> list[bytes]:
-    """Requests that say since when an earlier attempt may be in the log, and changes of what exists alone: schema 12.
-    Append only."""
+    """Requests that state the earliest index of a previous attempt, and update-only writes: schema 12. Append only."""
     user = c.PutUser(User("alice", (RoleBinding(Role.ADMIN, "*"),)))
     metadata = Metadata("web", "default")
     requests: tuple[tuple[str, int, c.Command], ...] = (
@@ -294,9 +293,9 @@ def _coordinator_commands() -> Iterator[tuple[str, c.Command]]:
     yield alice, c.CreateToken(JoinToken("jc3", coordinator_id="c3", max_uses=1, expires_at_ms=until_ms))
     yield alice, c.CreateToken(JoinToken("jc1", coordinator_id="c1", max_uses=1, expires_at_ms=until_ms))  # id is used
     yield alice, c.CreateToken(JoinToken("jn", "*", max_uses=9, expires_at_ms=until_ms))
-    yield "node/n1", c.EnrollNode("jc2", "n1", "sha-n1", "01", until_ms)  # a token of a coordinator
-    yield second, c.EnrollCoordinator("jn", "c2", "sha-c2", "c2", "1.0.0", 2)  # a token of nodes
-    yield second, c.EnrollCoordinator("jc3", "c2", "sha-c2", "c2", "1.0.0", 2)  # a token of another
+    yield "node/n1", c.EnrollNode("jc2", "n1", "sha-n1", "01", until_ms)  # the token is for a coordinator
+    yield second, c.EnrollCoordinator("jn", "c2", "sha-c2", "c2", "1.0.0", 2)  # the token is for nodes
+    yield second, c.EnrollCoordinator("jc3", "c2", "sha-c2", "c2", "1.0.0", 2)  # the token is for another coordinator
     yield second, c.EnrollCoordinator("jc2", "c2", "sha-c2", "c2", "0.9.0", 1)  # too old
     yield second, c.EnrollCoordinator("jc2", "c2", "sha-c2", "c2", "1.0.0", 2)
     yield second, c.EnrollCoordinator("jc2", "c2", "sha-c2", "c2b", "1.0.0", 2)  # unchanged
@@ -308,7 +307,7 @@ def _coordinator_commands() -> Iterator[tuple[str, c.Command]]:
     refused = {"peer": "192.0.2.66", "reason": "WrongMember"}
     yield first, c.RecordEvent("security.member_refused", Severity.WARNING, "coordinator/c2", "", "größer", refused)
     yield first, c.RecordEvent("cluster.restored")
-    yield first, c.RecordEvent("node.lost")  # not for this command
+    yield first, c.RecordEvent("node.lost")  # this command may not record that event type
     yield alice, c.RemoveCoordinator("c9")  # unknown
     yield alice, c.RemoveCoordinator("c2")
     yield alice, c.RemoveCoordinator("c2")  # unchanged
@@ -344,7 +343,7 @@ def _lifecycle_commands() -> Iterator[tuple[str, c.Command]]:
             yield loop, c.ApplyPlan("default", "web", rollout=done)  # unchanged
     second = RolloutProgress(2, 1, RolloutPhase.PROGRESSING, _START_MS + 20_000, _START_MS + 20_000)
     yield loop, c.ApplyPlan("default", "web", 0, (_planned("web-ccccc", 2, "node-a"),), rollout=second)
-    yield loop, c.ApplyPlan("default", "web", 0, (_planned("web-ddddd", 1, "node-a"),))  # not without the rollout
+    yield loop, c.ApplyPlan("default", "web", 0, (_planned("web-ddddd", 1, "node-a"),))  # the plan lacks the rollout
     yield loop, c.ApplyPlan("default", "web", 0, (_planned("web-ddddd", 1, "node-a"),), rollout=second)
     for action in (
         RolloutAction.RESUME,  # not paused
@@ -359,14 +358,14 @@ def _lifecycle_commands() -> Iterator[tuple[str, c.Command]]:
     yield loop, late  # planned before it was promoted
     overdue = dataclasses.replace(second, step=1, message="no new replica became available for 5m")
     yield loop, c.ApplyPlan("default", "web", rollout=overdue, roll_back=True)
-    yield loop, c.ApplyPlan("default", "web", rollout=overdue, roll_back=True)  # of a generation that is over
+    yield loop, c.ApplyPlan("default", "web", rollout=overdue, roll_back=True)  # for a superseded generation
     yield alice, c.ControlRollout("default", "web", RolloutAction.UNDO, 2)
     yield alice, c.ControlRollout("default", "web", RolloutAction.UNDO, 9)  # not kept
     high = dataclasses.replace(service(), priority=90)
     yield alice, c.PutWorkload(Metadata("high", "default"), high)
     victims = c.PlannedStop("web-bbbbb", "Preempted"), c.PlannedStop("nobody", "Preempted")
     yield loop, c.ApplyPlan("default", "high", 0, (_planned("high-aaaaa", 1),), preemptions=victims)
-    yield loop, c.ApplyPlan("default", "web", preemptions=(c.PlannedStop("high-aaaaa", "Preempted"),))  # no right to it
+    yield loop, c.ApplyPlan("default", "web", preemptions=(c.PlannedStop("high-aaaaa", "Preempted"),))  # not allowed
     yield from _move_commands(node)
     yield from _port_commands()
 
@@ -402,7 +401,7 @@ def _move_commands(node: str) -> Iterator[tuple[str, c.Command]]:
 
 
 def _port_commands() -> Iterator[tuple[str, c.Command]]:
-    """Replicas of one workload that share a host port, where the entry says so and the node can."""
+    """Replicas of one workload that share a host port, if the entry allows it and the node supports it."""
     loop, node = "system/reconciler", "node/node-b"
     spec = service(replicas=3)
     port = ContainerPort("http", 80, Protocol.TCP, 8080)
@@ -411,10 +410,11 @@ def _port_commands() -> Iterator[tuple[str, c.Command]]:
         yield "user/alice", c.PutWorkload(Metadata(name, "default"), spec)
     planned = [_planned(f"front-{letter * 5}", 1, "node-b") for letter in "abc"]
     shared = [dataclasses.replace(replica, shares_host_ports=True) for replica in planned]
-    yield loop, c.ApplyPlan("default", "front", replicas=(planned[0], shared[1]))  # the node cannot
+    yield loop, c.ApplyPlan("default", "front", replicas=(planned[0], shared[1]))  # the node does not support sharing
     able = (Feature("containerd.shared-host-ports", available=True),)
     yield node, c.ReportNode("node-b", device=dataclasses.replace(device(cpu_millis=1000), features=able))
-    yield loop, c.ApplyPlan("default", "front", replicas=(shared[1], planned[2]))  # the last one does not say so
+    # the last replica does not allow sharing
+    yield loop, c.ApplyPlan("default", "front", replicas=(shared[1], planned[2]))
     theirs = dataclasses.replace(_planned("other-aaaaa", 1, "node-b"), shares_host_ports=True)
     yield loop, c.ApplyPlan("default", "other", replicas=(theirs,))  # of another workload
 
@@ -428,7 +428,7 @@ def _run_commands() -> Iterator[tuple[str, c.Command]]:
     begun = JobRun(1, 1, started_at_ms=_START_MS + 4_000, phase=RunPhase.RUNNING)
     first = dataclasses.replace(_planned("job-aaaaa", 1, "node-a"), run=1)
     yield loop, c.ApplyPlan("default", "job", replicas=(first,), runs=(begun,))
-    yield loop, c.ApplyPlan("default", "job", runs=(dataclasses.replace(begun, number=2),))  # it has its run
+    yield loop, c.ApplyPlan("default", "job", runs=(dataclasses.replace(begun, number=2),))  # the job already has a run
     yield alice, c.ScaleWorkload("default", "job", 3)  # it has no replicas
     yield alice, c.StartRun("default", "job")  # one is not finished
     failed = dataclasses.replace(_status(ReplicaPhase.FAILED, reason="RetriesExhausted"), restart_count=1)
@@ -437,14 +437,14 @@ def _run_commands() -> Iterator[tuple[str, c.Command]]:
     stop = c.PlannedStop("job-aaaaa", "Failed")
     retried = dataclasses.replace(begun, failed=2)
     yield loop, c.ApplyPlan("default", "job", replicas=(second,), stops=(stop,), runs=(retried,))
-    yield loop, c.ApplyPlan("default", "job", runs=(begun,))  # it has gone on
+    yield loop, c.ApplyPlan("default", "job", runs=(begun,))  # the run has changed since
     yield node, c.ReportReplicas("node-a", (c.ReportedReplica("job-aaaaa", gone=True),))
     yield node, c.ReportReplicas("node-a", (c.ReportedReplica("job-bbbbb", _status(ReplicaPhase.SUCCEEDED)),))
     stray = dataclasses.replace(_planned("job-ccccc", 1, "node-a"), run=7)
     yield loop, c.ApplyPlan("default", "job", replicas=(stray,))  # there is no such run
     ended = dataclasses.replace(retried, phase=RunPhase.SUCCEEDED, succeeded=2, finished_at_ms=_START_MS + 15_000)
     yield loop, c.ApplyPlan("default", "job", runs=(ended,))
-    yield loop, c.ApplyPlan("default", "job", expired=True)  # its time is not over
+    yield loop, c.ApplyPlan("default", "job", expired=True)  # it has not expired yet
     yield alice, c.StartRun("default", "job")
     late = JobRun(2, 1, 0, _START_MS + 16_500, _START_MS + 17_000, RunPhase.FAILED, 0, 0, "DeadlineExceeded", True)
     yield loop, c.ApplyPlan("default", "job", runs=(late,))
@@ -466,12 +466,13 @@ def _run_commands() -> Iterator[tuple[str, c.Command]]:
     yield loop, c.ApplyPlan("default", "job", expired=True)
     yield node, c.ReportReplicas("node-a", (c.ReportedReplica("job-bbbbb", gone=True),))
     yield from _record_commands(node)
-    yield loop, c.ApplyPlan("default", "cron", scheduled_until_ms=-(_START_MS + 30_000))  # a wrong clock had said more
+    # a wrong clock had written a later time
+    yield loop, c.ApplyPlan("default", "cron", scheduled_until_ms=-(_START_MS + 30_000))
     yield from _mended_commands()
 
 
 def _mended_commands() -> Iterator[tuple[str, c.Command]]:
-    """The start and the end of a run that a wrong clock wrote: taken back once every member knows of that."""
+    """Corrects a run's start and end times that a wrong clock wrote, once every member supports the correction."""
     alice, loop, own, later = "user/alice", "system/reconciler", "coordinator/c1", 1_000_000
     yield own, c.AnnounceCoordinator("c1", "1.0.0", 11)
     yield alice, c.PutWorkload(Metadata("late", "default"), job(ttl_ms=5_000))
@@ -481,7 +482,7 @@ def _mended_commands() -> Iterator[tuple[str, c.Command]]:
     mended = c.ApplyPlan("default", "late", planned_at_index=later, runs=(begun,))
     yield loop, mended  # not yet
     yield own, c.AnnounceCoordinator("c1", "1.1.0", 12)
-    yield loop, dataclasses.replace(mended, planned_at_index=0)  # made on nobody knows which state
+    yield loop, dataclasses.replace(mended, planned_at_index=0)  # planned on an unknown state
     yield loop, mended
     ended = dataclasses.replace(begun, phase=RunPhase.SUCCEEDED, succeeded=1, finished_at_ms=_START_MS * 2)
     yield loop, c.ApplyPlan("default", "late", planned_at_index=later, runs=(ended,))
@@ -490,12 +491,12 @@ def _mended_commands() -> Iterator[tuple[str, c.Command]]:
 
 
 def _record_commands(node: str) -> Iterator[tuple[str, c.Command]]:
-    """How steady a node is, when it is online, how its clock goes."""
+    """Reports of a node's reliability, online hours and clock."""
     record = NodeReliability(900, 1500, 250, _START_MS + 90_000, _START_MS)
     presence = NodePresence((-1,) * 100 + (1000,) * 67 + (250,), _START_MS + 90_000)
     yield node, c.ReportNode("node-a", reliability=record, presence=presence, clock_skew_ms=-1500)
     older = dataclasses.replace(record, losses_milli=0, updated_at_ms=_START_MS + 80_000)
-    yield node, c.ReportNode("node-a", reliability=older)  # made in ignorance: left out
+    yield node, c.ReportNode("node-a", reliability=older)  # based on outdated information, so it is ignored
     yield node, c.ReportNode("node-a", reliability=dataclasses.replace(record, available_permille=1001))
     yield node, c.ReportNode("node-a", presence=NodePresence((1, 2), _START_MS + 99_000))
     yield node, c.ReportNode("node-a", clock_skew_ms=8_000)
@@ -504,7 +505,7 @@ def _record_commands(node: str) -> Iterator[tuple[str, c.Command]]:
 
 
 def _network_commands() -> Iterator[tuple[str, c.Command]]:
-    """Subnets that are given, set by hand, in each other's way, held and given back."""
+    """Subnets that are allocated, set manually, in conflict, held and released."""
     admin, range_ = "user/alice", "10.160.0.0/11"
     yield admin, c.CreateToken(JoinToken("t1", "*", max_uses=3, expires_at_ms=_START_MS + 9_000_000))
     for name in "abc":
@@ -521,7 +522,7 @@ def _network_commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, c.RemoveNode("a")
     yield admin, c.CreateToken(JoinToken("t2", "*", max_uses=1, expires_at_ms=_START_MS + 9_000_000))
     yield "node/e", c.EnrollNode("t2", "e", "sha-e", "0e", _START_MS + 80_000_000)
-    yield "node/e", c.ReportNetwork("e", range_)  # the one of the node that is gone
+    yield "node/e", c.ReportNetwork("e", range_)  # the subnet of the removed node
     yield "node/e", c.ReportNetwork("e", range_, endpoints=("192.0.2.5:8445",), relays=True)
     yield "node/e", c.ReportNetwork("e", range_, subnet_refused=f"8.8.8.0/24 is outside of {range_}")
 

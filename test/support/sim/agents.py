@@ -44,7 +44,7 @@ _OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPI
 
 
 class _Device(FakeDevice):
-    """Shows what the agent makes its runtime do; its containers behave as their arguments say."""
+    """Reports the agent's runtime calls to the checks. Its containers behave as their arguments specify."""
 
     def __init__(self, agent: SimAgent, directory: Path) -> None:
         super().__init__(agent.clock, directory, behave=_behave, context=outside)
@@ -68,7 +68,7 @@ class _Device(FakeDevice):
             self._agent.world.ledger.starts(self._agent, replica_id)
 
     def _has_only_a_sidecar_left(self, replica_id: str) -> bool:
-        """Of a run that has ended."""
+        """Whether a finished run has only a sidecar still running."""
         held = self.sandboxes[replica_id].containers if replica_id in self.sandboxes else {}
         running = [name for name, each in held.items() if each.view.state is ContainerState.RUNNING]
         return running == [workloads.SIDECAR] and "main" in held
@@ -81,7 +81,7 @@ def _behave(sandbox: Sandbox, container: Container, attempt: int) -> Behaviour:
 
 
 class _VolumeRuntime(FakeRuntime):
-    """Shows the moment from which a container runs."""
+    """Reports when a container starts running."""
 
     def __init__(self, agent: SimAgent) -> None:
         super().__init__(agent.device, name="containerd")
@@ -94,7 +94,7 @@ class _VolumeRuntime(FakeRuntime):
 
 
 class _Supervisor(Supervisor):
-    """Shows what the agent is told."""
+    """Reports the assignments that the agent receives."""
 
     agent: SimAgent
 
@@ -115,7 +115,7 @@ class _Supervisor(Supervisor):
 
 
 class _Owner:
-    """What the device's owner allows; as `OwnerWatch`, from the battery alone."""
+    """Applies the owner's terms like `OwnerWatch`, but considers only the battery."""
 
     def __init__(self) -> None:
         self.terms: owner.Terms | None = _TERMS
@@ -130,8 +130,8 @@ class _Owner:
 
 
 class SimAgent(Host):
-    """`name` is its host's, `identity` the node that it says to be: a second device may have the same one. `enrolment`:
-    how many keys that node had before this one's."""
+    """`name` is the host's name. `identity` is the node that it claims to be, which a second device may also claim.
+    `enrolment` counts that node's earlier keys."""
 
     def __init__(self, world: World, name: str, *, scratch: Path, identity: str = "", enrolment: int = 0) -> None:
         super().__init__(world, name)
@@ -143,9 +143,9 @@ class SimAgent(Host):
         self.rng.shuffle(names)
         self._enrolled_with = tuple(names[: world.profile.told])
         self._directory = scratch / name
-        self.network: NodeNetwork | None = None  # as the agent knows it; None: it has none, or has not run yet
+        self.network: NodeNetwork | None = None  # the agent's copy; None if it has no network or has not run yet
         self.boots = 1
-        self.sessions = 0  # that it dialled
+        self.sessions = 0  # the number of sessions that it has opened
         self.battery_percent = MAINS_PERCENT
         self.capacity = self._lent(1.0)
         self.pressure: tuple[str, ...] = ()
@@ -153,7 +153,7 @@ class SimAgent(Host):
         self._session: Session | None = None
         self._owner = _Owner()
         self._rules: OwnerRules | None = None
-        self.evicting_since_s: float | None = None  # since when its owner lets nothing run, as the agent knows
+        self.evicting_since_s: float | None = None  # when the agent learned that its owner allows no replicas
         self._booted_at_ms = 0
 
     @property
@@ -256,21 +256,21 @@ class SimAgent(Host):
         return await self.world.dial(self.name, address, lambda there, stream: there.connect(self.certificate, stream))
 
     def running(self) -> Iterator[str]:
-        """The replicas of which something runs here, whoever wants it to."""
+        """The replicas that have a running container here, whether or not they are assigned."""
         for replica_id, sandbox in self.device.sandboxes.items():
             if any(container.view.state is ContainerState.RUNNING for container in sandbox.containers.values()):
                 yield replica_id
 
-    # What happens to the device; from outside
+    # Device events, called from outside its process
 
     def enrol_anew(self) -> None:
-        """It has another key from now on, and is to be enrolled with it."""
+        """Gives the device a new key, with which it must be enrolled again."""
         self.enrolment += 1
         self.certificate = authority.certificate(self.identity, self.enrolment, now_ms=self.clock.now_ms())
 
     def power_cycle(self, *, clock_lost_ms: int = 0) -> None:
-        """The device lost its power: everything on it was killed. The agent is not started yet. `clock_lost_ms`: so
-        much its wall clock is behind then."""
+        """Cuts the device's power, which kills everything on it. The agent is not restarted. `clock_lost_ms` sets its
+        wall clock back."""
         self.end(silently=True)
         self.device.power_cycle()
         self.boots += 1
@@ -278,7 +278,7 @@ class SimAgent(Host):
         self.clock.skew_ms -= clock_lost_ms
 
     def drain_battery(self, percent: int) -> None:
-        """From now on it has so much; MAINS_PERCENT: it is plugged in."""
+        """Sets the battery level. MAINS_PERCENT means plugged in."""
         self.battery_percent = percent
         if self.process is not None:
             self.world.loop.enter(self.process, self._battery_changed)
@@ -297,11 +297,11 @@ class SimAgent(Host):
             self.evicting_since_s = self.world.loop.time()
 
     def lend(self, share: float) -> None:
-        """Its owner lets the fabric have so much of it."""
+        """Sets the share of the device that its owner lends to the fabric."""
         self._offer(self._lent(share))
 
     def grow(self) -> None:
-        """It has more room than anybody asks for."""
+        """Gives the device more capacity than all workloads request."""
         self._offer(ROOMY)
 
     def _lent(self, share: float) -> ResourceAmounts:
@@ -318,7 +318,7 @@ class SimAgent(Host):
             self._session.device_changed()
 
     def press(self, kinds: tuple[str, ...]) -> None:
-        """It is short of something; one replica of the lowest priority has to go."""
+        """Simulates resource pressure, which evicts one replica of the lowest priority."""
         self.pressure = kinds
         if kinds and self.process is not None:
             self.world.loop.enter(self.process, self._evict)
@@ -332,7 +332,7 @@ class SimAgent(Host):
                 return
 
     def may_stop(self, replica_id: str) -> bool:
-        """Whether the agent has a reason of its own to stop what it is assigned: a hold, the end of the replica."""
+        """Whether the agent has a local reason to stop an assigned replica: a hold, or the replica's termination."""
         held = self.supervisor._replicas.get(replica_id) if self.supervisor is not None else None
         return held is not None and (bool(held.state.held) or held.state.phase in _OVER)
 

@@ -136,7 +136,7 @@ BAD = {
     "two questions": ask("a.b")[:4] + struct.pack("!H", 2) + ask("a.b")[6:],
     "a compressed name": ask("a.b")[:12] + b"\xc0\x0c\0\1\0\1",
     "cut": ask("a.b")[:-1],
-    "not of the internet": ask("a.b")[:-2] + b"\0\3",
+    "not of class IN": ask("a.b")[:-2] + b"\0\3",
 }
 
 

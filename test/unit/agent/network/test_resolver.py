@@ -126,7 +126,7 @@ async def test_pending_answer_tasks_are_limited() -> None:
     for _ in range(2 * resolver_module._TASKS_MAX):
         resolver.datagram(ask("web.a.svc.cloudless"), "127.0.0.1", LOOPBACK, lambda _: None)
     assert len(resolver._tasks) == resolver_module._TASKS_MAX
-    await asyncio.sleep(0)  # they begin
+    await asyncio.sleep(0)  # let the tasks start
     await resolver.close()
 
 

@@ -57,7 +57,7 @@ async def test_workflow_lifecycle(tmp_path: Path) -> None:
         assert "paused" not in await ctl("get", "workflows")
         await ctl("workflow", "pause", "workflow/w")
         assert "- (paused)" in await ctl("get", "workflows")
-        assert json.loads(await ctl("get", "workflow", "w", "-o", "json"))["paused"]
+        assert json.loads(await ctl("get", "workflows", "-o", "json"))["items"][0]["status"]["paused"]
         await ctl("workflow", "resume", "workflow/w")
         assert "paused" not in await ctl("get", "workflows")
 
