@@ -1,9 +1,11 @@
-"""Concurrent clients write, compare, delete, read and watch through three real coordinators while the leader is killed,
-frozen, partitioned, transferred or removed. Histories are linearizable, a write is applied once or, if so reported, not
-at all, and resumed watches have no gaps or duplicates.
+"""Checks concurrent clients' histories on three real coordinators under leader faults.
 
-Each coordinator runs on a host of its own (a network namespace). CHAOS_ROUNDS sets how many histories each fault gets,
-CHAOS_SEED what happens in them.
+The clients write, compare, delete, read and watch while the leader is killed, frozen, partitioned, transferred or
+removed. Histories must be linearizable, and resumed watches must have no gaps or duplicates. A write is applied once,
+or not at all if it was reported as failed.
+
+Each coordinator has its own network namespace. CHAOS_ROUNDS sets the number of histories for each fault, and CHAOS_SEED
+seeds them.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ LOG = golden_log.entries()
 @pytest.fixture(scope="module", autouse=True)
 def extension():
     if convert.Codec is None:
-        missing("the converter of messages in C: a C compiler and Python's headers, then scripts/setup")
+        missing("the C codec is not built: install a C compiler and Python's headers, then run scripts/setup")
 
 
 def varint(value):

@@ -78,7 +78,7 @@ async def runtime(machine, place, tmp_path_factory):
 
 
 def attached(folder):
-    """Loop devices of files in this folder: other workers have theirs at the same time."""
+    """The loop devices of files in this directory. Other test workers have their own loop devices."""
     files = set()
     for path in Path("/sys/block").glob("loop*/loop/backing_file"):
         with contextlib.suppress(OSError):  # another worker has just detached it

@@ -29,7 +29,7 @@ SAY = """
 PROGRAMS = {
     "hello": f"""(module {WRITE} {EXIT} (memory (export "memory") 1) (data (i32.const 16) "hello\\n") {SAY}
         (func (export "_start") (call $say (i32.const 16) (i32.const 6)) (call $exit (i32.const 7))))""",
-    # Says "ready" and loops for ever.
+    # Prints "ready" and loops forever.
     "loop": f"""(module {WRITE} (memory (export "memory") 1) (data (i32.const 16) "ready\\n") {SAY}
         (func (export "_start") (call $say (i32.const 16) (i32.const 6)) (loop (br 0))))""",
     # Allocates 1 MiB at a time, and traps when an allocation fails.

@@ -564,7 +564,7 @@ def main(directory: Path) -> None:
             path = directory / f"{name}.{ending}"
             before = path.read_text().splitlines() if path.exists() else []
             if written[: len(before)] != before:
-                raise SystemExit(f"{path}: what is committed would change; entries may only be added at the end")
+                raise SystemExit(f"{path}: committed entries would change; only append new ones")
             path.write_text("".join(f"{line}\n" for line in written))
 
 

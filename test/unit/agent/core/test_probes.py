@@ -1,4 +1,4 @@
-"""Thresholds, delays and gating of health checks: tables over the pure bookkeeping."""
+"""Table-driven tests of the thresholds, delays and gating of health checks."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def container(**probes: Probe) -> Container:
 
 
 def play(wanted: Container, kind: K, results: str) -> p.ContainerProbes:
-    """`+` and `-` for each result, each at the time that the probe is due."""
+    """Feeds in results (`+` passes, `-` fails), each at the time that the probe is due."""
     state = p.begin(wanted, now_ms=0)
     for result in results:
         now = p.wake_at_ms(state)
@@ -69,7 +69,7 @@ def test_startup_gates_the_others_and_then_ends() -> None:
     assert state.started
     assert state.startup is None
     assert not p.ready(state)
-    # liveness at once; readiness when its delay since the container's start is over
+    # liveness is due at once, and readiness after its initial delay
     assert state.liveness.due_at_ms == 3_005
     assert state.readiness.due_at_ms == 3_005 + 10_000 - 3_000
     assert p.failed(play(wanted, K.STARTUP, "-----")) is K.STARTUP

@@ -33,7 +33,7 @@ from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
 
 @asynccontextmanager
 async def server(answer: Callable[[bytes], bytes | None]) -> AsyncIterator[str]:
-    """Answers each connection's head; None: never."""
+    """Replies to each connection's request head. With None, it never replies."""
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

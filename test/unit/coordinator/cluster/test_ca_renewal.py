@@ -91,7 +91,7 @@ def test_an_unusable_root_key_is_reported_at_once(tmp_path: Path) -> None:
         (rig.directory / "root.key").mkdir()
         (said,) = await rig.at(ISSUING_TTL_MS * 3 // 4)
         assert said.startswith(f"authority.issuing_not_renewed: cannot read {rig.directory}/root.key: ")
-        assert CertificateAuthority.load(rig.directory, rig.clock).trust_domain, "it can sign, and so it starts"
+        assert CertificateAuthority.load(rig.directory, rig.clock).trust_domain, "it starts because it can still sign"
 
     simulated(tmp_path, story)
 
@@ -161,7 +161,7 @@ def test_both_generations_accept_each_other(tmp_path: Path) -> None:
 
 
 def shake_hands(accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> None:
-    """In memory. Raises ssl.SSLError where one refuses the other."""
+    """Performs an in-memory handshake. Raises ssl.SSLError if either side refuses."""
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = accepting.wrap_bio(up, down, server_side=True)
     client = dialling.wrap_bio(down, up, server_hostname=server_name("fabric.example"))

@@ -1,4 +1,4 @@
-"""The status output of jobs, crons and rollouts that succeed or fail, and that waiting for them then ends."""
+"""Status output and `wait` for jobs, crons and rollouts that succeed or fail."""
 
 from __future__ import annotations
 
