@@ -87,7 +87,7 @@ def _values(hint: Any) -> st.SearchStrategy[Any]:
     origin = typing.get_origin(hint)
     if origin in (Union, types.UnionType):
         inner = next(arg for arg in typing.get_args(hint) if arg is not type(None))
-        return st.none() | _values(inner)
+        return st.none() | _values(inner) if type(None) in typing.get_args(hint) else _values(inner)
     if origin is tuple:
         return st.lists(_values(typing.get_args(hint)[0]), max_size=2).map(tuple)
     if origin is not None and issubclass(origin, Mapping):

@@ -57,6 +57,8 @@ class AppRevision:
 
 @quick_frozen
 class AppStatus:
+    """Computed when an app is read, and never stored."""
+
     phase: str = ""
     message: str = ""
     workloads: int = 0
@@ -74,7 +76,6 @@ class App:
     history: tuple[AppRevision, ...] = ()  # oldest first
     update: AppUpdateState | None = None
     git: AppGitState | None = None
-    status: AppStatus | None = None  # computed when read
     pulled_images: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the next apply switches to these
 
     @property

@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 from cloudless.api.v1 import app_git_pb2
 from cloudless.api.v1 import app_pb2 as pb
-from cloudless.api.v1.convert import to_proto
+from cloudless.api.v1.convert import fill, to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core.history import TABLE, find_app, find_revision
 from cloudless.coordinator.apps.core.members import resources_in
@@ -56,9 +56,13 @@ class Apps(KindHandlers[App, AppSpec]):
 
     def renderer(self, state: State) -> Callable[[App], Message]:
         resources = cache(partial(resources_in, state))
-        return lambda app: to_proto(
-            replace(app, status=app_status(state, app, resources(app.metadata.namespace))), pb.App
-        )
+
+        def render(app: App) -> Message:
+            message = to_proto(app, pb.App)
+            fill(app_status(state, app, resources(app.metadata.namespace)), message.status)
+            return message
+
+        return render
 
     async def ApplyApp(self, request: pb.ApplyAppRequest, context: Any) -> pb.ApplyAppResponse:
         key = namespace_or_default(request.metadata.namespace), request.metadata.name

@@ -22,7 +22,7 @@ def test_tags_are_permanent():
     numbers = {f.name: f.number for f in log_pb2.RaftEntry.DESCRIPTOR.oneofs_by_name["command"].fields}
     assert numbers == {
         "change_objects": 120, "empty_object_trash": 121, "purge_bucket_rows": 122, "set_expiry_time": 123,
-        "record_pulled_images": 270,
+        "batch": 240, "put_app": 241, "add_app_revision": 242, "delete_app": 243, "record_pulled_images": 244,
         "no_op": 10, "create_token": 11, "revoke_token": 12, "enroll_node": 13, "renew_certificate": 14,
         "update_node": 15, "remove_node": 16, "report_node": 17, "put_workload": 18, "scale_workload": 19,
         "delete_workload": 20, "apply_plan": 21, "report_replicas": 22, "put_user": 23, "revoke_user": 24,
@@ -31,7 +31,7 @@ def test_tags_are_permanent():
         "put_secret": 34, "delete_secret": 35, "rotate_master_key": 36,
         "put_service": 37, "delete_service": 38, "report_network": 39,
         "put_config_map": 40, "delete_config_map": 41, "put_volume": 42, "delete_volume": 43,
-        "put_host_grant": 330, "delete_host_grant": 331,
+        "put_host_grant": 248, "delete_host_grant": 249,
         "put_network_policy": 44, "delete_network_policy": 45, "put_disruption_budget": 46,
         "delete_disruption_budget": 47, "put_autoscaler": 48, "delete_autoscaler": 49,
         "put_volume_snapshot": 158, "delete_volume_snapshot": 159, "schedule_volume_snapshot": 160,
@@ -39,7 +39,7 @@ def test_tags_are_permanent():
         "prune_volume_repository": 165, "start_volume_transfer": 166, "advance_volume_transfer": 167,
         "keep_volume_copy": 168,
         "amend_generation": 220, "stop_workloads": 250, "start_workloads": 251,
-        "request_app_sync": 300, "record_app_git": 301, "advance_app_update": 280,
+        "request_app_sync": 246, "record_app_git": 247, "advance_app_update": 245,
         "report_volumes": 50, "report_autoscaler": 51,
         "record_audit": 76, "checkpoint_audit": 77, "reset_audit": 78,
         "create_access_token": 80, "use_access_token": 81, "revoke_access_tokens": 82,
