@@ -54,6 +54,12 @@ def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_co
     assert counts["snapshots that a restored backup did not know"] > 0
 
 
+def test_updates_end_and_lose_no_write_under_faults():
+    counts = Counter(dict(run_seed(9, apps=True).counts))
+    happened = ("updates that restored", "updates: Succeeded", "updates: RolledBack", "scheduled updates")
+    assert not [name for name in happened if not counts[name]], counts
+
+
 def test_dependents_wait_and_finished_workloads_stay_finished():
     counts = dict(run_seed(6, volumes=True).counts)
     assert counts["dependents released"] > 0

@@ -23,7 +23,7 @@ class Verdict(NamedTuple):
 
 
 def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_ms: int) -> Verdict:
-    """Only time in which a leader and the nodes could see a crash counts as healthy."""
+    """Only time in which a leader and the nodes could see a crash counts, for the timeout too."""
     state, deadlines = draft.state, draft.deadlines
     settle_ms, timeout_ms = draft.policy.settle_ms or SETTLE_MS, draft.policy.timeout_ms or TIMEOUT_MS
     records = [draft.records[each.name] for each in watched if each.name in draft.records]
@@ -41,15 +41,15 @@ def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_m
     if found and (away := [each for each in homes if each.state is not NodeState.READY]):
         draft.wait(f"node {away[0].id} is {away[0].state}")  # that says nothing about the images
         return Verdict()
-    deadline_ms = max((began_ms, *(deadlines.since(each.state_since_ms) for each in homes))) + timeout_ms
+    nodes = [*homes, *(state.nodes[each.node_id] for each in replicas if state.is_ready(each.node_id))]
+    observed_ms = max((began_ms, leading_since_ms, *(deadlines.since(each.state_since_ms) for each in nodes)))
+    deadline_ms = observed_ms + timeout_ms
     changes = [draft.update.restarted_at_ms, *(each.phase_since_ms for each in replicas)]
     steady_ms = max((began_ms, *map(deadlines.since, changes)))
     if not found and steady_ms <= deadline_ms:
-        hosts = (state.nodes[each.node_id].state_since_ms for each in replicas if each.node_id and not each.finished)
         draft.wait(f"healthy; it must not crash for {format_duration(settle_ms)}")
-        since_ms = max((steady_ms, *map(deadlines.since, hosts)))
-        informed_ms = leading_since_ms + max(settle_ms, _REPORTS_MS)
-        return Verdict(healthy=deadlines.passed(max(since_ms + settle_ms, informed_ms)))
+        settled_ms = max(steady_ms, observed_ms) + settle_ms
+        return Verdict(healthy=deadlines.passed(max(settled_ms, leading_since_ms + _REPORTS_MS)))
     unsteady = max(replicas, key=lambda each: (each.status.restart_count, each.phase_since_ms), default=None)
     finding = found[0] if found else Finding(unsteady.workload if unsteady else "", "keeps restarting")
     if deadlines.passed(max(deadline_ms, leading_since_ms + _REPORTS_MS)):

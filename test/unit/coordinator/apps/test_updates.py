@@ -197,6 +197,15 @@ def test_a_crash_or_an_election_starts_the_settling_time_again():
     assert shop.last.phase is Phase.SUCCEEDED
 
 
+def test_an_outage_of_the_coordinators_does_not_use_up_the_timeout():
+    shop = Shop()
+    shop.migrate()
+    shop.now_ms = shop.leading_since_ms = shop.now_ms + HOUR_MS
+    shop.crash(1)  # as by a power cut
+    shop.advance(SETTLE_MS)
+    assert shop.last.phase is Phase.SUCCEEDED
+
+
 def test_early_crashes_are_forgiven_and_endless_ones_are_not():
     shop = Shop()
     shop.migrate()
