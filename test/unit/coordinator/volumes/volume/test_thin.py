@@ -4,9 +4,14 @@ import pytest
 
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.volumes.core import inventory
+from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
+from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.testing.fakes.fabric_model import NAMESPACE
@@ -115,3 +120,15 @@ def test_a_workload_over_volumes_of_two_nodes_is_told_the_move_that_helps(fabric
     assert remedy.change == f"run `{command}`"
     fabric.ask(TransferKind.MOVE, "logs", to_node="a")
     assert fabric.places("backup") == ["a"]
+
+
+def test_a_new_volume_of_an_app_prefers_the_node_of_its_others(fabric):
+    _join(fabric, "b")
+    fabric.do(PutVolume(Metadata("rows", NAMESPACE, {APP: "shop"}), VolumeSpec(0, "b")))
+    fabric.put_volume("files")
+    record = WorkloadRecord(Metadata("web", NAMESPACE), using("files"))
+    of_app = replace(record, metadata=replace(record.metadata, labels={APP: "shop"}))
+    planners = (
+        Planner(fabric.state, each, weights=Weights(), usage={}, now_ms=fabric.now_ms) for each in (record, of_app)
+    )
+    assert [each.place().node_id for each in planners] == ["a", "b"]
