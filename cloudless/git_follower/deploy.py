@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import shutil
 from collections.abc import Mapping
 from dataclasses import replace
@@ -89,6 +90,10 @@ def deploy(api: Api, work: pb.GitWork, secrets: pb.GetGitSecretsResponse, direct
         raise
     except CloudlessError as error:
         report.failure = str(error).encode(errors="replace").decode()  # a file's name may be any bytes
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            raise Unavailable("the follower's node has no space for the commit") from None
+        report.failure = f"cannot check out the commit: {error.strerror}"
     except MemoryError:
         report.failure = "the commit needs too much memory"
     finally:

@@ -57,7 +57,7 @@ class Poller:
         self._api, self._deploy = api, deploy
         self._work: pb.GitWork | None = work
         self._woken = threading.Event()
-        self._secrets: tuple[str, Any] | None = None  # with their version, because each read is audited
+        self._secrets: tuple[str, Any] | None = None  # with their version
         self._failures = 0
         self._notified_at_ms = work.state.notified_at_ms
 
@@ -90,9 +90,7 @@ class Poller:
         return min(interval_s, NOTIFY_GAP_MS / 1000) if notified else interval_s
 
     def _follow(self, work: pb.GitWork) -> None:
-        if self._secrets is None or self._secrets[0] != work.secrets_version:
-            self._secrets = work.secrets_version, self._api.call("GetGitSecrets", pb.GetGitSecretsRequest(app=work.app))
-        state, secrets = work.state, self._secrets[1]
+        state, secrets = work.state, self._read_secrets(work)
         remote = Remote(work.source, secrets.credentials, state.host_key)
         try:
             head = remote.head()
@@ -109,6 +107,20 @@ class Poller:
                 self._report(work, failure=str(error))
         if state.fetch_error:
             self._report(work, fetch_error="")
+
+    def _read_secrets(self, work: pb.GitWork) -> Any:
+        """Once for each version, even if they are unusable, because each attempt is audited."""
+        if self._secrets is None or self._secrets[0] != work.secrets_version:
+            try:
+                found = self._api.call("GetGitSecrets", pb.GetGitSecretsRequest(app=work.app))
+            except CloudlessError as error:
+                if not error.reason.startswith("Secret"):
+                    raise
+                found = error
+            self._secrets = work.secrets_version, found
+        if isinstance(found := self._secrets[1], CloudlessError):
+            raise found.copy()
+        return found
 
     def _failed(self, work: pb.GitWork, error: CloudlessError) -> None:
         self._failures += 1

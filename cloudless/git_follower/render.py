@@ -14,7 +14,7 @@ from cloudless.compose_settings import ComposeSettings
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower.checkout import Checkout
 from cloudless.manifest import Parsed, Source, parse
-from cloudless.manifest.compose_files import project_files
+from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_model import ComposeModel
 
 _SUFFIXES: Final = (".yaml", ".yml", ".json")

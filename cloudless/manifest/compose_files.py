@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-import os
-from collections import abc
-from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
-from cloudless.compose_settings import listed_files
 from cloudless.yamlfile.loader import Mapping, Node, load
 from cloudless.yamlfile.problem import Problem
 
@@ -33,19 +28,3 @@ def is_compose(root: Node) -> bool:
 def load_compose(data: bytes | str, file: str) -> tuple[list[Node], list[Problem]]:
     """Like `load`, with the tags that Compose accepts."""
     return load(data, file, standard_tags=True, own_tags=(RESET, OVERRIDE))
-
-
-def project_files(environment: abc.Mapping[str, str], home: Path, dotenv: bytes) -> list[Path]:
-    """The files that `docker compose` reads in a directory. `dotenv` is the content of its .env."""
-    main = first_file(home, DEFAULT_NAMES)
-    variables = dict(environment) if main else {}
-    if b"COMPOSE_FILE" in dotenv:
-        from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
-
-        with suppress(DotenvError):  # the parser reports it
-            variables = {name: value for name, (value, _) in parse_dotenv(dotenv, environment.get).items()} | variables
-    return [Path(name) for name in listed_files(variables, home)] or (main and main + first_file(home, OVERRIDE_NAMES))
-
-
-def first_file(directory: Path, names: abc.Sequence[str]) -> list[Path]:
-    return [directory / name for name in names if os.path.isfile(directory / name)][:1]

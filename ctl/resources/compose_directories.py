@@ -56,7 +56,8 @@ def divide(app: App, directory: Path, entries: list[Path]) -> tuple[dict[Path, l
 
 def note_overrides(app: App, files: Sequence[str]) -> None:
     """Like Compose, -f FILE reads no override file. The user may expect that it does."""
-    from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES, first_file
+    from cloudless.manifest.compose_discovery import first_file
+    from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
 
     path = Path(files[0])
     if len(files) == 1 and path.name in DEFAULT_NAMES and (override := first_file(path.parent, OVERRIDE_NAMES)):
@@ -64,7 +65,7 @@ def note_overrides(app: App, files: Sequence[str]) -> None:
 
 
 def _project_files(environment: Mapping[str, str], home: Path) -> list[Path]:
-    from cloudless.manifest.compose_files import project_files
+    from cloudless.manifest.compose_discovery import project_files
 
     return project_files(environment, home, _start(home / ".env"))
 

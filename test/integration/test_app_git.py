@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import ssl
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,6 +14,7 @@ import pytest
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import BUSYBOX
 from cloudless.errors import CloudlessError
+from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.images.buildah_image import build_buildah_image
 from cloudless.testing.network import git_servers
@@ -20,6 +23,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("app-git"), pytest
 
 SOAK = bool(os.environ.get("SOAK"))
 PREFIX = "10.178"
+HTTP = f"127.0.0.1:{free_port()}"
 BUILDER = "cloudless.local/buildah:test"
 SERVERS = {"ssh": git_servers.sshd} | (
     {"git": git_servers.git_daemon, "http": git_servers.http_backend} if SOAK else {}
@@ -32,13 +36,14 @@ services:
 """
 # It fails if any mount of its container has a credential.
 DOCKERFILE = """
-FROM scratch
+FROM scratch AS base
 COPY busybox /bin/busybox
 RUN ["/bin/busybox", "--install", "-s", "/bin"]
+FROM base
 ARG GREETING
 COPY page /page
 RUN ! grep serviceaccount /proc/1/mountinfo && grep -q /work /proc/1/mountinfo && echo "$GREETING $(cat /page)" >/built
-RUN chown 999:999 /built && chmod 600 /built
+RUN grep -q nameserver /etc/resolv.conf && chown 999:999 /built && chmod 600 /built
 USER 999
 CMD ["sleep", "1d"]
 """
@@ -47,7 +52,7 @@ CMD ["sleep", "1d"]
 @pytest.fixture(scope="module")
 def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     require_containerd()
-    directory, settings = tmp_path_factory.mktemp("git"), {"network-services": "10.193.178.0/24"}
+    directory, settings = tmp_path_factory.mktemp("git"), {"network-services": "10.193.178.0/24", "listen-http": HTTP}
     builder = build_buildah_image(directory / "buildah.tar", BUILDER)
     agents = [AgentPlan(f"n{index}", index) for index in ((1, 2) if SOAK else (1,))]
     with running_fabric(
@@ -75,8 +80,15 @@ def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
     def until(what: str, condition: Any) -> None:
         fabric.wait_for(condition, what=what, timeout_s=200, retry=(CloudlessError,))
 
-    def settled(subject: str, files: Any) -> Any:
+    def settled(subject: str, files: Any, webhook_secret: str = "") -> Any:
         commit = repository.push(subject, files)
+        if webhook_secret:
+            call = urllib.request.Request(
+                f"https://{HTTP}/git/default/{name}", b"{}", {"X-Gitlab-Token": webhook_secret}
+            )
+            tls = ssl.create_default_context()
+            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+            urllib.request.urlopen(call, timeout=60, context=tls).close()
 
         def ended() -> bool:
             git = app()["git"]
@@ -124,7 +136,9 @@ def test_a_push_is_built_and_runs_and_a_broken_one_changes_nothing(
         if SOAK:
             assert settled("Mend the build", {"web/Dockerfile": DOCKERFILE})["phase"] == "Applied"
             assert replicas() == running  # the image of these sources is still there
-            assert settled("Change the page", {"web/page": "two"})["phase"] == "Applied"
+            said = fabric.ctl("app", "follow", name, "--interval=24h", "--webhook").stdout  # waits for its only poll
+            secret = said.partition("not shown again: ")[2].split()[0]
+            assert settled("Change the page", {"web/page": "two"}, secret)["phase"] == "Applied"
             serves("hello two\n")
             assert "CommitFailed" not in fabric.ctl("get", "problems").stdout
     fabric.ctl("app", "delete", name)

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import asyncio
 import hmac
+import json
+import random
 import ssl
 from collections.abc import AsyncIterator
 from functools import partial
@@ -34,6 +36,9 @@ from cloudless.testing.ctl import in_thread
 from cloudless.testing.network import git_servers
 
 WEB = "services:\n  web: {image: 'web:1'}\n"
+NATIVE = """
+{apiVersion: cloudless.dev/v1, kind: Workload, metadata: {name: web}, spec: {containers: [{name: a, image: 'web:1'}]}}
+"""
 DB = "services:\n  db: {image: 'db:1', volumes: ['data:/data']}\nvolumes: {data: {}}\n"
 
 
@@ -96,6 +101,12 @@ class Fabric:
         return await self.poll()
 
 
+def recorded_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    calls, call = [], Api.call
+    monkeypatch.setattr(Api, "call", lambda api, method, request: calls.append(method) or call(api, method, request))
+    return calls
+
+
 @pytest.fixture
 async def fabric(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Fabric]:
     monkeypatch.setattr(controller, "PERIOD_S", 0.02)
@@ -128,9 +139,7 @@ async def test_each_commit_is_applied_once_and_idle_polls_write_nothing(
     assert fabric.images() == {"shop-site": "web:2"}
 
     await fabric.ctl("app", "rollback", "shop", "--no-wait")
-    before, reads = fabric.app, Api.call
-    calls: list[str] = []
-    monkeypatch.setattr(Api, "call", lambda api, method, request: calls.append(method) or reads(api, method, request))
+    before, calls = fabric.app, recorded_calls(monkeypatch)
     for _ in range(3):
         await fabric.poll()
     assert (fabric.app, fabric.images()) == (before, {"shop-web": "web:1"})
@@ -244,18 +253,52 @@ async def test_a_server_that_is_away_is_retried_and_reported_once(fabric: Fabric
         await fabric.follow(url=url)
         await fabric.deploy(WEB)
     assert [bool((await fabric.poll()).fetch_error) for _ in range(5)] == [False, False, True, True, True]
-    assert "RepositoryUnreachable" in await fabric.ctl("get", "problems")
+    assert "SyncFailing" in await fabric.ctl("get", "problems")
     with git_servers.git_daemon(fabric.repository, port=port):
         assert not (await fabric.deploy(WEB.replace("web:1", "web:2"))).fetch_error
     assert (await fabric.ctl("get", "events")).count("app.following_stalled") == 1
 
 
+async def test_a_commit_is_retried_while_the_fabric_cannot_take_it(fabric: Fabric) -> None:
+    await fabric.follow()
+    await fabric.deploy(NATIVE)
+    await eventually(lambda: any(r.node_id for r in fabric.c.state.replicas_of("default", "web")), what="a replica")
+    await fabric.deploy(NATIVE.replace("name: web", "name: site"))  # the node never confirms that the replica has ended
+    git = await fabric.deploy(NATIVE)
+    assert (git.phase, "being deleted" in git.fetch_error) == ("Fetching", True), git
+
+
+async def test_a_missing_secret_is_asked_for_once(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+    spec = {"git": {"url": fabric.url, "credentialsSecret": "login"}}
+    manifest = {"apiVersion": "cloudless.dev/v1", "kind": "App", "metadata": {"name": "shop"}, "spec": spec}
+    (fabric.directory / "app.json").write_text(json.dumps(manifest))
+    await fabric.ctl("apply", "-f", str(fabric.directory / "app.json"))
+    assert "secret login does not exist" in (await fabric.deploy(WEB)).fetch_error
+    calls = recorded_calls(monkeypatch)
+    await fabric.poll()
+    assert calls == ["WaitForGitWork"]
+    await fabric.ctl("secret", "create", "generic", "login", f"--from-file=token={fabric.directory}/app.json")
+    assert (await fabric.poll()).phase == "Applied"
+
+
+async def test_a_deployed_project_follows_without_a_restart_and_gets_large_files(fabric: Fabric) -> None:
+    fabric.push("First", {"compose.yaml": DB})
+    await fabric.ctl("apply", "-f", str(fabric.repository.clone), "--project-name=shop")
+    before = fabric.c.state.workloads["default", "db"]
+    await fabric.follow()
+    assert ((await fabric.poll()).phase, fabric.images()) == ("Applied", {"db": "db:1"})
+    assert fabric.c.state.workloads["default", "db"].spec.containers == before.spec.containers
+    files = {f"site/{number}": random.Random(number).randbytes(100_000).hex() for number in range(3)}
+    git = await fabric.deploy(DB.replace("'data:/data'", "'data:/data', './site:/site:ro'"), **files)
+    assert git.phase == "Applied", git.message
+    assert any(each.stored for each in fabric.app.current.members)
+
+
 async def test_a_token_a_tag_and_manifests_in_a_directory(fabric: Fabric) -> None:
-    manifest = "{apiVersion: cloudless.dev/v1, kind: Workload, metadata: {name: web}, spec: {containers: [%s]}}"
-    tagged = fabric.push("Release", {"deploy/web.yaml": manifest % "{name: main, image: 'web:1'}"})
+    tagged = fabric.push("Release", {"deploy/web.yaml": NATIVE})
     fabric.repository.git("tag", "-a", "v1", "-m", "Release")
     fabric.repository.git("push", str(fabric.repository.bare), "v1")
-    fabric.push("Later", {"deploy/web.yaml": manifest % "{name: main, image: 'web:2'}"})
+    fabric.push("Later", {"deploy/web.yaml": NATIVE.replace("web:1", "web:2")})
     (fabric.directory / "token").write_text(git_servers.TOKEN + "\n")
     with git_servers.http_backend(fabric.repository) as url:
         await fabric.follow("--tag=v1", "--path=deploy", url=url)

@@ -130,7 +130,7 @@ def troubles(git: Any, app: str) -> Iterator[tuple[str, str, str]]:
         yield "NotFollowing", git.blocked, f"see `cloudlessctl describe app {app}`"
     elif git.fetch_error:
         step = f"it is tried again; to change the URL or credentials, use `cloudlessctl app follow {app}`"
-        yield "RepositoryUnreachable", git.fetch_error, step
+        yield "SyncFailing", git.fetch_error, step
     if git.phase == FAILED:
         step = f"push a fix, or try again with `cloudlessctl app sync {app}`"
         yield "CommitFailed", f"commit {commit} was not applied: {git.message}", step

@@ -20,7 +20,6 @@ from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.core.commands import StartWorkloads
 from cloudless.coordinator.network.core.app_networks import lone_networks
-from cloudless.coordinator.rpc import call
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current as current_call
 from cloudless.coordinator.rpc.services.admission import role_in
@@ -120,7 +119,7 @@ class Applying:
                 reason="RevisionMismatch",
                 remedy="look at the change with `cloudlessctl app history`, and try again",
             )
-        role = role_in(call.current().caller, self._metadata.namespace)
+        role = role_in(current_call().caller, self._metadata.namespace)
         await self._stage.backend.write(PutApp(self._metadata, spec, before.revision, role))
 
     def _is_foreign(self, name: Name) -> bool:

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.coordinator.apps.core import history
+from cloudless.coordinator.apps.core.following import source_put
 from cloudless.coordinator.apps.core.history import TABLE
-from cloudless.coordinator.apps.git.state import source_put
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult

@@ -27,8 +27,12 @@ from cloudless.resources.configmap.model import ConfigMap
 
 MESSAGE_MAX: Final = 2000
 _IMAGES_MAX: Final = 100
-_RETRIED: Final = ("GitWorkOutdated", "DecidedBefore", "RevisionMismatch", "UpdateInProgress")  # reasons
 _TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
+# Reasons that are not the commit's fault, and end without a new one.
+_PASSING: Final = (
+    *("GitWorkOutdated", "DecidedBefore", "RevisionMismatch", "UpgradeNotFinished", "UpdateInProgress"),
+    *("TransferInProgress", "VolumeDeleting", "WorkloadDeleting"),
+)
 _ALONE: Final = (PutBucket, PutWorkflow)
 
 
@@ -70,7 +74,7 @@ class CommitApplying:
         try:
             outcome = await self._planned_and_applied()
         except CloudlessError as error:
-            if error.code in _TRANSIENT or error.reason in _RETRIED:
+            if error.code in _TRANSIENT or error.reason in _PASSING:
                 raise
             outcome = WAITING if error.reason == "DataAtStake" else FAILED, str(error)
         if outcome is not None:
@@ -98,15 +102,16 @@ class CommitApplying:
         await transact(self._backend, self._apply, dry_run=False, alone=_ALONE)
         return None
 
-    def _request(self, **flags: bool) -> app_pb2.ApplyAppRequest:
-        """A repository cannot change the app's settings, or take what belongs to others."""
+    def _request(self, *, erase_data: bool, dry_run: bool = False) -> app_pb2.ApplyAppRequest:
+        """A repository cannot change what the app follows, or take what belongs to others."""
         return app_pb2.ApplyAppRequest(
             metadata={"namespace": self._key[0], "name": self._key[1]},
             content=self._given.content,
             cause=f"commit {self._commit.id[:12]}",
             commit={"id": self._commit.id, "subject": self._commit.subject, "author": self._commit.author},
             expected_number=self._app.current.number,
-            **flags,
+            erase_data=erase_data,
+            dry_run=dry_run,
         )
 
     async def _plan(self, *, erase_data: bool) -> tuple[Outcome, State]:

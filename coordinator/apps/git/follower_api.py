@@ -30,7 +30,7 @@ from cloudless.coordinator.rpc.services.images import import_image
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import BUILT_REGISTRY
-from cloudless.core.secret import SecretRecord
+from cloudless.core.secret import SecretRecord, is_expired
 from cloudless.core.spec import all_containers
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
@@ -80,10 +80,11 @@ class Followers(BaseHandlers):
 
     async def WaitForGitWork(self, request: pb.WaitForGitWorkRequest, context: Any) -> pb.WaitForGitWorkResponse:
         seen: State | None = None
+        now_ms = self._backend.clock.now_ms()
         for _ in range(int(WAIT_S / _LOOK_S)):
             if (state := self._backend.state) is not seen:
                 seen, apps = state, self._apps(state)
-                response = pb.WaitForGitWorkResponse(work=[_work(state, apps[name]) for name in sorted(apps)])
+                response = pb.WaitForGitWorkResponse(work=[_work(state, apps[name], now_ms) for name in sorted(apps)])
                 response.version = hashlib.sha256(response.SerializeToString(deterministic=True)).hexdigest()
                 if response.version != request.known_version:
                     break
@@ -156,7 +157,7 @@ def _project(app: App) -> str:
     return app.metadata.labels.get(COMPOSE_PROJECT, app.metadata.name)
 
 
-def _work(state: State, app: App) -> pb.GitWork:
+def _work(state: State, app: App, now_ms: int) -> pb.GitWork:
     namespace, (source, git) = app.metadata.namespace, followed(app)
     names = source.credentials_secret, source.env_secret
     secrets = (state.table(SecretRecord).get((namespace, name)) for name in names)
@@ -166,7 +167,9 @@ def _work(state: State, app: App) -> pb.GitWork:
         project=_project(app),
         source=to_proto(source, app_git_pb2.AppGitSource),
         state=to_proto(replace(git, images={}, message=""), app_git_pb2.AppGitState),
-        secrets_version=" ".join(str(each.secret.revision if each else 0) for each in secrets),
+        secrets_version=repr(
+            [each and (each.secret.revision, is_expired(each.secret, now_ms=now_ms)) for each in secrets]
+        ),
     )
 
 

@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.apps.core.following import secret_version
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Role, RoleBinding
-from cloudless.core.secret import SecretRecord
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.model import App
 from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
-
-
-def secret_version(state: State, namespace: str, name: str) -> str:
-    """Changes with the values, also if the secret is deleted and created again. Empty if there is no such secret."""
-    record = state.table(SecretRecord).get((namespace, name))
-    return "" if record is None else f"{record.secret.created_at_ms}.{record.secret.version}"
 
 
 def owner_bindings(state: State, app: App) -> tuple[RoleBinding, ...]:

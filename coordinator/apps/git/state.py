@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.apps.core.following import request_poll
 from cloudless.coordinator.apps.core.history import TABLE, emit, find_app
-from cloudless.coordinator.apps.git.rights import secret_version
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -15,7 +15,7 @@ from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.errors import Conflict, FailedPrecondition
-from cloudless.resources.app.git import BUILDING, FAILED, FETCHING, WAITING, AppGitSource, AppGitState
+from cloudless.resources.app.git import BUILDING, FAILED, WAITING, AppGitSource, AppGitState
 from cloudless.resources.app.model import App
 
 _EVENTS: Final = {
@@ -50,19 +50,6 @@ def followed(app: App) -> tuple[AppGitSource, AppGitState]:
     return app.spec.git, app.git
 
 
-def source_put(t: Transition, before: AppGitSource | None, app: App, role: str) -> None:
-    """Part of PutApp. Whoever changes the source becomes its owner, so that nobody can borrow another's rights."""
-    source = app.spec.git
-    if source == before:
-        return
-    if source is None:
-        t.put(TABLE, replace(app, git=None))
-        emit(t, app, "unfollowed", "it no longer follows a repository")
-        return
-    earlier = app.git if app.git and before and before.url == source.url else AppGitState()
-    _request(t, app, AppGitState(host_key=earlier.host_key, images=earlier.images), role)
-
-
 def request_app_sync(t: Transition, command: RequestAppSync) -> ApplyResult:
     app = find_app(t.state, command.namespace, command.name)
     _, git = followed(app)
@@ -72,18 +59,8 @@ def request_app_sync(t: Transition, command: RequestAppSync) -> ApplyResult:
             raise FailedPrecondition(f"that commit is not waiting for approval; {waits}", reason="CommitNotWaiting")
         emit(t, app, "commit_approved", f"commit {git.commit.id[:12]}")
     git = replace(git, approved=git.commit.id if command.approved else "", images={} if command.rebuild else git.images)
-    _request(t, app, git, command.role)
+    request_poll(t, app, git, command.role)
     return t.accepted("updated")
-
-
-def _request(t: Transition, app: App, git: AppGitState, role: str) -> None:
-    source, namespace = app.spec.git, app.metadata.namespace
-    assert source is not None
-    if role:
-        git = replace(git, owner=t.actor, role=role, env_version=secret_version(t.state, namespace, source.env_secret))
-        emit(t, app, "followed", f"it follows {source.url} with the rights of {t.actor}")
-    git = replace(git, epoch=t.index, phase=FETCHING, message="", fetch_error="", blocked="", changed_at_ms=t.now_ms)
-    t.put(TABLE, replace(app, git=git))
 
 
 def record_app_git(t: Transition, command: RecordAppGit) -> ApplyResult:
