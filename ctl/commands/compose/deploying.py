@@ -10,12 +10,10 @@ from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import changed_files
 from cloudless.ctl.resources.schema_check import check_coordinators
-from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.deployed import compose_updates, kubernetes_kinds
 from cloudless.deployed.compose_requests import project_request, volumes_of
-from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
@@ -90,34 +88,21 @@ class AppApply:
         are written first, but only after a dry run has passed."""
         self._request.start[:] = start
         app, options = self._app, self._options
-        mounted = {name for each in self._read.manifests for name in volumes_of(each.spec)}
-        leaving = self.orphans if options.remove_orphans else []
-        # A renamed database must have stopped before its successor opens the same files.
-        first = self._joined + [each for each in leaving if not mounted.isdisjoint(volumes_of(each.spec))]
-        if not options.dry_run and (first or self._large or mounted or self._is_new):
+        has_volumes = any(volumes_of(each.spec) for each in self._read.manifests)
+        if not options.dry_run and (self._joined or self._large or has_volumes or self._is_new):
             self._call(dry_run=True)
             upload(app, self._read, options)
             for request in self._large:
                 app.client.call("ConfigMap", "PutConfigMap", request, write=True)
-            for each in first:
+            for each in self._joined:  # the coordinator would keep it as an orphan, beside its successor
                 assert WORKLOAD.delete is not None
                 WORKLOAD.delete(app, each.metadata.namespace, each.metadata.name, False)
-                app.note(f"workload/{each.metadata.name} deleted; waiting until it has stopped")
-            for each in first:
-                self._await_gone(each)
+                app.note(f"workload/{each.metadata.name} deleted: its service now runs in another's replica")
         answer = self._call(dry_run=options.dry_run)
         for warning in answer.warnings:
             if not (options.take_over and warning.startswith("takes over ")):  # `prepare` has listed those
                 app.note(f"warning: {warning}")
         return answer
-
-    def _await_gone(self, workload: Any) -> None:
-        key = workload.metadata.namespace, workload.metadata.name
-        try:
-            waiting.gone(self._app, key, timeout_ms=self._options.timeout_ms)
-        except CloudlessError as error:
-            error.remedy = "its successor uses the same volumes, and was not applied; try again once it is gone"
-            raise
 
     def _call(self, *, dry_run: bool) -> Any:
         self._request.dry_run = dry_run
