@@ -64,7 +64,7 @@ def busy_share() -> tuple[int, int]:
 
 
 async def scraped(address: str) -> list[tuple[str, float]]:
-    """The samples of the coordinator's metrics. In a thread, because the agents share this event loop."""
+    """Fetches the coordinator's metric samples in a thread, because the agents share this event loop."""
 
     def read() -> list[str]:
         with urllib.request.urlopen(f"http://{address}/metrics", timeout=120) as answer:
@@ -316,7 +316,7 @@ class Bench:
         }
 
     async def replica_on_each(self, *, keep: bool = False) -> float:
-        """Seconds from requesting one replica per node until all are reported ready."""
+        """Returns the seconds from requesting one replica per node until all are reported ready."""
         name = "kept" if keep else f"everywhere-{len(self.agents)}"
         message = control_pb2.CreateWorkloadRequest()
         message.metadata.name = name

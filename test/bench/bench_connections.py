@@ -28,7 +28,7 @@ from cloudless.testing.addresses import spare_subnet
 
 SERVICES: Final = 1_000
 ROUNDS: Final = 10
-CONNECTIONS: Final = 2_000  # a round
+CONNECTIONS: Final = 2_000  # per round
 NETWORK: Final = IPv4Network("10.199.0.0/16")
 PLAIN: Final = "10.198.0.1"
 PROXY_PORT: Final = 18080

@@ -72,7 +72,7 @@ class Peaks(threading.Thread):
 
 
 def copied(fabric: LocalFabric, source: str, target: str) -> tuple[float, dict[str, float]]:
-    """Seconds, and MiB by process."""
+    """Runs `cloudlessctl cp`. Returns its duration in seconds, and the memory in MiB of each process."""
     program = Path(sys.executable).parent / "cloudlessctl"
     began = time.perf_counter()
     with subprocess.Popen(

@@ -1,4 +1,4 @@
-"""`cloudlessctl get nodes` as a whole process, beside the interpreter's own start."""
+"""Measures the run time of `cloudlessctl get nodes`, compared with the start time of the bare interpreter."""
 
 from __future__ import annotations
 

@@ -123,7 +123,7 @@ class Ours:
         return gap
 
     def stopped(self) -> float:
-        """SIGTERM: the longest time between two accepted writes until the process is gone."""
+        """Sends SIGTERM to the leader. Returns the longest gap between two accepted writes until the process exits."""
         leader = self.fabric.leader()
         for name in ("c1", "c2", "c3"):
             self.fabric.wait_coordinator(name)
@@ -146,7 +146,7 @@ class Ours:
         return self._longest(moment)
 
     def _longest(self, since: float) -> float:
-        """The longest pause between two accepted writes, among those that ended after that moment."""
+        """The longest gap between two accepted writes, among the gaps that ended after `since`."""
         times = [accepted for _, accepted in list(self.pulse.accepted)]
         return max(after - before for before, after in itertools.pairwise(times) if after > since)
 

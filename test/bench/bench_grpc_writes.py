@@ -67,7 +67,7 @@ IN_FLIGHT = (1, 64)
 BATCH = 100
 NAMES = 200
 FRAME_BYTES = 400
-WRITES_PER_S = 5000  # at 64 in flight
+WRITES_PER_S = 5000  # with 64 writes in flight
 SERIAL_P50_MS = 1.5  # with three members
 THREE = "UpdateWorkload, three members"
 ETCD = "etcd Put, three members"
@@ -149,8 +149,10 @@ async def load(
     pid: int,
     options: tuple[int, int, float],
 ) -> Row:
-    """A client for each address; they share the calls in flight. `options`: writes in each call, calls in flight,
-    seconds."""
+    """Runs one client per address. The calls in flight are divided among the clients.
+
+    `options` holds the writes per call, the number of calls in flight, and the duration in seconds.
+    """
     per_call, in_flight, seconds = options
     clients = [await UnaryLoad.connect(address, credentials, path) for address in addresses]
     try:
@@ -209,7 +211,7 @@ PLAN: tuple[tuple[str, str, Request, int, tuple[int, ...]], ...] = (
 
 
 async def seed(address: str, credentials: Credentials) -> None:
-    """The workloads that are written again and again."""
+    """Creates the workloads that the benchmark rewrites."""
     request = control_pb2.ApplyWorkloadsRequest()
     for number in range(NAMES):
         fill(request.workloads.add(), number)

@@ -25,7 +25,7 @@ from cloudless.testing.fabric import running_fabric
 
 ROOT = Path(__file__).parents[2]
 RELEASE = "4cc9f56"
-SETTLE_S = 12.0  # an agent returns its start's memory after 10 s
+SETTLE_S = 12.0  # an agent releases its startup memory after 10 s
 MEASURE_S = 20.0
 BOX = "cloudless.local/box:bench"
 MANIFEST = f"""\
@@ -85,7 +85,7 @@ def main() -> None:
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
     tree, old = built(release), AgentPlan(name="old", index=2)
-    for top in (tree, ROOT):  # compiling at the start leaves megabytes behind
+    for top in (tree, ROOT):  # compiling bytecode at startup would add megabytes of resident memory
         packages = [str(top / name) for name in ("cloudless", "agent", "coordinator")]
         subprocess.run([sys.executable, "-m", "compileall", "-q", *packages], check=True)
     report = Report("idle", "Idle cost, one coordinator and agents with one running replica each")

@@ -59,7 +59,7 @@ class Shims:
 
 
 def proportional_mib(pid: int) -> float:
-    """Resident memory, shared pages divided among those who share them."""
+    """The proportional set size (PSS): resident memory, with each shared page divided among its processes."""
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
         if line.startswith("Pss:"):
             return int(line.split()[1]) / 1024
@@ -67,7 +67,7 @@ def proportional_mib(pid: int) -> float:
 
 
 class Ctr:
-    """`ctr run -d`, as many at once as the agent starts."""
+    """Starts containers with `ctr run -d`, with the same concurrency as the agent."""
 
     def __init__(self, address: str, archive: Path) -> None:
         self._base = ["ctr", "--address", address, "--namespace", "bench-ctr"]
@@ -240,7 +240,7 @@ def measure(report: Report, directory: Path, *, count: int, seconds: float) -> N
         for who, kill in (("containerd", node.kill_containerd), ("agent", lambda: node.kill_agent(plan))):
             before, restarts = node.processes(), sum(r.status.restart_count for r in node.replicas())
             back_s = kill()
-            time.sleep(PERIOD_S + 2)  # for each container's next check
+            time.sleep(PERIOD_S + 2)  # wait for each container's next health check
             after = node.processes()
             same = sum(after.get(name) == process for name, process in before.items() if process)
             fresh = sum(r.status.restart_count for r in node.replicas()) - restarts

@@ -65,7 +65,7 @@ class Bench:
         return subprocess.run(command, cwd=self.folder, check=True, capture_output=True, text=True, **options).stdout
 
     def address(self, host: str, device: str, address: str) -> None:
-        """Gives a device its address, once it is there."""
+        """Waits until the network device exists, and assigns the address to it."""
         deadline = time.monotonic() + 20
         while True:
             try:

@@ -109,7 +109,7 @@ def main() -> None:
         parser.add_argument(role, type=int, default=0, help=argparse.SUPPRESS)
     parser.add_argument("--folder", type=Path, help=argparse.SUPPRESS)
     asked = parser.parse_args()
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))  # nobody reads it
+    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     if asked.crowd:
         asyncio.run(crowd(asked.folder, asked.crowd))
     elif asked.hub:

@@ -45,7 +45,7 @@ class Ctr:
         self._base = ["ctr", "--address", address, "--namespace", "bench-ctr"]
 
     def pull(self, name: str) -> float:
-        """Milliseconds; then removes it."""
+        """Pulls the image and removes it again. Returns the duration of the pull in milliseconds."""
         began = time.perf_counter()
         self._call("images", "pull", "--plain-http", name)
         took = (time.perf_counter() - began) * 1000
@@ -83,7 +83,7 @@ async def measure(directory: Path) -> Report:
             mine, theirs = [], []
             for turn in range(ROUNDS + 1):
                 pair = await ours(runtime, name), await asyncio.to_thread(ctr.pull, name)
-                if turn:  # the first of each warms the page cache
+                if turn:  # the first turn only warms the page cache
                     mine.append(pair[0])
                     theirs.append(pair[1])
             ctr.close()

@@ -158,7 +158,7 @@ def commits(directory: Path, seconds: float) -> list[dict[str, Any]]:
 
 
 def memory_and_restart(directory: Path) -> dict[str, Any]:
-    """A hundred thousand objects, a history of a million entries, then a kill and a start of one member."""
+    """Measures memory use and one member's restart after a kill, with 100,000 objects and a million log entries."""
     (directory / "history").mkdir()
     cluster = Cluster(directory / "history")
     try:
@@ -199,7 +199,7 @@ def memory_and_restart(directory: Path) -> dict[str, Any]:
 
 
 def install(directory: Path) -> dict[str, Any]:
-    """A fourth member has to be sent 150 MB while the leader takes writes."""
+    """Measures the transfer of a 150 MB snapshot to a fourth member while the leader accepts writes."""
     (directory / "install").mkdir()
     cluster = Cluster(directory / "install")
     try:

@@ -146,7 +146,7 @@ def committed(state: State, record: WorkloadRecord, decision: PlacementDecision,
 def decisions(
     make: Callable[..., Planner | PlainBoard], state: State, usage: dict[str, NodeUsage], rng: random.Random, runs: int
 ) -> Iterator[float]:
-    """Milliseconds of each decision; every third one begins a new workload."""
+    """Yields the duration of each decision in milliseconds. Every third decision is for a new workload."""
     ids = sorted(usage)
     for run in range(runs):
         record = record_of(f"web-{run // 3}", TYPICAL)
@@ -164,7 +164,7 @@ def p95(values: list[float]) -> float:
 
 
 def batch(state: State, usage: dict[str, NodeUsage], spec: WorkloadSpec, count: int) -> float:
-    """Placements a second, of one plan."""
+    """Returns the placements per second within one plan."""
     record = record_of("batch", spec)
     state = state.with_workload(record)
     began = time.perf_counter()

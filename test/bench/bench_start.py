@@ -31,14 +31,14 @@ _COMMAND = ("sleep", "100000")
 
 
 class Ours:
-    """Containers with the usual limits, capabilities, seccomp filter and a network of their own."""
+    """Runs containers with the usual limits, capabilities and seccomp filter, each in its own network namespace."""
 
     def __init__(self, runtime: ContainerdRuntime) -> None:
         self._runtime = runtime
         self._count = 0
 
     async def run(self, containers: int) -> float:
-        """Milliseconds until all run; then removes them."""
+        """Starts the containers and removes them again. Returns the milliseconds until all were running."""
         limits = ResourceAmounts(cpu_millis=500, memory_bytes=64 * 2**20, pids=100)
         container = Container("main", image=BOX, command=_COMMAND, resources=Resources(limits, limits))
         names = [f"b{self._count + i}" for i in range(containers)]

@@ -144,7 +144,7 @@ async def store(directory: Path, in_flight: int, seconds: float) -> dict[str, fl
 
 
 async def during_snapshots(directory: Path, seconds: float, users: int = 30_000) -> dict[str, float]:
-    """64 in flight on a state of many objects, with one snapshot after the other."""
+    """Measures 64 concurrent writes to a large state while snapshots are written continuously."""
     config = StoreConfig(snapshot_entries=10**9)
     path = directory / "during"
     opened = await Store.open(path, machine=FabricMachine("bench"), clock=SystemClock(), config=config)
@@ -174,7 +174,7 @@ async def recovery(directory: Path, entries: int) -> dict[str, float]:
 
 
 def scan(directory: Path, entries: int) -> dict[str, float]:
-    """Opening a log of so many entries, none of them compacted: all are read and checked."""
+    """Measures opening an uncompacted log with this many entries, which reads and checks every entry."""
     path = directory / "scan"
     data = b"x" + os.urandom(COMMAND_BYTES - 1)
     wal = Log.open(OsFilesystem(), path, segment_bytes=StoreConfig().segment_bytes, salt=lambda: 1)

@@ -60,7 +60,7 @@ class Turns:
 
 
 def serve(flags: list[str]) -> int:
-    """The server process: a coordinator that switches its tracing as its input says."""
+    """The server process: a coordinator that reads its tracing mode from standard input."""
 
     def follow() -> None:
         for line in sys.stdin:

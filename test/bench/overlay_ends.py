@@ -1,8 +1,8 @@
 """The programs that bench_overlay.py runs on its hosts:
 
-sink                                 takes what comes, echoes, and says how much it was
-source TO CONTROL SECONDS            measures the way to address TO; asks the sink at CONTROL, beside the way
-node NAME FOLDER MTU fast|slow       one end of the mesh, without a coordinator
+sink                                 receives and echoes traffic, and reports the amount received
+source TO CONTROL SECONDS            measures the path to TO, and queries the sink at CONTROL over another path
+node NAME FOLDER MTU fast|slow       runs one mesh endpoint without a coordinator
 """
 
 from __future__ import annotations

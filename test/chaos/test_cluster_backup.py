@@ -78,7 +78,7 @@ def sleepers(seconds: str) -> set[int]:
 
 
 def take(fabric: LocalFabric, writers: Writers, path: Path) -> set[str]:
-    """A backup while writes go on; returns the patterns of the writes that were acknowledged before it began."""
+    """Takes a backup under write load. Returns the patterns of the writes that were acknowledged before it began."""
     writers.wait_for_more(10)
     before, count = set(writers.acknowledged.values()), len(writers.acknowledged)
     said = fabric.ctl("cluster", "backup", str(path)).stdout
@@ -161,7 +161,7 @@ def test_backups_under_load_restore_to_a_new_cluster(fabric, tmp_path):
     assert [info.index for info in infos] == sorted({info.index for info in infos})
     wait_for_one_state(fabric)
     old_address, last_index = fabric.address("c1"), fabric.status("c1").applied_index
-    for name in ("c1", "c2", "c3"):  # for good
+    for name in ("c1", "c2", "c3"):  # these coordinators never restart
         fabric.kill_coordinator(name)
     wanted = {info.index: info.state_hash for info in infos}
     assert hashes_at(fabric.coordinator_data("c2") / "log", infos[0].trust_domain, set(wanted)) == wanted
@@ -181,7 +181,7 @@ def test_backups_under_load_restore_to_a_new_cluster(fabric, tmp_path):
     stored = tokens_by_pattern(fabric, "c4")
     assert before[-1] <= set(stored)
     assert all(len(ids) == 1 for ids in stored.values())
-    events = fabric.wait_for(  # written beside the other work, after the old coordinators were removed
+    events = fabric.wait_for(  # the event is written asynchronously, after the old members are removed
         lambda: fabric.ctl("events", "-A", "--type", "cluster.restored", "-o", "yaml").stdout,
         what="the event of the restore",
         timeout_s=60,

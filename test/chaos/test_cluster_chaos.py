@@ -67,7 +67,7 @@ class Cluster:
         os.kill(self.fabric.pid(self.fabric.coordinator_process(name)), number)
 
     def check(self) -> None:
-        """All members are well again, hold every acknowledged write exactly once, and the same state."""
+        """Checks that all members recovered, hold each acknowledged write exactly once, and have the same state."""
         for name in IDS:
             self.fabric.start_coordinator(name)
         self.writers.wait_for_more()
@@ -85,7 +85,7 @@ class Cluster:
 
 @contextlib.contextmanager
 def small_disks(directory: Path):
-    """A file system of its own under each coordinator's data folder."""
+    """Mounts a separate small file system for each coordinator's data directory."""
     mounted = []
     try:
         for name in IDS:
@@ -206,7 +206,7 @@ def test_coordinator_partition(cluster):
         alone = cluster.rng.choice((cluster.fabric.leader(), *IDS))
         groups = [[alone], cluster.others(alone)]
         cluster.net.split(*groups)
-        if cluster.rng.random() < 0.5:  # also cut it off from all others
+        if cluster.rng.random() < 0.5:  # also cut it off from the agents and clients
             cluster.net.cut(alone, "gateway")
             cluster.net.cut("gateway", alone)
         cluster.writers.wait_for_more()

@@ -2,7 +2,7 @@
 a member that lost its disk, and removing the leader. No write fails, is lost or is applied twice, and all coordinators
 end with the same state. A non-member at the member listener is refused and recorded in an event.
 
-CHAOS_ROUNDS sets the rounds of each (one in the gate), CHAOS_SEED whom it strikes.
+CHAOS_ROUNDS sets the rounds of each scenario (one in the gate). CHAOS_SEED selects the affected members.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Operator:
         return self.rng.choice([name for name in self.ids() if name != leader])
 
     def add(self) -> str:
-        """A new coordinator under an id that was never used; returns when it votes."""
+        """Adds a coordinator with an unused id, and waits until it is a voter."""
         name = f"c{next(NUMBERS)}"
         began = time.monotonic()
         token = self.fabric.ctl("cluster", "add", name).stdout.strip()
@@ -141,7 +141,7 @@ def operator(fabric):
 def test_member_with_a_lost_disk_is_replaced(operator):
     fabric = operator.fabric
     for _ in range(ROUNDS):
-        # not the member that the tokens name
+        # c1 is spared, because the join tokens contain its address
         lost = operator.rng.choice([name for name in operator.ids() if name != "c1"])
         process = fabric.coordinator_process(lost)
         fabric.kill_coordinator(lost)
@@ -179,7 +179,7 @@ def test_cluster_grows_to_five_members_and_shrinks_to_three(operator):
         operator.remove(gone)
         operator.expect_removed(gone)
         leader = operator.leader()
-        operator.remove(leader)  # the leader itself
+        operator.remove(leader)
         operator.expect_removed(leader)
         operator.expect_refused_start(leader)
         assert len(operator.ids()) == 3

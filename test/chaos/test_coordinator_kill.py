@@ -1,6 +1,6 @@
-"""kill -9 of a real coordinator at random moments under a stream of writes: no acknowledged write is ever lost.
+"""Kills a real coordinator with SIGKILL at random times under write load. No acknowledged write may be lost.
 
-CHAOS_ROUNDS sets how many rounds (a few in the gate, 50 in `make chaos`), CHAOS_SEED the moments.
+CHAOS_ROUNDS sets the number of rounds (a few in the gate, 50 in `make chaos`). CHAOS_SEED sets their timing.
 """
 
 import os
@@ -32,7 +32,7 @@ WRITERS = 8
 
 
 class Writers:
-    """Threads that create join tokens, each under a request id of its own, repeating it until it is answered."""
+    """Threads that create join tokens. Each write has a unique request id, and is retried until it is answered."""
 
     def __init__(self, fabric: LocalFabric) -> None:
         context = contexts.load(fabric.context_file).get()
@@ -77,7 +77,7 @@ class Writers:
         return stub.GetStatus(control_pb2.GetStatusRequest(), timeout=60, wait_for_ready=True)
 
     def stored(self) -> dict[str, list[str]]:
-        """Patterns of all stored tokens, each with the ids that have it."""
+        """Maps each node pattern to the ids of the stored tokens that have it."""
         found: dict[str, list[str]] = {}
         page = ""
         while True:

@@ -120,7 +120,7 @@ class Cluster:
     def transferred(self, clients: Clients) -> None:
         for _ in range(3):
             request = control_pb2.TransferLeadershipRequest(id=self.rng.choice(self._others(self.fabric.leader())))
-            with contextlib.suppress(CloudlessError):  # it may not be ready to take over
+            with contextlib.suppress(CloudlessError):  # the target may not be ready to take over
                 self.fabric.call("ClusterService", "TransferLeadership", request)
             clients.wait_for_more(10)
 

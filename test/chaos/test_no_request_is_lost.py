@@ -53,13 +53,13 @@ ROLLING = "strategy: RollingUpdate, maxSurge: 1, maxUnavailable: 0"
 
 
 class Load:
-    """Requests, one after another in each of a few threads, until it is stopped."""
+    """Sends requests continuously from a few threads until it is stopped."""
 
     def __init__(self, fabric: LocalFabric, net: Underlay, *, threads: int = 3) -> None:
         self.answers: Counter[str] = Counter()
         self.failures: list[str] = []
         self._net = net
-        self._ready: dict[str, str] = {}  # node by replica
+        self._ready: dict[str, str] = {}  # maps each ready replica to its node
         self._known = threading.Event()
         self._stop = threading.Event()
         self._turn = itertools.count()

@@ -145,7 +145,7 @@ class Devices:
                 os.kill(pid, signal.SIGKILL)
 
     def kill(self, name: str) -> None:
-        """The agent and its containers, with SIGKILL."""
+        """Kills the agent and its containers with SIGKILL."""
         self.fabric.kill(f"agent-{name}")
         self.kill_containers(name)
 
@@ -206,7 +206,7 @@ def devices(fabric_and_net: tuple[LocalFabric, Underlay]) -> Iterator[Devices]:
 
 
 def identities(replicas: list[Any]) -> dict[str, tuple[str, int, int]]:
-    """Replicas by id: node, start and restarts of the container."""
+    """Maps each replica id to its node, and to its container's start time and restart count."""
     return {
         r.id: (r.node_id, r.status.containers[0].started_at_ms, r.status.containers[0].restart_count) for r in replicas
     }
