@@ -94,8 +94,10 @@ class RunningCoordinator:
     async def http(
         self, credentials: Credentials | None = None, *, tls: ssl.SSLContext | None = None
     ) -> AsyncIterator[aiohttp.ClientSession]:
-        """`get("/v1/nodes")` and so on at the HTTP listener (`listen__http="127.0.0.1:0"`), as the admin unless told
-        otherwise."""
+        """An HTTP session for calls such as `get("/v1/nodes")`, as the admin by default.
+
+        The coordinator needs `listen__http="127.0.0.1:0"`.
+        """
         context = tls or MutualTls.of(credentials or self.admin).dialling
         port = self.coordinator.rpc.http_address.rpartition(":")[2]
         timeout = aiohttp.ClientTimeout(total=20)
@@ -132,7 +134,7 @@ class RunningCoordinator:
         return dataclasses.replace(self.admin, key_pem=b"", chain_pem=b"", token=(lambda: token) if token else None)
 
     async def token(self, **fields: Any) -> str:
-        """A join token's JWT; fields of CreateTokenRequest."""
+        """Creates a join token and returns its JWT. `fields` are those of CreateTokenRequest."""
         async with self.channel() as channel:
             answer = await _stub(channel, "TokenService").CreateToken(control_pb2.CreateTokenRequest(**fields))
         return str(answer.jwt)
@@ -145,7 +147,7 @@ class RunningCoordinator:
     async def put_workload(
         self, name: str, *, namespace: str = "default", replicas: int = 1, **labels: str
     ) -> types_pb2.Workload:
-        """A small workload, through the API."""
+        """Creates a small workload through the API."""
         request = control_pb2.CreateWorkloadRequest()
         request.metadata.name, request.metadata.namespace = name, namespace
         request.metadata.labels.update(labels)
@@ -240,7 +242,7 @@ class Cluster:
         return running
 
     def move(self, coordinator_id: str) -> None:
-        """Its next start listens on other ports."""
+        """Makes the coordinator listen on other ports after its next start."""
         self._addresses.pop(coordinator_id, None)
 
     async def token(self, coordinator_id: str, **fields: Any) -> Path:

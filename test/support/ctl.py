@@ -82,7 +82,7 @@ class Ctl:
         return Outcome(code, out.text(), err.text())
 
     def complete(self, *words: str) -> list[str]:
-        """The words that bash is offered for the last of `words`."""
+        """The bash completions for the last of `words`."""
         request = {
             COMPLETION_VARIABLE: "bash_complete",
             "COMP_WORDS": shlex.join(["cloudlessctl", *words]),

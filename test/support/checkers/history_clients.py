@@ -190,7 +190,7 @@ class _Plain(_Client):
             channel.close()
 
     def read_all(self, coordinator_id: str) -> None:
-        """Every workload, as this coordinator has it."""
+        """Reads every workload from this coordinator."""
         self._place = sorted(self.clients.addresses).index(coordinator_id)
         self._channels.clear()
         for name in self.clients.names:

@@ -27,7 +27,7 @@ def stub(channel: grpc.Channel, service: str) -> Any:
 
 
 class Watcher:
-    """Watches through one coordinator after another, each for a moment."""
+    """Watches through each coordinator in turn, for a short time each."""
 
     def __init__(self, clients: Clients, rng: random.Random) -> None:
         self.clients = clients

@@ -27,7 +27,7 @@ _EVERY: Final = tuple(name.removeprefix("CAP_") for name in ALL_CAPABILITIES)
 # Each gets one container. It keeps the default capabilities that attempts need for their preparation.
 CONTEXTS: Final[Mapping[str, SecurityContext | None]] = {
     "default": None,
-    "every capability": SecurityContext(),  # completed by `granted`: a node can grant only what it has
+    "every capability": SecurityContext(),  # filled in from `granted`, because hosts differ in their capabilities
     "Unconfined": SecurityContext(seccomp_profile=SecurityProfile("Unconfined")),
     "Strict": SecurityContext(seccomp_profile=SecurityProfile("Strict")),
     "drop ALL": SecurityContext(capabilities=Capabilities(drop=("ALL",))),
@@ -35,7 +35,7 @@ CONTEXTS: Final[Mapping[str, SecurityContext | None]] = {
     "read-only": SecurityContext(read_only_root_filesystem=True),
     "privileged": SecurityContext(privileged=True),
     "host": SecurityContext(host_pid=True, host_network=True, host_ipc=True),
-    "own users": SecurityContext(host_users=False),  # completed like "every capability"
+    "own users": SecurityContext(host_users=False),  # also gets the capabilities from `granted`
 }
 
 

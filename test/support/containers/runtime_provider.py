@@ -171,7 +171,7 @@ class RuntimeProvider(ABC):
     @property
     @abstractmethod
     def capabilities(self) -> frozenset[str]:
-        """A subset of CAPABILITIES, known without starting anything: read while tests are collected."""
+        """A subset of CAPABILITIES. It is read during test collection, so it must not start anything."""
 
     def missing(self) -> str:
         """Why this machine cannot run the provider's tests; empty when it can. Where tests are required (CI,
@@ -183,7 +183,7 @@ class RuntimeProvider(ABC):
         to the running event loop, which is closed afterwards."""
 
     async def end(self) -> None:  # noqa: B027 (an optional hook)
-        """Once after its last test."""
+        """Cleans up once, after this provider's last test."""
 
     @abstractmethod
     async def device(self, directory: Path) -> RuntimeDevice:

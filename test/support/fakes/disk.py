@@ -144,7 +144,7 @@ class SimDisk:
         self.cut_power_at = None
 
     def fail_syncs(self, count: int = 1) -> None:
-        """The next syncs raise EIO, and what they should have written is never durable."""
+        """Makes the next syncs raise EIO. The data that they should have written never becomes durable."""
         self._failing_syncs = count
 
     def flip_bit(self, path: Path, *, offset: int, bit: int = 0) -> None:

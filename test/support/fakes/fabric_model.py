@@ -151,7 +151,7 @@ class Fabric:
         self.wake_at_ms.clear()
         self.dirty |= set(self.state.workloads)
 
-    # -- people -------------------------------------------------------------------------------------------
+    # -- user actions -------------------------------------------------------------------------------------
 
     def join(self, name: str, *, zone: str = "", region: str = "eu", info: DeviceInfo | None = None) -> None:
         token = JoinToken(

@@ -32,7 +32,7 @@ class MemberLinkQuality:
     loss: float = 0.0
     duplicate: float = 0.0
     reorder: float = 0.0  # the message may overtake earlier ones
-    late: float = 0.0  # it takes up to `late_max_s` instead, and others overtake it
+    late: float = 0.0  # the message is delayed by up to `late_max_s`, and others overtake it
     late_max_s: float = 2.0
     bytes_per_s: float = 0.0  # of each link; 0: no limit
     silence_s: float = 2.0  # how long a cut goes unnoticed
@@ -233,7 +233,7 @@ class MemberTransport(Transport):
     def connect(self, members: Mapping[str, str]) -> None:
         wanted = sorted(member for member in members if member != self.member)
         for member in [m for m in wanted if m in self.links and self.addresses[m] != members[m]]:
-            if self.links.pop(member).up:  # it moved
+            if self.links.pop(member).up:  # the member's address changed
                 self._network.loop.call_soon(self._on_lost, member)
         self.addresses = dict(members)
         self.links = {member: self.links.get(member) or Link() for member in wanted}
@@ -274,7 +274,7 @@ class MemberTransport(Transport):
     # what the network calls
 
     def end(self) -> None:
-        """No callback is called and nothing is sent any more."""
+        """Stops all further callbacks and sends."""
         self._running = False
         self.links = {}
         self.on_message, self._on_lost = _nobody, _nobody_lost

@@ -35,7 +35,7 @@ class LinkQuality:
     delay_min_s: float = 0.001
     delay_max_s: float = 0.020
     loss: float = 0.0  # a lost packet is sent again: +200 ms, doubling
-    keepalive_s: float = 10.0  # silence after which a cut stream is given up
+    keepalive_s: float = 10.0  # a partitioned stream breaks after this much silence
 
 
 class SimNetwork:

@@ -171,7 +171,7 @@ def failover_entries() -> list[bytes]:
         c.EnrollNode("t1", "node-a", "sha-a", "0a", _START_MS + 80_000_000),
         c.ReportNode("node-a", NodeState.READY, "connected", device(), reliability=record),
         c.PutWorkload(Metadata("web", "default"), plain),
-        c.PutWorkload(Metadata("web", "default"), replace(plain, disruption=spec.disruption)),  # in place
+        c.PutWorkload(Metadata("web", "default"), replace(plain, disruption=spec.disruption)),  # an in-place update
         c.PutWorkload(Metadata("web", "default"), spec),
     )
     return _encoded(("user/a", command) for command in commands)
@@ -332,7 +332,7 @@ def _lifecycle_commands() -> Iterator[tuple[str, c.Command]]:
     for image in ("web:1", "web:2"):
         yield alice, c.PutWorkload(metadata, service(replicas=2, image=image, rollout=rollout))
         if image == "web:1":
-            yield alice, c.ControlRollout("default", "web", RolloutAction.UNDO)  # nothing to go back to
+            yield alice, c.ControlRollout("default", "web", RolloutAction.UNDO)  # no earlier generation
             begun = RolloutProgress(1, 0, RolloutPhase.PROGRESSING, _START_MS, _START_MS)
             first = _planned("web-aaaaa", 1, "node-a"), _planned("web-bbbbb", 1, "node-a")
             yield loop, c.ApplyPlan("default", "web", 0, first, rollout=begun)
@@ -360,7 +360,7 @@ def _lifecycle_commands() -> Iterator[tuple[str, c.Command]]:
     yield loop, c.ApplyPlan("default", "web", rollout=overdue, roll_back=True)
     yield loop, c.ApplyPlan("default", "web", rollout=overdue, roll_back=True)  # for a superseded generation
     yield alice, c.ControlRollout("default", "web", RolloutAction.UNDO, 2)
-    yield alice, c.ControlRollout("default", "web", RolloutAction.UNDO, 9)  # not kept
+    yield alice, c.ControlRollout("default", "web", RolloutAction.UNDO, 9)  # no such generation is retained
     high = dataclasses.replace(service(), priority=90)
     yield alice, c.PutWorkload(Metadata("high", "default"), high)
     victims = c.PlannedStop("web-bbbbb", "Preempted"), c.PlannedStop("nobody", "Preempted")
@@ -430,7 +430,7 @@ def _run_commands() -> Iterator[tuple[str, c.Command]]:
     yield loop, c.ApplyPlan("default", "job", replicas=(first,), runs=(begun,))
     yield loop, c.ApplyPlan("default", "job", runs=(dataclasses.replace(begun, number=2),))  # the job already has a run
     yield alice, c.ScaleWorkload("default", "job", 3)  # it has no replicas
-    yield alice, c.StartRun("default", "job")  # one is not finished
+    yield alice, c.StartRun("default", "job")  # a run is still unfinished
     failed = dataclasses.replace(_status(ReplicaPhase.FAILED, reason="RetriesExhausted"), restart_count=1)
     yield node, c.ReportReplicas("node-a", (c.ReportedReplica("job-aaaaa", failed),))
     second = dataclasses.replace(_planned("job-bbbbb", 1, "node-a", attempt=1), run=1)
@@ -480,7 +480,7 @@ def _mended_commands() -> Iterator[tuple[str, c.Command]]:
     yield loop, c.ApplyPlan("default", "late", runs=(ahead,))
     begun = dataclasses.replace(ahead, started_at_ms=_START_MS + 50_000)
     mended = c.ApplyPlan("default", "late", planned_at_index=later, runs=(begun,))
-    yield loop, mended  # not yet
+    yield loop, mended  # not yet supported by every member
     yield own, c.AnnounceCoordinator("c1", "1.1.0", 12)
     yield loop, dataclasses.replace(mended, planned_at_index=0)  # planned on an unknown state
     yield loop, mended

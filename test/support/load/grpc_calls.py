@@ -32,7 +32,8 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 
 def _literal(name: bytes, value: bytes, *, name_index: int = 0) -> bytes:
-    """With incremental indexing; names shorter than 127 bytes, no Huffman coding (RFC 7541 §6.2.1)."""
+    """Encodes an HPACK literal with incremental indexing (RFC 7541 §6.2.1), without Huffman coding. The name must be
+    shorter than 127 bytes."""
     head = bytes([0x40 | name_index]) if name_index else b"\x40" + bytes([len(name)]) + name
     if len(value) < 127:
         return head + bytes([len(value)]) + value
@@ -48,7 +49,7 @@ class UnaryLoad(asyncio.Protocol):
     """Made by `connect`. `call` may be used for up to a hundred calls at once."""
 
     def __init__(self, path: str, authority: str, token: str = "") -> None:
-        post, https = b"\x83", b"\x87"  # of the static table
+        post, https = b"\x83", b"\x87"  # entries of HPACK's static table
         self._headers = (
             post
             + https

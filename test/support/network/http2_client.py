@@ -59,7 +59,7 @@ def request(stream: int, *more: tuple[str, str], path: str = "/test.T/Echo", fla
 
 
 def message(data: bytes, *, packed: bool = False) -> bytes:
-    """As gRPC frames it within DATA."""
+    """Adds gRPC's length prefix to a message, for use in DATA frames."""
     return struct.pack("!BI", packed, len(data)) + data
 
 

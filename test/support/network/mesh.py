@@ -110,7 +110,7 @@ class MeshNode:
                 await asyncio.sleep(0.005)
 
     async def sends(self, other: MeshNode, payload: bytes = b"hello") -> bool:
-        """Whether a packet arrives, sent once."""
+        """Sends one packet without retries, and returns whether it arrived."""
         data = packet(self.address, other.address, payload)
         self.carry([data])
         await self.until(lambda: data in other.got or self.refused)

@@ -12,7 +12,7 @@ class Faults:
 
     loss: float = 0.0
     duplicate: float = 0.0
-    slow: float = 0.0  # a message that takes up to `slow_ms`, and is overtaken
+    slow: float = 0.0  # the message is delayed by up to `slow_ms`, and others overtake it
     slow_ms: float = 400.0
     delay_ms: float = 3.0
     sync_ms: float = 4.0

@@ -1,4 +1,4 @@
-"""Runs seeds: `python -m cloudless.testing.sim --seeds 200 --jobs 2`, or one again: `--seed 7 -v`."""
+"""Runs the simulation: `python -m cloudless.testing.sim --seeds 200 --jobs 2`. `--seed 7 -v` replays one seed."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def _one(seed: int, *, coordinators: int, volumes: bool, apps: bool, verbose: bo
 
 @contextmanager
 def _results(work: list[tuple[int, int]], jobs: int, *, volumes: bool, apps: bool) -> Iterator[Iterator[Result]]:
-    """In the order of the seeds."""
+    """Provides an iterator over the results, in seed order."""
     jobs = min(jobs, os.cpu_count() or 1)
     run = partial(result_of, volumes=volumes, apps=apps)
     gc.freeze()  # so that the collection after each seed skips the program's own objects

@@ -239,7 +239,7 @@ class SimAgent(Host):
         lent_gib = 14 if self.world.profile.transfers else 6
         lent = replace(self._owner.reported, volume_bytes=2**40 if self.capacity is ROOMY else lent_gib * 2**30)
         names = ("containerd.volumes", *([SNAPSHOTS] if self.world.profile.transfers else []))
-        if self.capacity is ROOMY or self.identity[-1:] in "13579":  # the others stand for older agents
+        if self.capacity is ROOMY or self.identity[-1:] in "13579":  # the other devices simulate older agents
             names += (THIN,)
         return replace(info, owner=lent, features=tuple(Feature(name, True) for name in names))
 

@@ -53,7 +53,7 @@ _CONNECT: Final = Signature("/cloudless.api.v1.SessionService/Connect", request_
 
 
 class SimCoordinator(Host):
-    """`store` and `hub` are None while it is down or starts. Its name is its id and its addresses."""
+    """`store` and `hub` are None while the coordinator is down or starting. `name` serves as its id and addresses."""
 
     def __init__(self, world: World, name: str) -> None:
         super().__init__(world, name)
@@ -84,7 +84,7 @@ class SimCoordinator(Host):
             self.spawn(self._run())
 
     async def _run(self) -> None:
-        """Within the process."""
+        """The main task, which runs inside the simulated process."""
         world, process = self.world, self.process
         assert process is not None
         rng = random.Random(self.rng.getrandbits(64))
@@ -250,7 +250,7 @@ class SimCoordinator(Host):
 
 
 class _Call:
-    """The listener's side of a stream: closing makes later sends fail, the call itself ends with its handler."""
+    """The listener's side of a stream. After a close, sends fail, but the call lasts until its handler returns."""
 
     def __init__(self, stream: SimStream) -> None:
         self._stream = stream

@@ -294,7 +294,7 @@ class Nemesis:
             coordinator.start_later(self._a_while())
 
     async def stop(self) -> None:
-        """SIGTERM, as before an upgrade."""
+        """Stops a coordinator with SIGTERM, as before an upgrade."""
         coordinator = self._coordinator()
         await coordinator.stop()
         await self._back(coordinator)
@@ -326,7 +326,7 @@ class Nemesis:
         except (CloudlessError, TimeoutError, ConnectionError) as error:
             self._world.note(f"not transferred to {to or 'anyone'}: {error!r}")
 
-    # Coordinators among themselves
+    # Partitions between coordinators
 
     async def isolate(self) -> None:
         await self._isolate(self._coordinator())
@@ -340,7 +340,7 @@ class Nemesis:
         await self._cut(ways, members=True)
 
     async def cut_leader_from_agents(self) -> None:
-        """The leader's peers can still reach it."""
+        """Cuts the leader off from the agents, but not from its peers."""
         leader = self._leader().name
         names = [agent.name for agent in self._world.agents]
         await self._cut([way for name in names for way in ((name, leader), (leader, name))])

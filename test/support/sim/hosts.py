@@ -38,7 +38,7 @@ class Host(ABC):
         return self.process is not None and not self.process.frozen
 
     def begin(self) -> Process:
-        """A new process."""
+        """Creates a new process on this host."""
         self._lives += 1
         self.off = False
         self.awake_since_s = self.world.loop.time()

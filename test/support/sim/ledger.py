@@ -72,8 +72,8 @@ class Ledger:
         self._apart_until_s: dict[tuple[str, str], float] = {}  # when a coordinator was last cut off from another
         # when it last lacked the other's observations as a result
         self._blind_until_s: dict[tuple[str, str], float] = {}
-        self._known: dict[str, _Spell] = {}  # connected to a coordinator that the leader hears
-        self._connected: dict[str, _Spell] = {}  # connected to a coordinator of the majority
+        self._known: dict[str, _Spell] = {}  # nodes whose coordinator reports to the leader
+        self._connected: dict[str, _Spell] = {}  # nodes whose coordinator is in the majority
 
     def _pressed(self, node_id: str) -> bool:
         return any(agent.identity == node_id and bool(agent.pressure) for agent in self._world.devices())
@@ -127,7 +127,7 @@ class Ledger:
         return known[1]
 
     def recovered(self, name: str, found: Any) -> None:
-        """A coordinator has reached this snapshot, from its disk or through known entries."""
+        """Called when a coordinator has recovered this state, from its disk or by applying known entries."""
         with self._world.checking():
             index, expected = self._expected
             if found.index == index:
@@ -310,7 +310,7 @@ class Ledger:
             assert agent.identity in nodes, f"{agent.name} starts {replica_id}, which was assigned to {list(nodes)}"
 
     def stops(self, agent: SimAgent, replica_id: str, call: str) -> None:
-        """An agent makes its runtime stop a replica."""
+        """Called when an agent asks its runtime to stop a replica."""
         if self.restored:
             return
         node_id = agent.identity

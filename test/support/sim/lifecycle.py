@@ -167,7 +167,7 @@ class Lifecycle:
         same = resources.template_of(stable.spec) == resources.template_of(record.spec)
         assert same, f"{_name(key)}: generation {record.generation} is not the stable one {stable.generation}"
         template = resources.template_of(was.spec)
-        if template != resources.template_of(record.spec):  # a restart that failed has the template of the stable one
+        if template != resources.template_of(record.spec):  # a failed restart keeps the stable generation's template
             self._given_up[key] = (was.generation, template)
         return True
 
@@ -384,7 +384,7 @@ def ready(state: State, key: WorkloadKey) -> set[str]:
 
 
 def _surge(record: WorkloadRecord) -> int:
-    """How many replicas more than wanted a rollout may have."""
+    """The number of replicas by which a rollout may exceed the desired count."""
     surge, _ = bounds(record.spec.rollout, record.spec.replicas)
     if record.spec.rollout.strategy is RolloutStrategy.BLUE_GREEN:
         return max(surge, record.spec.replicas)

@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.core.replacing import replace
 
-# The faults that `faults.Nemesis` knows, and how often each comes relative to the others.
+# The fault types of `faults.Nemesis`, with their relative frequencies.
 OF_AGENTS: Final[dict[str, float]] = {
     "cut_agent": 2.0,
     "cut_agent_from_some": 3.0,
@@ -95,19 +95,19 @@ class Profile:
     successors: bool = False
     offline_graces_ms: tuple[int, ...] = (1_000, 3_000, 20_000)  # each workload gets one of them
     deletions: float = 0.0  # the share of the users' writes that delete a replica
-    volumes: bool = False  # devices lend disk space, and `volume_users` are at work
+    volumes: bool = False  # devices lend disk space, and `volume_users` act
     transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
     restores: bool = False  # with `transfers`: snapshots are external, and at the end an older backup is restored
     apps: bool = False  # with `transfers`: `app_users` act instead of `transfer_users`
-    start_order: bool = False  # the users of `start_order` are at work
+    start_order: bool = False  # the simulated users in `start_order` act
     stops: bool = False  # they also stop and start their workloads
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
-    moving_tags: bool = False  # a tag has another digest each time that a node resolves it
+    moving_tags: bool = False  # a tag resolves to a new digest each time
     adaptive_heartbeats: bool = False  # the fabric counts as large, and devices on battery send heartbeats less often
 
     @property
     def jumps_ms(self) -> int:
-        """The most by which clocks may have jumped."""
+        """An upper bound on the clock error that jumps may cause."""
         names = dict(self.faults)
         return 2 * JUMP_MS * ("jump" in names) + 2 * JUMP_MS * ("jump_of_device" in names)
 
@@ -203,7 +203,7 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
 
 
 def with_apps(seed: int, *, coordinators: int = 0) -> Profile:
-    """A seed's profile for the runs with apps and their updates. No disk or node is lost for good."""
+    """A seed's profile for the runs with apps and their updates. No disk or node is lost permanently."""
     drawn = draw(random.Random(seed), coordinators=coordinators)
     return replace(
         drawn,

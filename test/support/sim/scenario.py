@@ -74,8 +74,8 @@ def run_seed(
     apps: bool = False,
     trace: Callable[[str], None] | None = None,
 ) -> Outcome:
-    """Runs one seed; `coordinators` other than 0 says how many there are, whatever the seed says. With `volumes` it
-    has persistent volumes and ordinals, and with `apps` it has updates. Raises SimulationFailed."""
+    """Runs one seed. A nonzero `coordinators` overrides the number that the seed draws. `volumes` adds persistent
+    volumes and ordinals, and `apps` adds app updates. Raises SimulationFailed."""
     if volumes or apps:
         profile = (with_apps if apps else with_volumes)(seed, coordinators=coordinators)
     rng = random.Random(seed)
@@ -168,7 +168,7 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     for coordinator in world.coordinators.values():
         coordinator.start()
     await until(lambda: checks.differing(world, index), seconds=10.0)
-    # One that lagged behind may get a later snapshot from the leader.
+    # A majority suffices, because a lagging coordinator may get a later snapshot from the leader instead.
     assert world.ledger.counts["states recovered"] > profile.coordinators // 2, "no majority has its log"
     if profile.restores:
         reading.cancel()

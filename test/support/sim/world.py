@@ -82,7 +82,7 @@ class World:
         names = [f"c{i + 1}" for i in range(profile.coordinators)]
         self.coordinators = {name: SimCoordinator(self, name) for name in names}
         self.agents = [SimAgent(self, f"n{i:02}", scratch=scratch) for i in range(profile.agents)]
-        self.twins: dict[str, SimAgent] = {}  # second devices of an identity, by identity
+        self.twins: dict[str, SimAgent] = {}  # devices with a duplicate identity, by identity
         self.former: list[SimAgent] = []  # removed devices whose names were reused
         loop.set_exception_handler(self._unhandled)
 
@@ -168,7 +168,7 @@ class World:
         await self.write(enrolment, request_id=f"enroll-{key}")
 
     def replace_device(self, former: SimAgent) -> SimAgent:
-        """Another device, which gets the name of this one. It is neither enrolled nor started yet."""
+        """Creates a device that takes over the name of `former`. It is neither enrolled nor started yet."""
         name, enrolment = former.identity, former.enrolment + 1
         successor = SimAgent(self, f"{name}-{enrolment}", scratch=self._scratch, identity=name, enrolment=enrolment)
         self.agents[self.agents.index(former)] = successor

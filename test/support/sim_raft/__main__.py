@@ -1,4 +1,4 @@
-"""Runs seeds: `python -m cloudless.testing.sim_raft --seeds 2000 --jobs 2`, or one again: `--seed 7 -v`."""
+"""Runs the simulation: `python -m cloudless.testing.sim_raft --seeds 2000 --jobs 2`. `--seed 7 -v` replays one seed."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def _report(outcome: Outcome, *, tables: bool) -> None:
 
 @contextmanager
 def _outcomes(seeds: range, jobs: int, *, tables: bool) -> Iterator[Iterator[Outcome]]:
-    """In the order of the seeds."""
+    """Provides an iterator over the outcomes, in seed order."""
     jobs = min(jobs, os.cpu_count() or 1)
     run = functools.partial(run_clean, with_tables=tables)
     gc.freeze()

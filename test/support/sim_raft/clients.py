@@ -66,7 +66,8 @@ class Client:
     async def _operate(self) -> None:
         rng, profile = self._rng, self._world.profile
         if rng.random() < profile.bursts:
-            # Several at once: they share writes to the disk and messages, and fill the log.
+            # A burst of concurrent operations, which are batched into shared disk writes and messages, and fill the
+            # log.
             keys = [f"list{2 * rng.randrange(profile.keys) + 1}" for _ in range(rng.randint(2, 15))]
             await asyncio.gather(*(self.write("append", key, attempts=2) for key in keys))
             return

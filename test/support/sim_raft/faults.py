@@ -262,7 +262,7 @@ class Nemesis:
         await self._change(lambda membership: membership.transfer(self._rng.choice((*names, ""))))
 
     async def add(self) -> None:
-        """A learner on an empty disk, which is promoted once it has caught up."""
+        """Adds a learner with an empty disk, which is promoted once it has caught up."""
         if len(self._voters()) >= VOTERS_MAX or not self._alone():
             return
         try:

@@ -45,7 +45,7 @@ def applied(mutant: Mutant) -> Iterator[None]:
 
 
 def hunt(mutant: Mutant, *, seeds_max: int) -> tuple[int, Outcome | None]:
-    """Runs seeds until one fails; returns how many it took, and that one's outcome."""
+    """Runs seeds until one fails. Returns the number of seeds run, and the outcome of the failing one."""
     with applied(mutant):
         for took, seed in enumerate(range(mutant.first, mutant.first + seeds_max), start=1):
             outcome = run_seed(seed, profile=mutant.profile)

@@ -78,7 +78,7 @@ class Oracle:
         self.digest = 0
         self.violation: Violation | None = None
         self.members: dict[str, Seen] = {}
-        self.states: dict[int, Any] = {}  # the machine's state as of each index, as its first applier had it
+        self.states: dict[int, Any] = {}  # the state at each index, from the first member that applied it
         self._now = now
         self._encode = encode
         self._trace = trace
@@ -229,7 +229,7 @@ class Oracle:
                 break
 
     def _configured(self, name: str, before: State, after: State) -> None:
-        """One change at a time, by one voter (§4.1)."""
+        """Checks that membership changes happen one at a time, and that each changes one voter (§4.1)."""
         old, new = before.configuration, after.configuration
         if new.index <= old.index or after.role is not Role.LEADER or new.index <= before.log.last_index:
             return

@@ -179,7 +179,10 @@ def _time_out(waiter: asyncio.Future[Any]) -> None:
 
 
 class DriftingClock(SimClock):
-    """A device's clocks: `rate` 1.05 gains three seconds a minute on both; the wall clock also jumps (`skew_ms`)."""
+    """A device's monotonic and wall clocks.
+
+    With `rate` 1.05, both gain three seconds a minute. Only the wall clock jumps (`skew_ms`).
+    """
 
     def __init__(self, loop: SimLoop, *, rate: float = 1.0, skew_ms: int = 0, origin_s: float = 0.0) -> None:
         super().__init__(loop, skew_ms=skew_ms)
@@ -199,7 +202,7 @@ class DriftingClock(SimClock):
         self._rate = rate
 
     def seconds(self) -> float:
-        """Monotonic, by this clock."""
+        """The monotonic time, including this clock's drift."""
         return self._local_s + (self._sim._virtual_s - self._since_s) * self._rate
 
     def now_ms(self) -> int:

@@ -6,7 +6,7 @@ import random
 from dataclasses import dataclass
 from typing import Final
 
-# Every fault that `faults.Nemesis` knows, and how often it comes relative to the others.
+# The fault types of `faults.Nemesis`, with their relative frequencies.
 FAULTS: Final[dict[str, float]] = {
     "power_cut": 3.0,  # in the middle of one of the next writes
     "power_off": 1.5,

@@ -266,7 +266,7 @@ def _nothing(**_: bool) -> Iterator[None]:
 
 @contextmanager
 def _watched(oracle: Oracle) -> Iterator[None]:
-    """Every step of every core is shown to the oracle."""
+    """Reports every step of every core to the oracle."""
 
     def watched(state: Any, event: Any, *, now_ms: float, jitter: float) -> Any:
         after, effects = step(state, event, now_ms=now_ms, jitter=jitter)

@@ -276,7 +276,8 @@ class SimMember:
         self.disk.power_cut()
         self.cache_lies = False
         if self._world.profile.cut_in_write and self._lives == 1:
-            self.disk.cut_power_at = self.disk.operations + self.rng.randint(1, 20)  # also while it recovers
+            # Cut the power again during recovery.
+            self.disk.cut_power_at = self.disk.operations + self.rng.randint(1, 20)
         self.start_later(self.rng.choice((0.05, 0.3, 1.0)))
 
     def _dead(self) -> None:

@@ -24,17 +24,17 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     web = Metadata("web", "team", {"tier": "front"})
     yield alice, PutService(web, _spec(), 0, _NETWORK)  # 1: 10.192.0.1
     yield alice, PutService(Metadata("db", "team"), _spec(workload="db"), None, _NETWORK)  # 2: 10.192.0.2
-    yield alice, PutService(web, _spec(), None, _NETWORK)  # 3: as it is
-    yield alice, PutService(web, _spec(session_affinity=SessionAffinity.CLIENT_IP), 1, _NETWORK)  # 4: keeps its own
+    yield alice, PutService(web, _spec(), None, _NETWORK)  # 3: unchanged
+    yield alice, PutService(web, _spec(session_affinity=SessionAffinity.CLIENT_IP), 1, _NETWORK)  # 4: keeps its IP
     yield alice, PutService(web, _spec(), 1, _NETWORK)  # 5: refused, it has changed since
-    yield alice, PutService(web, _spec(headless=True), None, _NETWORK)  # 6: gives it back
+    yield alice, PutService(web, _spec(headless=True), None, _NETWORK)  # 6: releases its virtual IP
     yield alice, PutService(Metadata("dns", "team"), _spec(selector={"app": "dns"}, workload=""), 0, _NETWORK)  # 7
     yield alice, PutService(web, _spec(), None, _NETWORK)  # 8: 10.192.0.3
     yield alice, DeleteService("team", "db", 1)  # 9: refused
     yield alice, DeleteService("team", "db", 2)
     yield alice, DeleteService("team", "db")  # 11: refused, it is gone
     yield alice, PutService(Metadata("db", "other"), _spec(), 0, "10.192.0.0/30")  # 12: 10.192.0.2
-    yield alice, PutService(Metadata("more", "other"), _spec(), 0, "10.192.0.0/30")  # 13: none is left
+    yield alice, PutService(Metadata("more", "other"), _spec(), 0, "10.192.0.0/30")  # 13: no IP is free
     yield alice, PutService(Metadata("more", "other"), _spec(), 0, "nonsense")  # 14: refused
     yield alice, PutService(Metadata("No name", "other"), _spec(), 0, _NETWORK)  # 15: refused
     yield alice, PutService(Metadata("web", "other"), _spec(allow_from=("team", "*")), 0, _NETWORK)  # 16
@@ -59,6 +59,6 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     )
     shop = _spec(ports=automatic, aliases=("My_Shop",), all_ports=True, publish_not_ready=True)
     yield alice, PutService(Metadata("shop", "other"), shop, 0, "10.192.0.0/28")  # 24: node port 30000
-    yield alice, PutService(Metadata("shop", "other"), shop, None, "10.192.0.0/28")  # 25: as it is
+    yield alice, PutService(Metadata("shop", "other"), shop, None, "10.192.0.0/28")  # 25: unchanged
     alias = _spec(workload="", ports=(), external_name="db.example.com")
     yield alice, PutService(Metadata("alias", "other"), alias, 0, "10.192.0.0/28")  # 26: no virtual IP
