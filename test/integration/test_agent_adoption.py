@@ -65,7 +65,7 @@ def lines(fabric: LocalFabric) -> list[int]:
     return [int(line.split()[1]) for line in out.splitlines()]
 
 
-def test_a_killed_agent_adopts_and_the_log_is_whole(fabric: LocalFabric) -> None:
+def test_restarted_agent_adopts_its_replica_without_a_gap_in_the_log(fabric: LocalFabric) -> None:
     before, pids = replica(fabric), shells(fabric)
     assert len(pids) == 1
     for _ in range(2):

@@ -154,7 +154,7 @@ async def test_device_offline_past_certificate_expiry_is_readmitted(tmp_path: Pa
         await asyncio.sleep(max(0, ended_ms - SystemClock().now_ms()) / 1000)
         async with running(config):
             await eventually(asked, what="the device to ask")
-            await fabric.token(node_pattern="n2")  # for another node
+            await fabric.token(node_pattern="n2")  # a token for another node approves nothing
             await asyncio.sleep(1.5)
             assert state() is not NodeState.READY
             assert asked() == 1, "it is reported once"

@@ -108,7 +108,7 @@ async def test_a_start_that_crashed_is_completed_by_the_next(tmp_path: Path, lef
 
 
 async def test_restored_fabric_issues_a_context_for_a_known_admin(tmp_path: Path) -> None:
-    """The first admin may have been revoked since. A restored data folder has no mark of a completed first start."""
+    """The first admin may have been revoked, and a restored data directory does not record a completed first start."""
     data = coordinator_config(tmp_path).data_dir
     async with running_coordinator(tmp_path) as c:
         ann = await c.user("ann", (Role.ADMIN, "*"))
@@ -199,7 +199,7 @@ async def test_a_failed_start_leaves_nothing_running(tmp_path: Path) -> None:
                     pass
             assert caught.value.reason == "PortInUse", setting
             assert not coordinator_config(tmp_path).data_dir.exists(), "no data directory is left behind"
-    async with running_coordinator(tmp_path) as c:  # the folder is free again
+    async with running_coordinator(tmp_path) as c:  # the data directory can be used again
         assert await _who_am_i(c)
 
 
@@ -302,12 +302,12 @@ async def test_restarted_coordinator_knows_the_free_space_of_its_log(tmp_path: P
         process.signal(signal.SIGTERM)
         await process.end()
     (free,) = (line.split()[1] for line in page.splitlines() if line.startswith("cloudless_raft_disk_free_bytes "))
-    assert float(free) > 0  # else the alert says that the disk is full
+    assert float(free) > 0  # zero would trigger the full-disk alert
 
 
 async def test_coordinator_waiting_for_peers_stops_on_request(tmp_path: Path) -> None:
     with socket.socket() as nobody:
-        nobody.bind(("127.0.0.1", 0))  # and does not listen
+        nobody.bind(("127.0.0.1", 0))  # bound but not listening, so connections are refused
         token = JoinToken(id="jc-1", coordinator_id="c2", max_uses=1, expires_at_ms=2**40)
         jwt = TokenSigner.create(tmp_path / "keys").sign(
             token,

@@ -1,4 +1,4 @@
-"""ClusterService over the wire: status, coordinators and changes of them, backups, and a fabric restored from one."""
+"""ClusterService over gRPC: status, the list of coordinators, membership changes, backups and restores."""
 
 from __future__ import annotations
 
@@ -276,7 +276,7 @@ async def test_a_fabric_of_three_is_restored_while_two_of_the_lost_ones_still_ru
             assert state_hash(c4.state) == state_hash(c1.state)
             used = await failure_of(_add(c1, "c2"))
             assert used.reason == "CoordinatorIdUsed"
-            # The other coordinators are unaware of it.
+            # The old coordinators are unaware of the restored fabric.
             leader = await old.leader()
             assert await _add(leader, "c5")
             assert [name for _, name in leader.state.workloads] == ["web"]
@@ -291,7 +291,7 @@ async def _add(running: RunningCoordinator, name: str) -> str:
         return str((await api.AddCoordinator(control_pb2.AddCoordinatorRequest(id=name))).jwt)
 
 
-async def test_changes_of_three_coordinators(tmp_path: Path) -> None:
+async def test_membership_changes_in_a_cluster_of_three(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 3) as cluster:
         leader = await cluster.leader()
         followers = sorted(set(cluster.members) - {leader.config.id})
@@ -299,7 +299,7 @@ async def test_changes_of_three_coordinators(tmp_path: Path) -> None:
         async with Api(cluster.members[followers[0]]) as api:
             answer = await api.TransferLeadership(control_pb2.TransferLeadershipRequest(id=followers[1]))
             assert answer.leader_id == followers[1]
-            await api.PromoteCoordinator(control_pb2.PromoteCoordinatorRequest(id=followers[1]))  # it votes already
+            await api.PromoteCoordinator(control_pb2.PromoteCoordinatorRequest(id=followers[1]))  # already a voter
             unknown = await failure_of(api.PromoteCoordinator(control_pb2.PromoteCoordinatorRequest(id="c9")))
             assert unknown.reason == "UnknownMember"
         leader = await cluster.leader()
@@ -307,7 +307,7 @@ async def test_changes_of_three_coordinators(tmp_path: Path) -> None:
         assert info.engine == "raft"
         await cluster.applied(info.index)
 
-        removed = leader.config.id  # asked of the leader itself
+        removed = leader.config.id  # the leader is asked to remove itself
         async with Api(leader) as api:
             await api.RemoveCoordinator(control_pb2.RemoveCoordinatorRequest(id=removed))
         await cluster.stop(removed)

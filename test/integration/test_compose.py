@@ -36,7 +36,7 @@ class Cluster:
         return self.docker.compose(*files, "-p", "fabric", *arguments, environment={"BASE_IMAGE": BASE})
 
     def ctl(self, *arguments, stdin=None, context=None):
-        """The machine's own cloudlessctl, through the published ports."""
+        """Runs the host's cloudlessctl, which connects through the published ports."""
         program = str(Path(sys.executable).with_name("cloudlessctl"))
         environment = {"CLOUDLESS_CONFIG": str(context or self.context)}
         return self.docker.beside(program, *arguments, environment=environment, stdin=stdin)
@@ -51,7 +51,7 @@ class Cluster:
         return json.loads(self.ctl("get", *arguments, "-o", "json"))["items"]
 
     def ready(self):
-        """The nodes that are there, by name."""
+        """The ready nodes, by name."""
         return {view["node"]["id"]: view["node"] for view in self.get("nodes") if view["node"]["state"] == "Ready"}
 
     def pages(self):

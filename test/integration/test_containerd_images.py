@@ -1,4 +1,4 @@
-"""Images on a real containerd: imported from archives of both kinds, reused, refused without a trace."""
+"""Imports OCI and Docker archives into a real containerd. Content is reused, and a refused import leaves nothing."""
 
 import asyncio
 import gzip
@@ -117,7 +117,7 @@ async def test_image_last_use_follows_container_lifetime(runtime, place, tmp_pat
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
     await runtime.start_container(sandbox, container, attempt=0)
-    monkeypatch.setattr(runtime._images.store, "now_ms", lambda: now_ms() + day_ms)  # it runs for a day
+    monkeypatch.setattr(runtime._images.store, "now_ms", lambda: now_ms() + day_ms)  # the container has run for a day
     await runtime.remove_sandbox("r1")
     [image] = await runtime.images()
     assert image.used_at_ms >= now_ms() + day_ms - 60_000

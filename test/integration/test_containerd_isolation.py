@@ -37,7 +37,7 @@ from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine, entera
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-isolation")]
 
 MIB = 2**20
-SERVER = "cloudless.test/server:1"  # with a user, an entrypoint and settings of its own
+SERVER = "cloudless.test/server:1"  # this image sets a user, an entrypoint and other defaults
 SHOW = "id -u; id -g; id -G; pwd; echo $GREETING; echo $HOME; hostname; echo args: $0 $@"
 WAIT = "trap 'exit 0' TERM; echo ready; while :; do sleep 100 & wait $!; done"
 
@@ -82,7 +82,7 @@ async def runtime(place):
     runtime = ContainerdRuntime(place.config, data_dir=place.data_dir, clock=SystemClock(), node_name="n1")
     await runtime.start()
     yield runtime
-    # Together, so that forty replicas share their runs of nft.
+    # Remove the replicas concurrently, so that their nftables updates are batched.
     await asyncio.gather(*(runtime.remove_sandbox(view.replica_id) for view in await runtime.list()))
     await runtime.close()
     assert place.replica_leftovers() == []
@@ -137,7 +137,7 @@ async def test_memory_over_the_limit_is_oom_killed_even_if_no_event_is_read(runt
     assert (view.exit_code, view.oom_killed) == (137, True)
 
 
-async def test_a_child_that_is_oom_killed_is_reported_if_the_program_fails_for_it(runtime):
+async def test_oom_kill_of_a_child_is_reported_only_if_the_program_fails(runtime):
     limits = ResourceAmounts(memory_bytes=32 * MIB)
     failing = "busybox dd if=/dev/zero of=/dev/null bs=120M count=1; exit 3"
     view, _ = await run(runtime, failing, limits=limits)
@@ -182,10 +182,10 @@ async def test_the_pids_limit_holds_for_execs_as_well(runtime):
     assert (await runtime.stats("r1", "main")).pids <= 8
 
 
-async def test_an_exec_starts_where_few_processes_are_left(runtime):
+async def test_exec_starts_under_a_low_pids_limit(runtime):
     sandbox = make(WAIT, limits=ResourceAmounts(pids=4))
     await start(runtime, sandbox)
-    for _ in range(15):  # one start in five fails
+    for _ in range(15):  # repeated, because the fault affects only one start in five
         assert await run_exec(runtime, sandbox, "echo ok") == (0, "ok\n")
 
 
@@ -413,7 +413,8 @@ async def test_user_namespace_maps_root_to_an_unprivileged_host_user(place, runt
     assert (place.data_dir / "volumes" / "r1" / "volumes" / "data" / "made").stat().st_uid == first + 7
     other = await runtime.start_container(replicas[1], container, attempt=0)
     assert abs(Path(f"/proc/{other.pid}").stat().st_uid - first) >= 65_536, "two replicas share no user"
-    script = "id -u; touch /by-exec; stat -c %u /by-exec; mount -t tmpfs x /mnt 2>&1"  # one stream keeps the order
+    # A single stream keeps the lines in order.
+    script = "id -u; touch /by-exec; stat -c %u /by-exec; mount -t tmpfs x /mnt 2>&1"
     code, output = await execute(runtime, "r1", script)
     assert (code != 0, output.split()[:2]) == (True, ["0", "0"])
     assert await copied(runtime, "r1", "/data/copied") == first

@@ -1,4 +1,4 @@
-"""The private containerd of demo and tests: started, found again, killed, stopped without a trace."""
+"""The private containerd of the demo and the tests: start, rediscovery, kill, and a stop that leaves nothing behind."""
 
 import os
 import shutil
@@ -28,7 +28,7 @@ def daemon(tmp_path):
 
 
 def run_container(daemon, directory, name):
-    """A container in a namespace that nobody else has; returns its pid and the namespace."""
+    """Runs a container in a unique containerd namespace. Returns its pid and the namespace."""
     namespace = f"private-{directory.name}"[:60].rstrip("-_").replace("_", "-")
     base = ["ctr", "-a", daemon.address, "-n", namespace]
     build_image(directory / "box.tar", BOX)
@@ -104,7 +104,7 @@ def test_containers_outlive_a_kill_and_are_ended_by_stop(daemon, tmp_path):
             (hierarchy / namespace).rmdir()
 
 
-def test_a_deep_directory_has_its_socket_elsewhere_and_removes_it(tmp_path):
+def test_long_directory_path_uses_a_separate_socket_directory(tmp_path):
     require_containerd()
     daemon = containerd.PrivateContainerd(tmp_path / ("d" * 60) / ("e" * 60))
     daemon.start()

@@ -248,7 +248,7 @@ async def test_a_new_agent_adopts_everything_from_containerd_alone(place, runtim
     await state_is(runtime, ContainerState.EXITED, "r2")
     before = list(await runtime.list())
     await runtime.close()
-    # its own files are gone as well, except for the mounted namespaces
+    # The agent's own files are gone too, except for the mounted namespaces.
     adopted = connect(place)
     await adopted.start()
     try:
@@ -258,7 +258,7 @@ async def test_a_new_agent_adopts_everything_from_containerd_alone(place, runtim
         with pytest.raises(FailedPrecondition) as refused:
             await adopted.ensure_sandbox(dataclasses.replace(make("r3", ports=(port,)), workload="other"))
         assert refused.value.reason == "HostPortInUse"
-        await adopted.ensure_sandbox(make("r4", ports=(port,)))  # another replica of the workload that has it
+        await adopted.ensure_sandbox(make("r4", ports=(port,)))  # the workload that holds the port may share it
     finally:
         await adopted.close()
 
@@ -367,7 +367,7 @@ async def test_agent_recreates_tasks_and_networks_after_a_power_cut(machine, pla
 
 
 async def test_start_recreates_the_network_after_a_power_cut(place, runtime):
-    """An agent that finds the sandbox's record starts its containers and does not ask for the sandbox once more."""
+    """An agent that finds the sandbox's record starts its containers without calling `ensure_sandbox` again."""
     sandbox = make()
     await runtime.ensure_sandbox(sandbox)
     namespaces.remove(place.data_dir / "netns" / "r1")

@@ -274,7 +274,7 @@ async def test_secrets_in_the_environment_are_in_memory_alone(machine, place, ru
     def agent():
         return ContainerdRuntime(place.config, data_dir=place.data_dir, clock=SystemClock(), read_secret=read_secret)
 
-    # containerd's shim writes the process of an exec to a file for runc, and removes it once that has begun.
+    # containerd's shim writes an exec's process spec to a file for runc, and removes the file once the exec starts.
     written = tmp_path / "written"
     runc = tmp_path / "runc"
     runc.write_text(

@@ -1,4 +1,4 @@
-"""`cp` into and out of a process on a real node: modes, refusals, escapes, and memory that stays flat."""
+"""`cp` into and out of a process replica on a real node: file modes, refusals, path escapes and bounded memory use."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_directory_tree_round_trips(fabric: LocalFabric, work: Path, tree: Path,
     here(fabric, "cp", "box:/tmp/there/tree", str(tmp_path / "back"))
     assert listing(tmp_path / "back") == listing(tree)
     (tmp_path / "into").mkdir()
-    here(fabric, "cp", "box:there/tree/.", str(tmp_path / "into"))  # relative to where the program began
+    here(fabric, "cp", "box:there/tree/.", str(tmp_path / "into"))  # relative to the working directory
     assert listing(tmp_path / "into") == listing(tree)
     here(fabric, "cp", "box:there/program", str(tmp_path))
     assert (tmp_path / "program").read_bytes() == b"#!/bin/sh\n"
@@ -98,7 +98,7 @@ def test_tar_stream_round_trips(fabric: LocalFabric, work: Path, tree: Path, tmp
     done = subprocess.run([program, "cp", "box:/tmp/streamed", "-"], env=environment, capture_output=True, check=True)
     archive.write_bytes(done.stdout)
     with tarfile.open(archive) as file:
-        file.extractall(tmp_path / "out")  # written by this test
+        file.extractall(tmp_path / "out")  # safe, because this test wrote the archive
     assert listing(tmp_path / "out/streamed") == listing(tree)
 
 

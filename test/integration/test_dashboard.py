@@ -1,4 +1,4 @@
-"""The dashboard on three real coordinators, of which the one that it uses dies."""
+"""The dashboard with three real coordinators, when the coordinator that it is connected to fails."""
 
 from __future__ import annotations
 

@@ -36,13 +36,13 @@ _MARK = "@@@"
 
 
 def fences(document):
-    """(kind, text) of each fenced block: `sh run` and its like, and `text`."""
+    """Returns the info string (such as `sh run` or `text`) and the body of each fenced block."""
     return [(match["info"].strip(), match["body"]) for match in _FENCE.finditer((ROOT / document).read_text())]
 
 
 @pytest.fixture(scope="module")
 def checkout(tmp_path_factory):
-    """A folder that looks like a checkout in which `make demo` ran."""
+    """A directory that looks like a checkout after `make demo`."""
     require_containerd()
     folder = tmp_path_factory.mktemp("docs")
     (folder / "config").symlink_to(ROOT / "config")
@@ -59,7 +59,7 @@ def checkout(tmp_path_factory):
 
 
 def run(checkout, blocks):
-    """Runs the blocks in one shell, as a reader would; the output of each."""
+    """Runs the blocks in one shell, as a reader would, and returns the output of each."""
     lines = ["set -euo pipefail"]
     for kind, body in blocks:
         lines.append(f"echo '{_MARK}'")

@@ -35,7 +35,7 @@ def etcd(tmp_path_factory):
 
 @pytest.fixture
 async def stores(etcd, tmp_path, request):
-    """Opens stores on a prefix of this test's own; closes them all."""
+    """Opens stores under a key prefix that is unique to this test, and closes them afterwards."""
     async with contextlib.AsyncExitStack() as stack:
 
         async def open_store(name, *, endpoint=etcd.endpoint, open_engine=open_etcd, timeout_s=10.0, **settings):
@@ -147,7 +147,7 @@ async def test_leadership_transfer_request_gets_a_hint(stores):
 
 
 async def test_leader_plans_are_fenced_in_etcd(stores, etcd, request):
-    """The leader has not noticed yet that its key is gone: the log refuses its plan all the same."""
+    """The log rejects a leader's plan even before the leader notices that its election key is gone."""
     store = await stores("c1")
     await leader_of(store)
     term = store.term

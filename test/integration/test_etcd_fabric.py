@@ -1,4 +1,4 @@
-"""Real processes on a real etcd that is restored from an older state: devices follow the coordinator from there on."""
+"""Devices keep following the coordinator after a real etcd is restored from an older state."""
 
 import shutil
 

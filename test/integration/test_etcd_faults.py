@@ -35,11 +35,11 @@ def etcd(tmp_path_factory):
 
 
 class FailingClient(EtcdClient):
-    """Fails where a test says so."""
+    """An etcd client with faults that the test controls."""
 
     def __init__(self, config):
         super().__init__(config)
-        self.watching = asyncio.Event()  # cleared: every watch is broken, also one that is open
+        self.watching = asyncio.Event()  # while this is cleared, all watches fail, including open ones
         self.watching.set()
         self.cut: CloudlessError = Unavailable("cut")  # what a broken watch raises
         self.created = False  # the next watch breaks after the response that confirms its creation
@@ -87,7 +87,7 @@ class FailingClient(EtcdClient):
 
 @pytest.fixture
 async def stores(etcd, tmp_path, request):
-    """Opens stores on a prefix of this test's own, each with a client that fails on demand; closes them all."""
+    """Opens stores under a unique key prefix, each with a `FailingClient`, and closes them afterwards."""
     async with contextlib.AsyncExitStack() as stack:
 
         async def open_store(name, **settings):
@@ -119,7 +119,7 @@ async def until(condition):
 
 
 def stored(store):
-    """A snapshot of its state, as it is written."""
+    """The encoded snapshot of the store's state."""
     now = store.snapshot
     return StoredSnapshot(now.index, now.term, MACHINE.encode(now.state, index=now.index, term=now.term))
 
@@ -201,7 +201,7 @@ async def test_watch_that_breaks_before_its_backlog_arrives_loses_nothing(stores
     await put(one, "u1")
     await two.read_barrier()
     client.watching.clear()
-    await put(one, "u2")  # ends the watch, and is not seen
+    await put(one, "u2")  # this write breaks the watch, which does not deliver it
     await put(one, "u3")
     client.created = True
     client.watching.set()
@@ -337,7 +337,7 @@ async def test_an_older_snapshot_never_replaces_a_newer_one(stores, monkeypatch)
     for number in range(10):
         await put(one, f"u{number}")
     await two.read_barrier()
-    older = stored(two)  # encoded slowly: meanwhile the leader stores a newer one, and ends
+    older = stored(two)  # simulates slow encoding: meanwhile the leader stores a newer snapshot and stops
     for number in range(10, 30):
         await put(one, f"u{number}")
     await one._engine.save_snapshot(stored(one))
@@ -380,7 +380,7 @@ async def test_snapshot_tolerates_compaction_by_another_member(stores, etcd, mon
     assert (await store._engine.save_snapshot(stored(store)))[0]
     await client.range(b"/nothing", revision=revision)
     compacted.clear()
-    await put(store, "carol")  # the next one follows soon
+    await put(store, "carol")  # the next snapshot exceeds SNAPSHOTS_MAX
     assert (await store._engine.save_snapshot(stored(store)))[0]
     async with asyncio.timeout(SOON_S):
         await compacted.wait()

@@ -28,7 +28,7 @@ MACHINE = FabricMachine("etcd.test")
 
 @pytest.fixture
 async def stores(tmp_path, request):
-    """Opens stores of one fabric, on a prefix of this test's own; closes them all."""
+    """Opens stores of one fabric under a key prefix that is unique to this test, and closes them afterwards."""
     async with contextlib.AsyncExitStack() as stack:
 
         async def open_store(name, endpoint, *, begun=True, fabric="ours"):
@@ -105,7 +105,8 @@ async def test_empty_etcd_is_not_mistaken_for_a_new_fabric(stores, request):
     prefix = f"/{request.node.name}/".encode()
     try:
         await client.delete(prefix, after_prefix(prefix))
-        for member, begun in (("c1", False), ("c2", True)):  # detected from its own marker, and from its data directory
+        # c1 detects the loss from its marker, and c2 from its data directory.
+        for member, begun in (("c1", False), ("c2", True)):
             with pytest.raises(Corrupt) as missing:
                 await stores(member, shared_etcd(), begun=begun)
             assert missing.value.reason == "LogMissing"

@@ -1,4 +1,4 @@
-"""An etcd with authentication on, which knows the coordinators by a user name and a password."""
+"""Coordinators authenticate to etcd with a user name and a password."""
 
 import asyncio
 import subprocess
@@ -99,7 +99,7 @@ async def test_wrong_password_is_reported_and_the_file_reloaded(etcd, config, tm
     (tmp_path / "password").write_text("mistaken")
     client = EtcdClient(config)
     try:
-        for _ in range(2):  # the second time without asking etcd
+        for _ in range(2):  # the second attempt fails without contacting etcd
             with pytest.raises(Unavailable) as refused:
                 await client.range(b"/cloudless/a")
             assert refused.value.reason == "EtcdRefused"

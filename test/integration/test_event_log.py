@@ -1,4 +1,4 @@
-"""The event log: bounded, the same on every coordinator, and resumed anywhere without a gap or a repetition."""
+"""The event log is bounded and identical on all coordinators. Watches resume without gaps or duplicates."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ KEPT = 40
 
 @pytest.fixture
 def small(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A folder for coordinators that keep few events."""
+    """Lowers the event retention limit, and returns a directory for the coordinators."""
     monkeypatch.setattr(states, "EVENTS_MAX", KEPT)
     return tmp_path
 

@@ -1,4 +1,4 @@
-"""The main path through real processes and a real containerd: enrol, place, run, look inside, survive, remove."""
+"""End-to-end tests on a real containerd: enrolment, placement, logs, exec, recovery and removal."""
 
 import contextlib
 import io
@@ -70,7 +70,7 @@ def one_replica(fabric, name):
     return replica
 
 
-def test_three_replicas_on_three_nodes_serve_pages_and_explain_themselves(fabric, apply):
+def test_three_replicas_serve_pages_and_their_placement_is_explained(fabric, apply):
     apply(
         "web",
         image=WEB,
@@ -374,7 +374,7 @@ def test_scale_update_and_delete_leave_nothing(fabric, apply):
 
 
 def test_manifest_files_and_a_late_secret_are_mounted(fabric, apply):
-    """The replica waits for the secret, and keeps the version that it began with; no disk has it in clear."""
+    """The replica waits for the secret and keeps its initial version. The secret never reaches a disk in plaintext."""
     fabric.ctl(
         "apply",
         "-f",

@@ -193,7 +193,7 @@ async def test_unauthorized_caller_is_refused_before_the_body_is_read(coordinato
 
 
 async def test_expect_100_continue_is_answered(coordinator):
-    """`Expect: 100-continue`, as curl says it with large ones."""
+    """curl sends `Expect: 100-continue` with large request bodies."""
     vera = await coordinator.user("vera", (Role.VIEWER, "default"))
     async with asyncio.timeout(60), coordinator.http() as http:
         made = await answer_of(http.post("/v1/workloads", json=WEB, expect100=True))

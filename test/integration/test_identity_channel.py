@@ -130,7 +130,7 @@ async def test_each_refusal_is_explained(fabric, address, tmp_path):
     stranger = Fabric(tmp_path / "stranger")
     import dataclasses
 
-    # The stranger's key and certificate, but trusting our root: only the coordinator can refuse it.
+    # The client has a foreign key and certificate but trusts our root, so the refusal must come from the coordinator.
     disguised = dataclasses.replace(stranger.member("node", "n1"), bundle_pem=fabric.ca.trust_bundle_pem)
     elsewhere = dataclasses.replace(fabric.member("node", "n1"), trust_domain="other.example")
     cases = [
@@ -177,7 +177,7 @@ async def test_unauthenticated_connections_log_only_at_debug_level(fabric, addre
     assert "Traceback" not in "".join(capfd.readouterr())
 
 
-@pytest.mark.parametrize("kind", ["http2"])  # gRPC's own waits for them
+@pytest.mark.parametrize("kind", ["http2"])  # grpcio's server waits for such clients
 async def test_client_that_does_not_disconnect_blocks_no_others(fabric, kind):
     handlers = grpc.method_handlers_generic_handler("test.Echo", {"Call": WHO_AM_I})
     server, port = bound(kind, handlers, certificate=ServerCertificate(fabric.member("coordinator", "c1")))
@@ -322,7 +322,7 @@ async def write_for_ever(call):
 
 
 async def test_writer_to_a_refused_call_gets_the_status(serving):
-    """A hundred times, for the refusal may arrive before, in, and after a write."""
+    """Repeated 100 times, because the refusal may arrive before, during or after a write."""
 
     async def refuse(requests, context):
         await context.abort(grpc.StatusCode.PERMISSION_DENIED, "you may not", ((module.REASON_TRAILER, "RoleMissing"),))

@@ -1,4 +1,4 @@
-"""Enrolment from the device's side against a real listener: the pin, the refusals, and more than one address."""
+"""A device enrols at a real listener: CA pinning, refusals, and failover between addresses."""
 
 import contextlib
 import dataclasses
@@ -97,7 +97,7 @@ def token(servicer, fabric, endpoints, *, ttl_ms=60_000, root_sha256=""):
 @pytest.fixture
 def dead_address():
     with socket.socket() as held:
-        held.bind(("127.0.0.1", 0))  # bound, not listening: refused
+        held.bind(("127.0.0.1", 0))  # bound but not listening, so connections are refused
         yield f"127.0.0.1:{held.getsockname()[1]}"
 
 

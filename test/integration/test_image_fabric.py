@@ -281,7 +281,7 @@ def places_of(directory, password):
     shown = registries.basic_header()["Authorization"].removeprefix("Basic ")
     found, read = [], set()
     for path in directory.rglob("*"):
-        with contextlib.suppress(FileNotFoundError):  # containerd tidies up meanwhile
+        with contextlib.suppress(FileNotFoundError):  # containerd may remove files meanwhile
             if path.is_file() and "netns" not in path.parts:
                 data = path.read_bytes()
                 read.add(path.parent.name)
@@ -308,7 +308,7 @@ def test_nodes_pull_list_and_prune(fabric, registry):
     pruned = fabric.ctl("image", "prune", "--node", "n1", "--unused-for", "0s").stdout
     assert f"removed {name} (" in pruned
     left = fabric.ctl("image", "list", "-o", "name").stdout.split()
-    assert kept in left  # it runs
+    assert kept in left  # a running replica uses this image
     assert name not in left
     fabric.ctl("delete", "workload", "kept", "--wait")
 
@@ -368,7 +368,7 @@ def test_node_fetches_an_image_from_a_peer_without_a_registry(fabric, registry, 
         ]
         fabric.ctl("image", "pull", *names, "--node", "n1")
 
-    # The registry is away from here on.
+    # The registry is down from here on.
     fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=manifest("near", names[0], zone="attic"))
     assert log_of(fabric, "near") == "shared"
     replica = replica_of(fabric, "near")

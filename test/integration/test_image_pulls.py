@@ -93,7 +93,7 @@ class Node:
         return text
 
     async def run(self, image, *, policy=None, keys=(), attempt=0, digest=""):
-        """As `output`; the replica stays, and may be started again with the next attempt."""
+        """Like `output`, but keeps the replica, which can be restarted with the next `attempt`."""
         container = Container(name="main", image=image, image_pull_policy=policy)
         sandbox = dataclasses.replace(sandbox_of(container, keys), image_digests={image: digest} if digest else {})
         await self.runtime.prepare_image(sandbox, container, tell=self.tell)
@@ -347,7 +347,7 @@ async def test_pull_policies(node, registry):
     registry.push("team/policy", "latest", second)
     assert await node.output(name, policy=ImagePullPolicy.NEVER) == "first"
     assert await node.output(name, policy=ImagePullPolicy.IF_NOT_PRESENT) == "first"
-    assert await node.output(name) == "second"  # Always, because of the tag
+    assert await node.output(name) == "second"  # this tag implies the pull policy Always
     missing = await refusal(node.prepare(f"{registry.address}/team/policy:nothing"))
     assert missing.reason == "ImageNotFound"
 
@@ -383,7 +383,7 @@ async def test_mirrors_are_tried_first_and_skipped_on_failure(node, registry, tm
         assert taken == [f"GET /v2/team/mirrored/blobs/{image.layers[-1]}"]
 
 
-async def test_plain_http_and_unchecked_tls_only_when_stated(node, registry):
+async def test_plain_http_and_unverified_tls_must_be_configured(node, registry):
     name = registry.push("team/plain", "1", says("plain"))
     await node.open()
     refused = await refusal(node.prepare(name))
@@ -421,7 +421,8 @@ async def test_imported_images_and_those_of_an_older_agent_keep_starting(node, r
     assert [await node.pinned(name, digest) for digest in ("", elsewhere)] == [("own", "")] * 2
 
     await node.run(name)
-    node.place.ctr("images", "label", name, "cloudless.dev/origin=")  # as an older agent left image and container
+    # Simulate the image and container of an older agent.
+    node.place.ctr("images", "label", name, "cloudless.dev/origin=")
     await node.open(insecure=(f"http://{registry.address}",))
     [adopted] = await node.runtime.list()
     assert adopted.containers[0].tag_digest == own.digest
@@ -473,7 +474,7 @@ async def test_pruning_removes_abandoned_partial_downloads(node, registry):
         pulling = asyncio.ensure_future(node.pull(name.replace(registry.address, proxy.address)))
         await node.until_received(image.layers[-1], megabytes=2)
         assert await node.runtime.prune_images(frozenset(), unused_for_ms=0) == []
-        assert node.place.ctr("content", "active")[1:] != []  # it is under way
+        assert node.place.ctr("content", "active")[1:] != []  # the download is still in progress
         pulling.cancel()
         await asyncio.gather(pulling, return_exceptions=True)
         assert node.place.ctr("leases", "list", "-q") != []
@@ -605,7 +606,7 @@ async def test_only_signed_images_start(node, tmp_path):
     assert (await refusal(node.prepare(name, ImagePullPolicy.NEVER, [theirs.public_pem]))).reason == "SignatureInvalid"
 
     await node.runtime.prune_images(frozenset(), unused_for_ms=0)
-    assert node.place.ctr("content", "list", "-q") == []  # the signatures went with it
+    assert node.place.ctr("content", "list", "-q") == []  # the signatures were pruned with the image
 
 
 async def test_a_multi_platform_image_is_verified_by_its_index(node, registry, tmp_path):
@@ -620,7 +621,8 @@ async def test_a_multi_platform_image_is_verified_by_its_index(node, registry, t
         statement = ours.statement(f"{registry.address}/team/index-signed", index)
         registry.push("team/index-signed", signature_tag(index), signatures_image([statement]))
         wrong = ImageSigner().statement(f"{registry.address}/team/index-signed", index)
-        mirror.push("team/index-signed", signature_tag(index), signatures_image([wrong]))  # it is skipped
+        # The mirror's invalid signature is skipped.
+        mirror.push("team/index-signed", signature_tag(index), signatures_image([wrong]))
         assert await node.output(name, keys=[ours.public_pem]) == "own"
 
 

@@ -80,7 +80,7 @@ class Node:
         return refused.value
 
     async def has_begun(self, image):
-        """Waits until most of its last layer is here."""
+        """Waits until most of the image's last layer is downloaded."""
         async with asyncio.timeout(60):
             while not any(f"{image.layers[-1]}\t3." in line for line in self.place.ctr("content", "active")):
                 await asyncio.sleep(0.02)

@@ -1,4 +1,4 @@
-"""Files, ports and usage of real containers: with the container's rights, within its limits, never beyond its root."""
+"""Copies, port forwarding and usage reports for real containers, within their rights, limits and root."""
 
 from __future__ import annotations
 
@@ -287,7 +287,7 @@ def test_container_usage_is_reported(fabric: LocalFabric, inside: Callable[..., 
 
 
 def test_user_namespace_ids_apply_inside_the_container(tmp_path: Path) -> None:
-    """The copier beside a process whose user 0 is the machine's user 100000, as in such a container."""
+    """The copier enters a process whose uid 0 maps to the host's uid 100000, as in a user-namespaced container."""
     own, others = tmp_path / "own", tmp_path / "others"
     for folder, owner in ((own, 100_000), (others, 0)):
         folder.mkdir(mode=0o755)

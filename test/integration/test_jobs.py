@@ -1,4 +1,4 @@
-"""Jobs and crons on real processes: a coordinator, an agent, and programs that end."""
+"""Jobs and crons with a real coordinator, a real agent, and programs that run to completion."""
 
 from __future__ import annotations
 

@@ -249,7 +249,7 @@ async def test_the_identity_is_for_admitted_coordinators_alone(first: RunningCoo
 
 
 async def test_only_the_enrolment_listener_admits_coordinators(first: RunningCoordinator, tmp_path: Path) -> None:
-    """The API listener has no enrolment, the enrolment listener no identity."""
+    """The API listener does not serve enrolment, and the enrolment listener does not serve the fabric's identity."""
     request = control_pb2.JoinCoordinatorRequest()
     async with first.channel() as channel:
         refusal = await failure_of(control_pb2_grpc.EnrollmentServiceStub(channel).JoinCoordinator(request))

@@ -1,4 +1,4 @@
-"""A real Prometheus scrapes a fabric at work: its rules load, and every panel of every dashboard shows something."""
+"""A real Prometheus scrapes a busy fabric. Its rules load, and every panel of every dashboard has data."""
 
 import json
 import math
@@ -101,7 +101,7 @@ def wait_for(condition, what, *, timeout_s=60.0):
 
 
 def panels():
-    """(dashboard, panel, query) of every panel, with what Grafana fills in."""
+    """The (dashboard, panel, query) of every panel, with Grafana's variables substituted."""
     for file in sorted((DEPLOYMENTS / "grafana/dashboards").glob("*.json")):
         if file.stem == "storage":  # this fabric has no buckets; test_storage_repair.py checks it, and its rules
             continue
@@ -137,7 +137,7 @@ def test_every_panel_has_data(prometheus):
 
 
 def without_data(prometheus, asked):
-    """Titles of panels with a query that gives no number now."""
+    """The titles of the panels whose query currently returns no value."""
     return {
         title
         for _, title, query in asked

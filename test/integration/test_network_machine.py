@@ -88,7 +88,7 @@ class Machine:
 
 @pytest.fixture
 def on_machine(tmp_path):
-    """Runs a coroutine function with a machine, on that machine."""
+    """Runs a coroutine function in a test machine's network namespace, and passes it the machine."""
     require_containerd()
     machine = Machine(tmp_path)
     for path in (machine.own, machine.neighbour):

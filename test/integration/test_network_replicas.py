@@ -474,7 +474,7 @@ async def test_an_address_that_no_service_has_is_refused_at_once(network):
     for _ in range(2):
         with pytest.raises(ConnectionRefusedError):
             ask_from(network, "client", "10.199.0.1", 80)
-        network.isolation.is_lost(())  # it is rewritten, after the other table
+        network.isolation.is_lost(())  # forces this table to be rewritten after the other one
         await network.isolation.write()
 
 
@@ -717,7 +717,7 @@ async def test_replica_limits_are_added_and_removed_with_the_replica(network, tm
     await network.ensure("one", (), egress_bps=1_000_000)
     await network.ensure("two", ())
     assert len(mine()) == 1
-    await network.ensure("one", (), egress_bps=1_000_000)  # repeated, it changes nothing
+    await network.ensure("one", (), egress_bps=1_000_000)  # a repeated call changes nothing
     assert len(mine()) == 1
     await network.remove("one")
     assert mine() == set()

@@ -61,11 +61,11 @@ class Device:
         )
 
     def reboot(self) -> None:
-        """Everything on the device is killed at once; its agent starts again."""
+        """Kills all of the device's processes at once, and restarts its agent."""
         self.fabric.kill("agent-n1")
         for name in self.marks:
             for pid in self.pids(name):
-                with contextlib.suppress(ProcessLookupError):  # a fork of the shell that became `sleep` and exited
+                with contextlib.suppress(ProcessLookupError):  # the pid may be that of a `sleep` that has exited
                     os.kill(pid, signal.SIGKILL)
         self.wait_runs(timeout_s=60)
         self.fabric.start_agent(PLAN)
@@ -98,7 +98,7 @@ def test_offline_node_obeys_its_leases_and_rejects_a_forged_journal(fabric: Loca
     journal = fabric.directory / "agents" / "n1" / "journal"
     fabric.wait_for((journal / "lease").exists, what="a renewal")
 
-    # No coordinator; the device reboots, and both are within their lease.
+    # The device reboots while the coordinator is down. Both replicas are within their leases.
     fabric.kill_coordinator()
     began_s = time.monotonic()
     device.reboot()

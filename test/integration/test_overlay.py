@@ -1,5 +1,7 @@
-"""Replicas on different hosts reach each other by address, through agents that are two real processes in two network
-namespaces: ping, TCP and UDP, across a change of address and a killed agent. Only one has the fast path."""
+"""Replicas on different hosts reach each other by address, through two real agents in separate network namespaces.
+
+The tests cover ping, TCP and UDP, an address change and a killed agent. Only one agent uses the fast path.
+"""
 
 import contextlib
 import json
@@ -117,7 +119,7 @@ class Replica:
         self.ipv6 = subprocess.run(told, capture_output=True, text=True, check=True).stdout.split()[3].partition("/")[0]
 
     def runs(self, program, *arguments):
-        """A program in the replica's network."""
+        """Runs a program in the replica's network namespace."""
         command = ["nsenter", f"--net={self.namespace}", "--", sys.executable, "-c", program, *arguments]
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
 
@@ -159,7 +161,7 @@ class Tap:
         self._socket.bind((link, ETH_P_ALL))
 
     def packets(self):
-        """Those so far."""
+        """The packets captured so far."""
         self._socket.settimeout(0.2)
         with contextlib.suppress(TimeoutError):
             while True:

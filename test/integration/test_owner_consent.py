@@ -77,7 +77,7 @@ def pressure(fabric: LocalFabric, node: str) -> list[str]:
 
 
 def runs_on(fabric: LocalFabric, workload: str, node: str) -> bool:
-    """Whether the one replica that is not ending is ready there."""
+    """Whether the workload's only non-terminating replica is ready on this node."""
     found = fabric.call("WorkloadService", "ListReplicas", pb.ListReplicasRequest(workload=workload)).replicas
     present = [replica for replica in found if not replica.stopping]
     ready = from_proto(present[0], Replica).status.phase is ReplicaPhase.READY if len(present) == 1 else False
@@ -126,25 +126,25 @@ def test_workloads_the_owner_rejects_are_rescheduled(fabric: LocalFabric, suppli
     apply(fabric, "web")
     assert runs_on(fabric, "web", "one")
     resume(fabric, "two")
-    # on a battery below the minimum, which the first test set to 20
+    # The battery falls below the minimum, which the first test set to 20.
     (supplies / "BAT0" / "capacity").write_text("19\n")
     fabric.wait_for(lambda: runs_on(fabric, "web", "two"), what="the replica on mains", timeout_s=60)
     assert told(fabric).owner.not_accepting_reason == "BatteryLow"
     (supplies / "BAT0" / "status").write_text("Charging\n")
     fabric.wait_for(lambda: told(fabric).owner.accepting, what="mains to be told", timeout_s=60)
-    # of a namespace that the owner does not allow (any more)
+    # The owner no longer allows the workload's namespace.
     owner(fabric, "set", "--namespaces", "mine", node="two")
     fabric.wait_for(lambda: runs_on(fabric, "web", "one"), what="the replica where it may run", timeout_s=60)
     owner(fabric, "set", "--unset", "namespaces", node="two")
     fabric.wait_for(lambda: not told(fabric, "two").owner.namespaces, what="all namespaces", timeout_s=60)
-    # beyond the share
+    # The workload exceeds the share that the owner lends.
     owner(fabric, "set", "--cpu", "10m")
     fabric.wait_for(lambda: runs_on(fabric, "web", "two"), what="the replica where it fits", timeout_s=60)
     owner(fabric, "set", "--unset", "cpu")
     fabric.wait_for(lambda: told(fabric).capacity.cpu_millis > 10, what="the old capacity", timeout_s=60)
     for node in ("one", "two"):
         assert '"OwnerTerms"' in fabric.log_file(f"agent-{node}").read_text()
-    # paused
+    # The owner pauses the node.
     assert "until" in owner(fabric, "pause", "--for", "1h", node="two")
     fabric.wait_for(lambda: runs_on(fabric, "web", "one"), what="the replica on the other node", timeout_s=60)
     assert told(fabric, "two").owner.not_accepting_reason == "Paused"

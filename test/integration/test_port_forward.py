@@ -1,4 +1,4 @@
-"""`port-forward` to a program on a node that only dials out: both ways, half-closed, refused, many at once, cut."""
+"""`port-forward` to a node without inbound connections: both directions, half-close, refusals, load and disconnects."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def work(fabric: LocalFabric) -> Path:
 
 
 class Forwarding:
-    """A running `cloudlessctl port-forward`, its local ports and what it says."""
+    """A running `cloudlessctl port-forward`, with its local ports and its output."""
 
     def __init__(self, fabric: LocalFabric, *arguments: str, count: int = 1) -> None:
         self.process = subprocess.Popen(
@@ -148,7 +148,7 @@ def test_forwarding_is_bidirectional_with_half_close(forwarding: Forwarding) -> 
     with forwarding.connect() as connection:
         data = b"x" + os.urandom(3_000_000)
         connection.sendall(data)
-        connection.shutdown(socket.SHUT_WR)  # half-closed: the answer comes after our end
+        connection.shutdown(socket.SHUT_WR)  # the server replies after it reads EOF
         assert everything(connection) == summary(data)
     assert forwarding.said == []
     assert forwarding.close() == 130

@@ -62,7 +62,7 @@ class Disk:
     def cut(self):
         """Captures the disk's current contents, which `boot` restores."""
         with (self._folder / "another").open("wb") as file:
-            os.fsync(file.fileno())  # names go to the disk together
+            os.fsync(file.fileno())  # ext4 commits all pending directory entries with this sync
         self.cut_at_once()
 
     def cut_at_once(self):

@@ -55,7 +55,7 @@ class Device:
     def __init__(self, directory):
         self.directory = directory
         self.prefix = f"cloudless-test-{uuid.uuid4().hex[:8]}"
-        self.mark = str(uuid.uuid4().int % 10**9)  # found in the command line of what the container runs
+        self.mark = str(uuid.uuid4().int % 10**9)  # identifies the container's processes by their command line
         self.agents = []
 
     def agent(self, script):
@@ -172,7 +172,7 @@ async def test_an_agent_killed_during_a_start_leaves_at_most_one_container(devic
                 await asyncio.sleep(0.02)
     assert (view.state, view.attempt) == (ContainerState.RUNNING, 0)
     async with asyncio.timeout(60):
-        while not (running := device.running()):  # the command line of a process is empty while it executes
+        while not (running := device.running()):  # a process's command line is empty during execve
             await asyncio.sleep(0.01)
     assert running == [view.pid]
     assert await only(runtime) == view

@@ -162,7 +162,7 @@ async def test_sandbox_runs_as_another_user_without_capabilities(bench):
 
 
 @pytest.mark.skipif(not ROOT, reason="capabilities need root")
-async def test_the_one_capability_that_may_be_kept(bench):
+async def test_net_bind_service_capability_may_be_kept(bench):
     context = SecurityContext(capabilities=Capabilities(drop=("ALL",), add=("NET_BIND_SERVICE",)))
     script = "grep -E 'Cap(Prm|Eff|Bnd)' /proc/self/status; id -u"
     _, output = await bench.run(script, context=context)
@@ -254,7 +254,7 @@ async def test_unsupported_options_are_refused(bare, context, error):
         await bare.start("true", context=context)
 
 
-async def test_a_moved_port_is_refused(bare):
+async def test_host_port_that_differs_from_the_container_port_is_refused(bare):
     await bare.start("true", ports=(ContainerPort("a", 8080, host_port=8080), ContainerPort("b", 8081)))
     with pytest.raises(FailedPrecondition, match="80"):
         await bare.start("true", ports=(ContainerPort("http", 80, host_port=8080),))

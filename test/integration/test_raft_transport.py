@@ -1,5 +1,7 @@
-"""Messages between coordinators over real sockets and mutual TLS: who gets in, who is refused and reported, and what
-happens when connections break. On both event loops: asyncio's own, and uvloop, which coordinators use."""
+"""The transport between coordinators, over real sockets and mutual TLS: admission, refusals and broken connections.
+
+The tests run on asyncio's own event loop and on uvloop, which coordinators use.
+"""
 
 import asyncio
 import contextlib
@@ -79,7 +81,7 @@ class Member:
         self.transport.connect({other.name: other.address for other in (self, *others)})
 
     async def sent(self, to, message):
-        """Sends once there is a connection."""
+        """Waits for a connection, and sends the message."""
         async with asyncio.timeout(60):
             while not self.transport.send(to.name, message):
                 await asyncio.sleep(0.005)
@@ -221,7 +223,7 @@ async def test_a_restarted_member_is_reached_again(members):
     await b.sent(a, TimeoutNow(2))
     address = b.address
     await b.transport.close()
-    assert {await a.next_lost() for _ in range(2)} == {"b"}  # either way
+    assert {await a.next_lost() for _ in range(2)} == {"b"}  # one loss for each direction
     assert not a.transport.send("b", TimeoutNow(3))
     again = members("b", listen=address)
     again.start(a)
@@ -487,7 +489,7 @@ async def test_untrusted_peer_at_a_member_address_is_reported(members, fabric, s
             await asyncio.sleep(0.05)
 
 
-async def test_being_refused_is_not_reported_as_a_refusal(members, fabric):
+async def test_only_the_refusing_member_reports_a_refusal(members, fabric):
     a, b = members("a"), members("b", cluster="k2")
     b.start()
     a.start(b)
@@ -520,7 +522,7 @@ async def test_a_removed_member_is_cut_off_and_kept_out(members):
     await b.sent(a, TimeoutNow(1))
     a.transport.refuse(frozenset({"b"}))
     assert {await a.next_lost() for _ in range(2)} == {"b"}
-    assert {(await a.refusal()).reason for _ in range(3)} == {"Removed"}  # the connection, and attempts
+    assert {(await a.refusal()).reason for _ in range(3)} == {"Removed"}  # the open connection and later attempts
     assert not a.transport.send("b", TimeoutNow(2))
     assert await b.next_lost() == "a"
     assert not b.transport.send("a", TimeoutNow(2))
@@ -547,7 +549,7 @@ async def test_a_connection_ends_when_its_certificate_expires_and_reopens_with_t
     await b.sent(a, TimeoutNow(1))
     b.certificate.replace(fabric.member(COORDINATOR, "b"))
     assert a.lost.empty()
-    assert {await a.next_lost() for _ in range(2)} == {"b"}  # as soon as its certificate has ended
+    assert {await a.next_lost() for _ in range(2)} == {"b"}  # as soon as its certificate expires
     await a.sent(b, TimeoutNow(2))
     await b.sent(a, TimeoutNow(2))
     await received(a, TimeoutNow(2))
@@ -607,7 +609,7 @@ async def test_sender_detects_a_silent_partition(members):
     (incoming,) = b.transport._callers.values()
     incoming.connection._transport.pause_reading()
     big = Forward(1, (bytes(8 * 2**20),))
-    for _ in range(3):  # more than the kernel takes
+    for _ in range(3):  # more than the kernel's socket buffers hold
         a.transport.send("b", big)
     assert await a.next_lost() == "b"
 

@@ -1,4 +1,4 @@
-"""The life of replicas under a supervisor on a real containerd: health checks, hooks, restarts, out of memory, and an
+"""The replica lifecycle under a supervisor on a real containerd: health checks, hooks, restarts, OOM kills, and an
 update behind one host port."""
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ class Node:
                 await asyncio.sleep(0.01)
 
     async def stop(self, wanted: Assignment, *others: Assignment) -> float:
-        """Seconds until its container had exited."""
+        """Stops the replica, and returns the seconds until its container exited."""
         began = time.monotonic()
         await self.assign(replace(wanted, stopping=True, stop_reason="ScaledDown"), *others)
         await self.until(lambda: self.gone(wanted) or self.status(wanted.replica_id).containers[0].state == "exited")
@@ -311,7 +311,7 @@ async def test_check_unanswered_by_containerd_gives_no_verdict_and_ends_on_recov
 
 
 async def alone(node) -> bool:
-    """Whether nothing but its own process runs in the container."""
+    """Whether the main process is the only one in the container."""
     with contextlib.suppress(Unavailable):
         return (await node.runtime.stats("web-1", "main")).pids == 1
     return False

@@ -44,7 +44,7 @@ class Upgrading:
         self._monkeypatch.setattr(join, "SCHEMA", schema)
 
     async def restart(self, name: str, schema: int) -> RunningCoordinator:
-        """Returns when it is ready again."""
+        """Restarts the coordinator with this schema version, and waits until it is ready."""
         await self.cluster.stop(name)
         self.version(schema)
         member = await self.cluster.start(name)

@@ -1,4 +1,4 @@
-"""Logs, exec and images, from a client through the coordinator to an agent that the test plays on the wire."""
+"""Logs, exec and images, from a client through the coordinator to an agent that the test simulates over gRPC."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Play = Callable[["AgentChannel", session_pb2.OpenChannel], Awaitable[None]]
 
 
 class AgentChannel:
-    """The agent's end of a channel: `send` frames, `receive` what the coordinator sends (None: it ended it)."""
+    """The agent's end of a channel. `receive` returns None once the coordinator has closed the channel."""
 
     def __init__(self, call: Any) -> None:
         self._call = call
@@ -53,7 +53,7 @@ class AgentChannel:
 
 
 class Agent:
-    """Connects as a node and plays `play` on each channel that it is asked to open."""
+    """Connects as a node, and runs `play` on each channel that the coordinator asks it to open."""
 
     def __init__(self, c: RunningCoordinator, credentials: Credentials, play: Play) -> None:
         self._channel = c.channel(credentials)
@@ -347,7 +347,7 @@ async def test_logs_of_an_unplaced_replica(c: RunningCoordinator) -> None:
 
 
 class Registry:
-    """Takes an archive frame by frame."""
+    """Receives an image archive frame by frame."""
 
     def __init__(self) -> None:
         self.data = b""

@@ -247,7 +247,7 @@ async def test_watch_sends_current_state_then_changes(c: RunningCoordinator, wor
     await workloads.ScaleWorkload(control_pb2.ScaleWorkloadRequest(name="web", replicas=2))
     change = await watch.read()
     assert (change.workload.metadata.name, change.workload.spec.replicas) == ("web", 2)
-    while change.workload.status.pending != 2:  # replicas show through their workload
+    while change.workload.status.pending != 2:  # replica changes appear in the workload's status
         change = await asyncio.wait_for(watch.read(), 60)
     watch.cancel()
 

@@ -1,6 +1,6 @@
-"""Services between real containers on nodes of one machine, whose networks the kernel routes between.
+"""Services between real containers, on nodes that share one machine. The kernel routes between the nodes' networks.
 
-The test speaks from inside the replicas' networks, and listens there: each answers with the name of its replica.
+The test runs its clients and servers in the replicas' network namespaces. Each server replies with its replica's name.
 """
 
 from __future__ import annotations
@@ -118,7 +118,7 @@ def answering(namespace: Path, name: str) -> Iterator[None]:
 
 
 class Place:
-    """Inside one replica's network, or on the node itself."""
+    """A network location: one replica's network namespace, or the node itself."""
 
     def __init__(self, namespace: Path | None, resolver: str, *, timeout_s: float = 20) -> None:
         self._timeout_s = timeout_s
@@ -237,7 +237,7 @@ def test_a_service_is_reached_by_name_and_address_on_any_node(fabric: LocalFabri
 
 
 def _let_in(fabric: LocalFabric, address: str, names: set[str]) -> None:
-    """A replica of another namespace reaches the service once that allows it."""
+    """Checks that a replica of another namespace reaches the service once the service allows that namespace."""
     (guest,) = fabric.get("replicas", "-n", "games")
     node = next(plan for plan in CONTAINER_NODES if plan.name == guest["nodeId"])
     namespace = fabric.directory / "agents" / node.name / "netns" / guest["id"]

@@ -38,7 +38,7 @@ async def coordinator(tmp_path):
 
 
 class Node:
-    """A node's side over gRPC: session, heartbeats, and an echo on every channel that it is asked to open."""
+    """A minimal gRPC agent that keeps a session, sends heartbeats, and echoes on each channel."""
 
     def __init__(self, coordinator, credentials):
         self.grpc = coordinator.channel(credentials)
@@ -138,7 +138,7 @@ async def test_a_session_and_a_channel_both_ways(coordinator):
 
 
 async def test_a_killed_agent_is_detected_through_its_streams(tmp_path):
-    # A broken stream counts as a break only within two intervals of the last heartbeat.
+    # A broken stream signals a failure only within two heartbeat intervals of the last heartbeat.
     running = running_coordinator(tmp_path, session__heartbeat_interval_ms=4000)
     async with running as coordinator, connected(coordinator) as node:
         channel = await coordinator.hub.open_channel("n1", LOGS)
@@ -156,7 +156,7 @@ async def test_a_killed_agent_is_detected_through_its_streams(tmp_path):
 async def test_assignments_may_exceed_the_request_size_limit(coordinator):
     async with connected(coordinator) as node:
         large = tuple(EnvVar(f"V{number}", "x" * 100_000) for number in range(2))
-        limits = Resources(limits=ResourceAmounts(memory_bytes=2**20, pids=8))  # without requests: all fit
+        limits = Resources(limits=ResourceAmounts(memory_bytes=2**20, pids=8))  # no requests, so that all replicas fit
         main = Container(name="main", image="web:1", env=large, resources=limits)
         spec = WorkloadSpec(containers=(main,), replicas=30)
         admission = Admission(coordinator.state.epoch(Policy))

@@ -269,7 +269,7 @@ async def _knock(address: str, credentials: Credentials, hello: bytes, tmp_path:
         await asyncio.wait_for(reader.read(), 10)
         writer.close()
     except OSError:
-        return  # disconnected even earlier
+        return  # the listener disconnected before the message was sent
 
 
 async def test_member_listener_refusal_is_a_security_event(cluster: Cluster, tmp_path: Path) -> None:

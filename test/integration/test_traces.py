@@ -67,7 +67,7 @@ def the_way(collector: Collector, span: SeenSpan) -> list[tuple[str, str]]:
 
 
 def found(fabric: LocalFabric, collector: Collector, name: str, **attributes: str) -> SeenSpan:
-    """The first span of that name with these attributes, once it has come."""
+    """Waits for the first span with this name and these attributes, and returns it."""
 
     def look() -> SeenSpan | None:
         matching = (s for s in collector.named(name) if attributes.items() <= s.attributes.items())
@@ -95,7 +95,7 @@ def test_one_trace_from_the_command_to_the_ready_replica(fabric: LocalFabric, co
     recorded = fabric.wait_for(
         lambda: [s for s in collector.named("store.propose") if s.parent_id == ready.span_id], what="its write"
     )
-    found(fabric, collector, "cloudlessctl apply")  # the last to end
+    found(fabric, collector, "cloudlessctl apply")  # this span ends last
 
     assert f"# trace {started.trace_id}\n" in done.stderr
     assert started.attributes["outcome"] == "Ready"

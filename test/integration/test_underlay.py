@@ -1,4 +1,4 @@
-"""The network of namespaces that fault tests use: hosts reach each other, and cuts are one-way."""
+"""The namespace-based network that fault tests use: hosts reach each other, and a cut blocks one direction only."""
 
 import os
 import subprocess
