@@ -1,4 +1,4 @@
-"""Finds the providers: every `provider_<name>.py` beside this file that exists, in the order below."""
+"""Loads the runtime providers from the `provider_<name>.py` files in this directory, in the order listed below."""
 
 import asyncio
 import importlib.util
@@ -70,7 +70,7 @@ def pytest_generate_tests(metafunc):
 
 @pytest.fixture(scope="session")
 def begun(tmp_path_factory):
-    """Starts each provider at most once a session, and ends those that were started."""
+    """Starts each provider at most once per test session, and stops the started ones afterwards."""
     started = {}
 
     def begin(provider):

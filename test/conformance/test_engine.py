@@ -25,7 +25,7 @@ from cloudless.testing.fakes.ledger import LedgerMachine
 
 
 def on(**wanted):
-    """Runs the test on each kind of engine that has these properties; it gets a `Cluster`."""
+    """Runs the test with a `Cluster` of each engine kind that has these properties."""
     kinds = [kind for kind in engines.KINDS if all(getattr(kind, name) == value for name, value in wanted.items())]
 
     def wrap(test):
@@ -226,7 +226,7 @@ async def test_work_of_a_former_term_is_refused_and_never_applied(cluster: Clust
 
 
 @on()
-async def test_leadership_begins_with_true_and_ends_with_false(cluster: Cluster):
+async def test_leadership_listeners_are_notified_of_gain_and_loss(cluster: Cluster):
     store = await cluster.start()
     told = {member: [] for member in cluster.members}
 
@@ -314,7 +314,7 @@ async def test_invalid_membership_changes_are_refused(cluster: Cluster):
 
 
 @on()
-async def test_a_watch_gets_every_change_once_and_in_order_over_snapshots(cluster: Cluster):
+async def test_watch_gets_every_change_once_and_in_order_across_snapshots(cluster: Cluster):
     store = await cluster.start(snapshot_entries=20, segment_bytes=2000)
     watches = [each.watch() for each in cluster.stores.values()]
     for i in range(70):

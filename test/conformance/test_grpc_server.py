@@ -90,7 +90,7 @@ async def test_all_four_kinds_of_calls(fabric: Fabric) -> None:
     async def double(requests: Any, context: Any) -> None:
         while (message := await context.read()) is not grpc.aio.EOF:
             await context.write(message * 2)
-        await context.write(b"the end")  # half-closed is not closed
+        await context.write(b"the end")  # the server can still write after the client's half-close
 
     fabric.methods["Count"] = grpc.unary_stream_rpc_method_handler(count)
     fabric.methods["Join"] = grpc.stream_unary_rpc_method_handler(join)
@@ -197,7 +197,7 @@ async def test_a_cancelled_call_ends_its_handler_at_once(fabric: Fabric, doing: 
                 await context.read()
             await asyncio.Event().wait()
         finally:
-            await asyncio.sleep(0)  # it may clean up
+            await asyncio.sleep(0)  # a cancelled handler may still await its cleanup
             ended.set_result(None)
 
     fabric.methods["Long"] = grpc.stream_stream_rpc_method_handler(handler)
@@ -254,7 +254,7 @@ async def test_a_deadline_is_known_to_the_handler_and_ends_it(fabric: Fabric) ->
     none, long, short = remaining
     assert none is None
     assert long is not None
-    assert 900 < long < 1100  # clients round it up
+    assert 900 < long < 1100  # clients round the timeout up
     assert short is not None
     assert 0 <= short < 0.3
 
@@ -289,7 +289,7 @@ async def test_metadata_both_ways(fabric: Fabric) -> None:
 
 
 @pytest.mark.parametrize("details", ["", "100 % größer\r\n\t\0 \U0001f600", " spaces ", "%41", "x" * 6000])
-async def test_details_hold_any_text(fabric: Fabric, details: str) -> None:
+async def test_status_details_can_contain_any_text(fabric: Fabric, details: str) -> None:
     async def by_code(request: bytes, context: Any) -> bytes:
         context.set_code(grpc.StatusCode.ABORTED)
         context.set_details(details)
@@ -316,7 +316,7 @@ async def test_compressed_requests(fabric: Fabric, compression: grpc.Compression
         call = channel.unary_unary("/test.T/Echo")
         assert await call(b"small") == b"small"
         assert await call(bytes(4 * MIB)) == bytes(4 * MIB)
-        error = await failure(call(bytes(64 * MIB)))  # 64 KB on the wire
+        error = await failure(call(bytes(64 * MIB)))  # compressed to 64 KB on the wire
         assert error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
         assert await call(b"small") == b"small"
 
@@ -429,7 +429,7 @@ async def test_stop_waits_until_a_slow_client_has_read_its_response(fabric: Fabr
 
     fabric.methods["Wait"] = grpc.unary_unary_rpc_method_handler(handler)
     async with await RawClient.connect(fabric.port) as peer:
-        peer.send(client.frame(client.SETTINGS, payload=struct.pack("!HI", 4, 2 * MIB)))  # the window of a stream
+        peer.send(client.frame(client.SETTINGS, payload=struct.pack("!HI", 4, 2 * MIB)))  # INITIAL_WINDOW_SIZE
         peer.send(client.frame(client.WINDOW_UPDATE, payload=struct.pack("!I", 2 * MIB)))
         peer.send(client.request(1, path="/test.T/Wait"))
         peer.send(client.frame(client.DATA, client.END_STREAM, 1, client.message(b"")))

@@ -14,7 +14,7 @@ from cloudless.core.model import Assignment
 from cloudless.core.spec import ContainerPort, EnvVar, ExecProbe, HttpProbe, Probe, Protocol, TcpProbe, WorkloadSpec
 from cloudless.testing.containers.runtime_provider import IgnoreSigterm, Print, RunForever, ServeHttp, Spin
 
-GRACE_MS = 500  # of programs that are sure to be killed, or to end at once
+GRACE_MS = 500  # for programs that either ignore SIGTERM or exit at once
 
 
 class Checked:

@@ -123,7 +123,7 @@ async def run_exec(runtime, sandbox, command, *, stdin=None, **changes):
         await session.close()
 
 
-# --- what it is ---
+# --- description and lifecycle ---
 
 
 async def test_describe_names_the_runtime_and_explains_every_missing_feature(provider, runtime):
@@ -499,7 +499,7 @@ async def test_exec_of_a_non_executable_reports_command_not_executable(device, r
         assert refused.value.reason == COMMAND_NOT_EXECUTABLE
 
 
-# --- many at once ---
+# --- concurrency ---
 
 
 async def test_concurrent_operations_are_idempotent(device, runtime):
@@ -604,7 +604,7 @@ async def test_stats_need_a_running_container(device, runtime):
 # --- files ---
 
 
-async def test_files_are_reached_while_the_container_runs(device, runtime):
+async def test_files_are_accessible_while_the_container_runs(device, runtime):
     sandbox, _ = await running(device, runtime)
     access = await runtime.files(sandbox.replica_id, "main")
     assert access == await runtime.files(sandbox.replica_id, "main"), "it is constant within one run"
@@ -757,7 +757,7 @@ async def test_a_container_whose_image_is_missing_waits_for_it(device, runtime):
 
 
 @pytest.mark.needs("images")
-async def test_a_container_whose_image_is_not_signed_as_demanded_waits(device, runtime):
+async def test_container_waits_if_its_image_lacks_a_required_signature(device, runtime):
     never = dataclasses.replace(device.container("main", RunForever()), image_pull_policy=ImagePullPolicy.NEVER)
     demand = SignatureDemand(never.image, (ImageSigner().public_pem,), "policy signed, rule ours")
     sandbox = dataclasses.replace(make_sandbox(never), signatures=(demand,))

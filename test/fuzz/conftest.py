@@ -39,7 +39,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _for_a_time(test: Callable[..., None], seconds: float, name: str) -> Callable[..., None]:
-    """The test with new examples until it has used `seconds` of CPU; with FUZZ_SEED, that one round."""
+    """Wraps the test to run new examples until it has used `seconds` of CPU. With FUZZ_SEED, only that round runs."""
 
     @functools.wraps(test)
     def rounds(**arguments: Any) -> None:

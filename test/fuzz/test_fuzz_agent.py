@@ -125,7 +125,7 @@ class Script:
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(script=st.lists(messages, max_size=8))
 def test_no_coordinator_message_breaks_the_supervisor(script: list[pb.ConnectResponse]) -> None:
-    """No message breaks the supervisor; the link at most ends."""
+    """At worst, a message ends the session."""
 
     async def story(loop: asyncio.AbstractEventLoop, directory: Path) -> None:
         clock = SimClock(loop)

@@ -59,7 +59,7 @@ lengths = st.just((0, 0)) | st.tuples(st.integers(0, 6), st.integers(0, 6))
 
 
 def messages(parts):
-    """Fields of any number and type, where a part may be such a message again."""
+    """Generates messages with fields of any number and wire type, which may contain nested messages."""
     field = st.one_of(
         st.builds(a_field, tags, lengths, texts | parts),
         st.builds(a_field, tags, lengths, parts),

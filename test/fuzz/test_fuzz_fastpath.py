@@ -61,7 +61,7 @@ payloads = st.binary(max_size=300)
 good = payloads.map(lambda data: packet(ONE, TWO, data)) | payloads.map(lambda data: packet_ipv6(ONE, TWO, data))
 bad = st.one_of(
     payloads.map(lambda data: packet(TWO, ONE, data)),  # not from the peer's subnet
-    payloads.map(lambda data: packet(ONE, "10.160.2.9", data)),  # for no local replica
+    payloads.map(lambda data: packet(ONE, "10.160.2.9", data)),  # not addressed to a local replica
     payloads.map(lambda data: packet(ONE, TWO, data)[:-1]),
     payloads.map(lambda data: packet_ipv6(TWO, ONE, data)),
     payloads.map(lambda data: packet_ipv6(ONE, TWO, data)[:-1]),
@@ -106,7 +106,7 @@ def test_a_packet_is_delivered_whole_or_left_to_python_whole(sides, made, last):
         assert (left, [each[OFFLOAD_BYTES:] for each in taken]) == ([], inside)
     else:
         assert (left, taken) == ([sealed], [])
-    assert one.sends(two, sealed) == ([], [])  # once
+    assert one.sends(two, sealed) == ([], [])  # a replayed packet is dropped
 
 
 offloads = st.tuples(*(st.integers(0, top) for top in (3, 255, 200, 70, 1500, 1500))).map(

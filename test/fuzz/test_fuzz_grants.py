@@ -76,7 +76,7 @@ def test_any_bytes_are_refused(lease: bytes, signature: bytes, certificates: lis
     node=st.text(max_size=3),
     payload=st.binary(max_size=60),
 )
-def test_signed_nonsense_is_read_or_refused(
+def test_signed_invalid_data_is_parsed_or_refused(
     issued: int, expires: int, revision: int, digest: bytes, node: str, payload: bytes
 ) -> None:
     """Holds even if a coordinator signs invalid data."""
@@ -105,7 +105,7 @@ def test_journals_of_any_bytes(data: bytes, version: int, framed: bool) -> None:
 
 
 @given(payload=st.binary(max_size=60))
-def test_times_of_any_bytes(payload: bytes) -> None:
+def test_saved_time_is_decoded_or_reported_as_corrupt(payload: bytes) -> None:
     with contextlib.suppress(Corrupt):
         j.decode_time(payload)
 

@@ -39,7 +39,7 @@ def outcome(path):
         assert all(image.names for image in images)
     else:
         assert refusal.reason in ("BadArchive", "BadReference")
-        str(refusal).encode()  # it can be encoded for the response
+        str(refusal).encode()  # the error text must be encodable for the response
 
 
 def tar_of(files):

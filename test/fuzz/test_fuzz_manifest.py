@@ -106,7 +106,7 @@ def test_a_mutated_workload(workload: tuple, data: st.DataObject) -> None:
 
 
 def mutate(document: dict, data: st.DataObject) -> None:
-    """Any value replaced by any other."""
+    """Replaces a random value in the document with an arbitrary one."""
     where: object = document
     while True:
         keys = list(where) if isinstance(where, dict) else list(range(len(where)))  # type: ignore[arg-type, call-overload]

@@ -21,7 +21,7 @@ datagrams = st.builds(
 
 
 @given(datagrams)
-def test_any_datagram_is_for_one_connection_or_for_none(datagram):
+def test_any_datagram_yields_a_bounded_connection_id(datagram):
     name = packets.connection_id(datagram)
     assert len(name) <= 20
     assert name in datagram

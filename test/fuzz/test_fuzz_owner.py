@@ -30,7 +30,7 @@ DOCUMENTS = st.dictionaries(KEYS, VALUES, max_size=4).map(lambda d: yaml.safe_du
 
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(DOCUMENTS)
-def test_terms_or_a_refusal(tmp_path: Path, data: bytes) -> None:
+def test_terms_are_parsed_or_refused(tmp_path: Path, data: bytes) -> None:
     path = tmp_path / "owner.yaml"
     path.write_bytes(data)
     terms, refusal = None, None

@@ -42,7 +42,7 @@ PARTS = st.sampled_from(
         b"#",
     ]
 )
-GREETING = b"\x05\x01\x02\x01\x01x\x01y"  # SOCKS 5 as x with the password y
+GREETING = b"\x05\x01\x02\x01\x01x\x01y"  # a SOCKS 5 login with user x and password y
 REQUESTS = st.lists(PARTS, max_size=12).map(b"".join) | st.binary(max_size=40).map(GREETING.__add__)
 
 
@@ -80,5 +80,5 @@ def test_a_request_is_understood_or_refused(data: bytes) -> None:
         ServiceRouter(SERVICES, lambda _: 0).find("a", request.host, request.port)
 
 
-def test_a_head_without_an_end_is_refused() -> None:
+def test_unterminated_request_head_is_refused() -> None:
     assert heard(b"GET " + b"a" * (2 * protocol.HEAD_BYTES_MAX), admitted=True) is None

@@ -54,7 +54,7 @@ parts = st.lists(append_entries.map(lambda inner: pb.RaftMessage(append_entries=
 @settings(max_examples=1500, deadline=None)
 @example(b"\x1a\x02\x3a\x00")
 @example(b"\x1a\x7f")
-@example(b"\x1a\x06\x08\x01\x08\x02\x10\x01")  # a number twice: the last one counts
+@example(b"\x1a\x06\x08\x01\x08\x02\x10\x01")  # a duplicate field: the last value wins
 @example(b"\x1a\x05\x10\x01\x08\x02\x20")
 @example(b"\x22\x03\x10\x80\x02")  # true, in two bytes
 @example(b"\x22\x0b\x08" + b"\xff" * 9 + b"\x01")

@@ -33,7 +33,7 @@ some_bytes = st.lists(st.one_of(whole_records, st.binary(max_size=80), st.just(r
 @given(some_bytes, st.integers(0, 500))
 @settings(max_examples=400, deadline=None)
 @example(record.MAGIC * 30, 0)
-def test_a_record_is_good_or_bad(data, offset):
+def test_record_round_trips_or_is_rejected(data, offset):
     with contextlib.suppress(BadRecord):
         found = record.decode(data, offset, salt=SALT)
         again = record.encode(
@@ -46,7 +46,7 @@ def test_a_record_is_good_or_bad(data, offset):
 
 @given(st.one_of(st.binary(max_size=120), some_bytes))
 @settings(max_examples=300, deadline=None)
-def test_a_segment_head_is_good_or_bad(data):
+def test_segment_head_round_trips_or_is_rejected(data):
     try:
         head, end = record.decode_segment_head(data)
     except BadRecord:

@@ -160,23 +160,23 @@ NAME, LATER = b"\x0a\x01a", b"\xfa\x3f\x01b" + b"\xf9\x3f" + bytes(8) + b"\xfd\x
     ("data", "cls", "message_type"),
     [
         (NAME + LATER, spec.Metadata, spec_pb2.Metadata),
-        (NAME + NAME.replace(b"a", b"b"), spec.Metadata, spec_pb2.Metadata),  # the last one counts
+        (NAME + NAME.replace(b"a", b"b"), spec.Metadata, spec_pb2.Metadata),  # the last value wins
         (b"\x8a\x00\x01a", spec.Metadata, spec_pb2.Metadata),  # a tag that is longer than it has to be
         (b"\x8a\x80\x80\x80\x00\x01a", spec.Metadata, spec_pb2.Metadata),
         (b"\x8a\x80\x80\x80\x80\x00\x01a", spec.Metadata, spec_pb2.Metadata),  # one that is too long
         (b"\x8a\x80\x80\x80\x10\x01a", spec.Metadata, spec_pb2.Metadata),
-        (b"\x0a\x81\x80\x80\x80\x00a", spec.Metadata, spec_pb2.Metadata),  # likewise a length
+        (b"\x0a\x81\x80\x80\x80\x00a", spec.Metadata, spec_pb2.Metadata),  # the same for a length
         (b"\x0a\x81\x80\x80\x80\x80\x00a", spec.Metadata, spec_pb2.Metadata),
-        (b"\x08\x05" + NAME, spec.Metadata, spec_pb2.Metadata),  # of another wire type
+        (b"\x08\x05" + NAME, spec.Metadata, spec_pb2.Metadata),  # the wrong wire type
         (b"\x0b\x0c" + NAME, spec.Metadata, spec_pb2.Metadata),  # a group
         (b"\x0b" + NAME, spec.Metadata, spec_pb2.Metadata),
         (b"\x0c", spec.Metadata, spec_pb2.Metadata),
         (b"\x02\x00", spec.Metadata, spec_pb2.Metadata),  # field 0
         (b"\x0a\x02\xc0\x80", spec.Metadata, spec_pb2.Metadata),  # invalid UTF-8
         (b"\x0a\x03\xed\xa0\x80", spec.Metadata, spec_pb2.Metadata),
-        (b"\x0a\x7fa", spec.Metadata, spec_pb2.Metadata),  # cut
+        (b"\x0a\x7fa", spec.Metadata, spec_pb2.Metadata),  # truncated
         (b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01a", spec.Metadata, spec_pb2.Metadata),
-        (b"\x1a\x03\x0a\x01a" + b"\x1a\x03\x12\x01b" + b"\x1a\x00", spec.Metadata, spec_pb2.Metadata),  # half a label
+        (b"\x1a\x03\x0a\x01a" + b"\x1a\x03\x12\x01b" + b"\x1a\x00", spec.Metadata, spec_pb2.Metadata),  # partial labels
         (b"\x1a\x06\x12\x01b\x0a\x01a", spec.Metadata, spec_pb2.Metadata),
         (b"\x1a\x09\x0a\x01a\x0a\x01b\x12\x01c", spec.Metadata, spec_pb2.Metadata),
         (b"\x10" + b"\xff" * 9 + b"\x01", spec.WorkloadSpec, spec_pb2.WorkloadSpec),
@@ -184,8 +184,8 @@ NAME, LATER = b"\x0a\x01a", b"\xfa\x3f\x01b" + b"\xf9\x3f" + bytes(8) + b"\xfd\x
         (b"\x10" + b"\xff" * 10 + b"\x01", spec.WorkloadSpec, spec_pb2.WorkloadSpec),
         (b"\x10\x80\x80\x80\x80\x10", spec.WorkloadSpec, spec_pb2.WorkloadSpec),  # more than 32 bits
         (b"\x08\x63", spec.WorkloadSpec, spec_pb2.WorkloadSpec),  # a type of a later version
-        (b"\x92\x01\x05\x0a\x03\x0a\x01a" * 2, log_entry.Entry, log_pb2.RaftEntry),  # merged
-        (b"\x92\x01\x05\x0a\x03\x0a\x01a\x52\x00", log_entry.Entry, log_pb2.RaftEntry),  # the last command counts
+        (b"\x92\x01\x05\x0a\x03\x0a\x01a" * 2, log_entry.Entry, log_pb2.RaftEntry),  # duplicate messages are merged
+        (b"\x92\x01\x05\x0a\x03\x0a\x01a\x52\x00", log_entry.Entry, log_pb2.RaftEntry),  # the last command wins
         (b"\x08\x01\xca\x07\x00", log_entry.Entry, log_pb2.RaftEntry),  # a command of a later version
         (b"", log_entry.Entry, log_pb2.RaftEntry),
         (service_pb2.Service(endpoints=[{}]).SerializeToString(), service.Service, service_pb2.Service),

@@ -1,4 +1,4 @@
-"""A journal that is killed in the middle of any write holds one of the sets that were written, never a mixture."""
+"""After a kill during any write, the journal holds one complete assignment set that was written, never a mixture."""
 
 from __future__ import annotations
 
@@ -78,6 +78,6 @@ def test_any_flipped_bit_is_noticed(payload: bytes, at: int, bit: int) -> None:
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_set_or_corrupt(payload: bytes) -> None:
+def test_any_bytes_decode_as_assignments_or_are_reported_as_corrupt(payload: bytes) -> None:
     with contextlib.suppress(Corrupt):
         decode_assignments(payload)

@@ -1,4 +1,4 @@
-"""Reading logs against a list of lines in memory: tail, since, following, rotation, and lines cut at any byte."""
+"""Compares log reading with an in-memory list of lines: tail, since, follow, rotation, and lines split at any byte."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ writes = st.lists(st.tuples(st.binary(min_size=1, max_size=60), st.sampled_from(
 @settings(max_examples=100, deadline=None)
 @given(writes=writes, limit=st.integers(40, 200))
 def test_a_follower_sees_every_byte_in_order_through_rotations(writes, limit: int) -> None:
-    """The follower may lag by one rotation, never by two: it is read at least once between two of them."""
+    """The follower reads at least once between two rotations, so it lags by at most one rotation."""
 
     async def story(path: Path) -> None:
         watcher = LogWatcher(max_bytes=limit)
@@ -139,7 +139,7 @@ def test_since_and_timestamps_follow_the_times_of_writing(steps, since: int) -> 
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_an_index(data: bytes) -> None:
+def test_any_bytes_load_as_a_sorted_index(data: bytes) -> None:
     with tempfile.TemporaryDirectory() as name:
         path = Path(name) / "main.log"
         files.index_of(path).write_bytes(data)

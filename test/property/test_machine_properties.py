@@ -237,7 +237,7 @@ def test_arbitrary_bytes_never_raise(data):
 @settings(deadline=None, max_examples=150)
 @given(st.data())
 def test_arbitrary_commands_never_raise_and_can_be_stored(data):
-    """Any value that the wire can carry, in any field of any command, on a state with something in it."""
+    """Tries any value that the wire format can carry, in any field of any command, on a non-empty state."""
     state, _ = run(State.empty("t"), log_of([]))
     cls = data.draw(st.sampled_from(list(COMMANDS)))
     command = data.draw(instances(cls))

@@ -85,8 +85,8 @@ def put_at(state, replica, record, node_id):
 @settings(deadline=None, max_examples=150)
 @given(FABRICS, st.lists(SPECS, min_size=1, max_size=3), st.data())
 def test_rebalancing_terminates(nodes, specs, data):
-    """Starts from any placement, also of several workloads, unless one has an affinity to another that has an
-    anti-affinity to it."""
+    """Starts from any placement of one or more workloads. It excludes the case where workload A has an affinity to B
+    while B has an anti-affinity to A."""
     fabric, usage = build(nodes)
     for number, spec in enumerate(specs):
         fabric.put(f"web-{number}", spec)
@@ -153,7 +153,7 @@ def trust(fabric, name):
 @settings(deadline=None, max_examples=12)
 @given(FABRICS, SPECS)
 def test_rebalancing_settles_as_nodes_join_one_by_one(nodes, spec):
-    """Through the whole loop: never more than one move at a time, a minute apart, each replica once in an hour."""
+    """In the whole loop, moves happen one at a time, a minute apart, and at most once an hour per replica."""
     fabric = Fabric()
     began = []
     fabric.observers.append(

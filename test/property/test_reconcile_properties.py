@@ -164,7 +164,7 @@ ROLLING = st.builds(
 @settings(deadline=None, max_examples=120)
 @given(ROLLING, st.integers(1, 4), st.lists(CHANGES, max_size=40))
 def test_rollouts_and_drains_never_go_below_the_minimum_availability(rollout, replicas, changes):
-    """New versions that fail, drains, restarts on restarts: at every entry enough replicas are ready."""
+    """Enough replicas are ready after every entry, despite failing versions, drains and overlapping restarts."""
     fabric = Fabric()
     for name in NODES:
         fabric.join(name)

@@ -403,7 +403,7 @@ def test_the_reconnect_rule_decides_which_copy_stays(rule, replicas, node, state
     fabric = Fabric()
     for name in NODES:
         fabric.join(name)
-    for name in flapped:  # nodes whose replicas came and went before, without being replaced
+    for name in flapped:  # these nodes were briefly unreachable before, and kept their replicas
         fabric.now_ms += 1_000
         fabric.apply(c.ReportNode(name, NodeState.UNREACHABLE))
         fabric.apply(c.ReportNode(name, NodeState.READY))

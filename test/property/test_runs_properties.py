@@ -61,13 +61,13 @@ class Watched(JobFabric):
 
     def __init__(self, outcomes, lasts_ms):
         super().__init__()
-        self.now_ms = round(datetime(2026, 3, 28, 20, tzinfo=UTC).timestamp() * 1000)  # Berlin's change is near
+        self.now_ms = round(datetime(2026, 3, 28, 20, tzinfo=UTC).timestamp() * 1000)  # shortly before a DST change
         self.outcome = lambda replica: outcomes[sum(map(ord, replica.id)) % len(outcomes)]
         self.lasts_ms = lambda replica: lasts_ms[sum(map(ord, replica.id)) % len(lasts_ms)]
         self.due = {}  # the due time of every run so far, by number
         self.ends = {}
-        self.together = 0  # most runs at the same time
-        self.replicas_of_one = 0  # most replicas of one run at the same time
+        self.together = 0  # the peak number of concurrent runs
+        self.replicas_of_one = 0  # the peak number of concurrent replicas in one run
         self.observers.append(self.check)
         for name in NODES:
             self.join(name)
@@ -128,7 +128,7 @@ class Watched(JobFabric):
                 self.join(name)
             self.apply(c.ReportNode(name, NodeState.READY, "healed", device()))
             self.apply(c.UpdateNode(name, cordoned=False))
-        self.now_ms += 6 * HOUR  # every clock is correct again; none was further behind than this
+        self.now_ms += 6 * HOUR  # no clock lagged by more than this, so all are correct again
         self.dirty |= set(self.state.workloads)
         self.settle()
 

@@ -23,8 +23,8 @@ CONFIG = StoreConfig(segment_bytes=3000, snapshot_entries=15)
 
 rounds = st.lists(
     st.tuples(
-        st.integers(1, 25),  # writes
-        st.integers(1, 9),  # callers
+        st.integers(1, 25),  # the number of writes
+        st.integers(1, 9),  # the number of callers
         st.one_of(st.none(), st.integers(1, 60)),  # power is cut at this operation of the disk
         st.sampled_from(["cut", "kill", "close", "full"]),  # how the round ends, when it was not cut
     ),

@@ -178,8 +178,10 @@ def check_history(steps, seed, cuts, make_disk) -> None:
 @pytest.mark.parametrize("room_bytes", [wal_log.ROOM_BYTES, 400])
 @pytest.mark.parametrize("make_disk", [SimDisk, AnyOrder])
 def test_power_cut_at_every_single_operation(make_disk, room_bytes, monkeypatch):
-    """One fixed history with rolls, votes, truncation and compaction, cut at each of its operations in turn. With
-    little room, a file becomes longer several times."""
+    """Cuts the power at each operation of one fixed history with segment rolls, votes, truncation and compaction.
+
+    A small `room_bytes` makes each file grow several times.
+    """
     monkeypatch.setattr(wal_log, "ROOM_BYTES", room_bytes)
     history = [
         *[("append", n, 300) for n in (1, 3, 2)],
@@ -222,7 +224,7 @@ def test_a_reset_may_lose_its_files_in_any_order():
             disk.cut_power_at = disk.operations + at
             with contextlib.suppress(PowerCut):
                 log.reset(1000, 4)
-                log = open_log(disk)  # this may remove them, too
+                log = open_log(disk)  # opening the log may also remove the old files
                 log.append([LogEntry(1001, 4, b"")])
             disk.power_cut()
             log = open_log(disk)

@@ -1,4 +1,4 @@
-"""What the simulator's service checks detect and tolerate."""
+"""Tests which histories the simulator's service checks reject, and which they accept."""
 
 import dataclasses
 from collections import Counter

@@ -1,6 +1,7 @@
 """Mutation tests: the simulator catches each bug injected into the core, the engine or the log.
 
-The same seed passes without the mistake. `python -m cloudless.testing.sim_raft.mutants` says how many seeds each took.
+The same seed passes without the bug. `python -m cloudless.testing.sim_raft.mutants` reports how many seeds it takes to
+catch each.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The replicated log under seeded faults: see `cloudless.testing.sim_raft`. SIM_RAFT_SEEDS says how many seeds."""
+"""The replicated log under seeded faults: see `cloudless.testing.sim_raft`. SIM_RAFT_SEEDS sets the number of seeds."""
 
 from __future__ import annotations
 

@@ -90,7 +90,7 @@ def test_seed_is_deterministic_across_hash_seeds():
     assert _history(1001, "1") == _history(1001, "4242")
 
 
-# Coordinators that lag behind, and agents that go from one to another.
+# Coordinators lag behind, and agents switch between them.
 LAGGING = Profile(
     agents=6,
     safety_s=14.0,
