@@ -39,7 +39,7 @@ def test_a_missing_log_is_not_recreated(tmp_path: Path, files: tuple[str, ...]) 
         assert caught.value.reason == "LogMissing"
 
 
-def test_what_may_begin_or_go_on(tmp_path: Path) -> None:
+def test_new_restored_running_and_etcd_directories_pass_the_log_check(tmp_path: Path) -> None:
     check_log(folder(tmp_path / "new", begun=False))
     check_log(folder(tmp_path / "restored", SNAPSHOT, begun=False))
     check_log(folder(tmp_path / "running", SEGMENT, begun=True))

@@ -61,7 +61,7 @@ async def opened(data_dir: Path, *, domain: str = DOMAIN, **config: Any) -> Asyn
 
 @pytest.fixture
 def lost(tmp_path: Path) -> Path:
-    """The data folder of a coordinator, with an identity."""
+    """The data directory of a coordinator, including its identity."""
     data_dir = tmp_path / "lost"
     CertificateAuthority.create(data_dir / "ca", DOMAIN, SystemClock())
     TokenSigner.create(data_dir)
@@ -144,7 +144,7 @@ async def test_a_backup_under_load_is_restored_to_the_same_state(lost: Path, tmp
             assert revision > info.index + restore.REVISION_GAP > last.index
             index = store.snapshot.index
         async with opened(data_dir) as store:
-            assert store.snapshot.index == index, "it goes on after a restart"
+            assert store.snapshot.index == index, "the store resumes at the same index after a restart"
 
 
 async def test_secrets_can_be_read_after_a_restore(lost: Path, tmp_path: Path) -> None:
@@ -189,7 +189,7 @@ async def test_the_restored_fabric_forgets_the_lost_coordinators(lost: Path, tmp
         assert restore.restore_if_asked(config) is None
         before = store.snapshot.state
         await restore.after_restore(store, info, "c9", data_dir=data_dir)
-        assert store.snapshot.state == before, "a repeat adds nothing"
+        assert store.snapshot.state == before, "running the steps again changes nothing"
 
 
 async def test_the_next_start_completes_steps_interrupted_after_the_restore(lost: Path, tmp_path: Path) -> None:
@@ -231,7 +231,7 @@ def _fails() -> Mapping[str, bytes]:
 
 @pytest.fixture
 async def good(lost: Path, tmp_path: Path) -> Path:
-    """A good backup."""
+    """A valid backup."""
     path = tmp_path / "good.backup"
     async with opened(lost) as store:
         await announce(store, "c1")
@@ -269,7 +269,7 @@ async def test_the_directory_is_private_and_complete(good: Path, tmp_path: Path)
     assert CertificateAuthority.load(config.data_dir / "ca", SystemClock()).trust_domain == DOMAIN
 
 
-async def test_without_a_request_nothing_happens(tmp_path: Path) -> None:
+async def test_nothing_is_restored_without_a_request(tmp_path: Path) -> None:
     assert restore.restore_if_asked(CoordinatorConfig(data_dir=tmp_path)) is None
     assert list(tmp_path.iterdir()) == []
 

@@ -114,8 +114,10 @@ def test_one_backup_is_made_per_interval_while_the_state_changes(data_dir: Path)
                 "fabric-20270117T080000Z-c1.backup",
             ]
             await asyncio.sleep(48 * 3600)
-            assert len(c1.names()) == 5, "nothing changed since"
-            assert c1.clock.now_ms() - c1.backups.status.last_at_ms <= 12 * HOUR_MS, "but the newest is current"
+            assert len(c1.names()) == 5, "no backup is made while the state is unchanged"
+            assert c1.clock.now_ms() - c1.backups.status.last_at_ms <= 12 * HOUR_MS, (
+                "the newest backup still counts as current"
+            )
         newest = c1.folder / c1.names()[-1]
         assert backup.verify(newest).state_hash == state_hash(c1.store.snapshot.state)
         assert stat.S_IMODE(newest.stat().st_mode) == 0o600
@@ -124,7 +126,7 @@ def test_one_backup_is_made_per_interval_while_the_state_changes(data_dir: Path)
     simulate(data_dir, test)
 
 
-def test_a_changed_identity_is_a_change(data_dir: Path) -> None:
+def test_changed_identity_triggers_a_backup(data_dir: Path) -> None:
     async def test(c1: Scheduled) -> None:
         async with c1.running():
             await asyncio.sleep(3600)
@@ -150,7 +152,7 @@ def test_an_older_state_is_not_backed_up_after_a_newer_one(data_dir: Path, monke
                 assert len(c1.names()) == 1
                 patched.setattr(Store, "leader_id", "c1")
                 await asyncio.sleep(12 * 3600)
-                assert len(c1.names()) == 2, "the leader's report counts"
+                assert len(c1.names()) == 2, "a backup is made once a leader is known"
 
     simulate(data_dir, test)
 
@@ -188,10 +190,10 @@ def test_only_old_backups_are_deleted_once_a_new_one_is_complete(data_dir: Path)
     strangers = {
         "fabric-20200101T000000Z-c2.backup",  # of another coordinator
         "fabric-20200101T000000Z-c1.backup.gpg",
-        "fabric-20201399T000000Z-c1.backup",  # no date
+        "fabric-20201399T000000Z-c1.backup",  # not a valid date
         ".fabric-20200101T000000Z-c2.backup.abcd1234",
         "before-the-move.backup",
-        "fabric-20260101T000000Z-c1.backup",  # of the fabric that was here before this one
+        "fabric-20260101T000000Z-c1.backup",  # from an earlier fabric in the same directory
     }
 
     async def test(c1: Scheduled) -> None:
@@ -223,7 +225,7 @@ def test_a_wrong_clock_neither_stops_nor_multiplies_backups(data_dir: Path) -> N
         names = c1.names()
         assert len(names) == 3
         assert names[0].startswith("fabric-202404")
-        assert backup.verify(c1.folder / names[0]).trust_domain == DOMAIN, "the one just made is kept"
+        assert backup.verify(c1.folder / names[0]).trust_domain == DOMAIN, "the newest backup is kept"
 
     simulate(data_dir, test, keep=3)
 
@@ -254,7 +256,7 @@ def test_lack_of_space_is_reported_and_retried(data_dir: Path, monkeypatch: pyte
 def test_an_error_does_not_stop_the_schedule_and_leaves_no_file(
     data_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The disk fills while the second one is written."""
+    """The disk fills while the second backup is being written."""
     write = backup.BackupWriter.write
 
     def full(self: backup.BackupWriter, piece: bytes) -> None:

@@ -63,8 +63,8 @@ def test_issuing_certificate_is_renewed_in_time_without_a_restart(tmp_path: Path
         assert rig.authority.issuing_expires_at_ms == SimClock.EPOCH_MS + late_ms + ISSUING_TTL_MS
         assert EXPIRES._value.get() == rig.authority.issuing_expires_at_ms / 1000
         again = CertificateAuthority.load(rig.directory, rig.clock)
-        assert again.issuing_expires_at_ms == rig.authority.issuing_expires_at_ms, "it is kept"
-        assert await rig.at(late_ms) == [], "once is enough"
+        assert again.issuing_expires_at_ms == rig.authority.issuing_expires_at_ms, "the renewed certificate is saved"
+        assert await rig.at(late_ms) == [], "the certificate is renewed only once"
 
     simulated(tmp_path, story)
 
@@ -75,7 +75,7 @@ def test_without_the_root_key_it_warns_daily_for_the_last_90_days(tmp_path: Path
         warning = "authority.issuing_not_renewed: ca/root.key is missing"
         assert await rig.at(ISSUING_TTL_MS - 91 * DAY_MS) == []
         assert await rig.at(ISSUING_TTL_MS - 89 * DAY_MS) == [warning]
-        assert await rig.at(ISSUING_TTL_MS - 89 * DAY_MS) == [], "once a day"
+        assert await rig.at(ISSUING_TTL_MS - 89 * DAY_MS) == [], "the warning is logged only once a day"
         await asyncio.sleep(DAY_MS / 1000)
         assert await rig.at(ISSUING_TTL_MS - 88 * DAY_MS) == [warning]
         # The root key returns briefly, even after the expiry. No restart is needed.
@@ -91,7 +91,9 @@ def test_an_unusable_root_key_is_reported_at_once(tmp_path: Path) -> None:
         (rig.directory / "root.key").mkdir()
         (said,) = await rig.at(ISSUING_TTL_MS * 3 // 4)
         assert said.startswith(f"authority.issuing_not_renewed: cannot read {rig.directory}/root.key: ")
-        assert CertificateAuthority.load(rig.directory, rig.clock).trust_domain, "it starts because it can still sign"
+        assert CertificateAuthority.load(rig.directory, rig.clock).trust_domain, (
+            "the CA loads because it can still sign"
+        )
 
     simulated(tmp_path, story)
 

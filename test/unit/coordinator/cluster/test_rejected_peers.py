@@ -24,7 +24,7 @@ class Clock:
 
 
 async def _recorded(store: Store[State], count: int) -> list[Event]:
-    """The events, once there are so many."""
+    """Waits until the expected number of events is recorded, and returns them."""
     watch = store.watch(0)
     try:
         async with asyncio.timeout(60):

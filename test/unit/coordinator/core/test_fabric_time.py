@@ -64,7 +64,7 @@ def test_wall_clock_jump_is_slewed_at_ten_percent(jump_ms: int, step_ms: int) ->
     for _ in range(300):
         member.true_ms += step_ms
         now = member.now()
-        assert now >= before, "it never goes back"
+        assert now >= before, "fabric time never goes back"
         assert abs((now - before) - step_ms) <= step_ms // SLEW + 1
         before = now
         passed = member.true_ms - began
@@ -97,7 +97,9 @@ def test_clock_jump_is_distinguished_from_elapsed_time() -> None:
     back_ms = EPOCH_MS + member.now()
     back = member.time.clock_stability
     assert back.corrected(jumped_ms, now_ms=back_ms) == back_ms
-    assert back.corrected(jumped_ms, now_ms=jumped_ms) == jumped_ms, "the time has come: it may be a newer stamp"
+    assert back.corrected(jumped_ms, now_ms=jumped_ms) == jumped_ms, (
+        "a timestamp that the clock has reached may be a new one, so it is not corrected"
+    )
 
 
 def test_fabric_time_is_never_behind_a_leader_timestamp() -> None:

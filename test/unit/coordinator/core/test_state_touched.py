@@ -17,7 +17,9 @@ def test_node_and_replica_changes_mark_the_node_touched():
     replica = Replica("r", "w", "default", 1, "a", fragment=ResourceAmounts(1))
     state = state.with_replica(replica)
     state = state.with_replica(replace(replica, status=ReplicaStatus(ReplicaPhase.READY)))
-    assert touched_since(state.touched_nodes, before.touched_nodes) == ["a"], "a phase changes nothing of the node"
+    assert touched_since(state.touched_nodes, before.touched_nodes) == ["a"], (
+        "a replica's phase change does not touch its node"
+    )
     lost = replace(replica, status=ReplicaStatus(ReplicaPhase.LOST))
     assert set(touched_since(state.with_replica(lost).touched_nodes, state.touched_nodes)) == {"a"}
     moved = replace(replica, node_id="b")

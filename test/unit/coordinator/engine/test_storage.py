@@ -183,14 +183,15 @@ def test_a_log_with_another_leaders_entries_below_an_installed_snapshot(disk, te
 
 
 def test_an_uncommitted_entry_of_a_later_term_below_an_installed_snapshot_is_discarded(disk):
-    """Figure 3.7 of the dissertation: this member led in term 3 and wrote entry 2 alone. The others committed another
-    one, of term 2, in term 4, and sent a snapshot of it; the power went before the log followed."""
+    """Figure 3.7 of the Raft dissertation. This member led in term 3 and wrote entry 2 only to its own log. In term 4
+    the others committed a different entry 2, from term 2, and sent a snapshot that includes it. The power failed before
+    this member's log was reset to match the snapshot."""
     storage = open_storage(disk)
     storage.wal.append([LogEntry(1, 1, b""), LogEntry(2, 3, b"\x00alone"), LogEntry(3, 3, b"")])
     storage.close()
     Snapshots(disk, DIR / "snapshots").save(snapshot(2, 2))
     before = {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")}
-    with pytest.raises(Corrupt, match="come from different histories"):  # it knows of no later term
+    with pytest.raises(Corrupt, match="come from different histories"):  # the member knows of no later term
         open_storage(disk, installs=True)
     assert {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")} == before
     log = Log.open(disk, DIR / "wal", segment_bytes=400, salt=lambda: 7)
@@ -371,6 +372,6 @@ def test_scan_stops_at_an_impossible_record():
         try:
             found = Log.open(changed, DIR, segment_bytes=10**6, salt=lambda: 1, seconds=disk.seconds)
         except Corrupt:
-            assert at < len(good) - 44, "only what was not synced before may be cut"
+            assert at < len(good) - 44, "Corrupt is raised only for damage to data that was already synced"
         else:
             assert found.last_index == 3

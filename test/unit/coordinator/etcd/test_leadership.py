@@ -67,7 +67,7 @@ def test_leader_that_cannot_catch_up_releases_the_key() -> None:
         etcd = Elections()
         leadership, task = campaigning(etcd, lambda: asyncio.get_running_loop().create_future())
         await asyncio.sleep(20)
-        assert not etcd.revoked, "it may take a while"
+        assert not etcd.revoked, "the leader gets some time to catch up"
         await asyncio.sleep(20)
         assert etcd.revoked == 1
         assert not leadership.leading
@@ -94,7 +94,7 @@ def test_a_member_of_etcd_that_is_frozen_does_not_cost_leadership() -> None:
         leadership, task = campaigning(etcd, lambda: asyncio.sleep(0))
         await asyncio.sleep(60)
         assert etcd.asked > 10
-        assert leadership.term == 90, "it has led all the time"
+        assert leadership.term == 90, "leadership was never interrupted"
         task.cancel()
 
     simloop.run(lambda _: main())

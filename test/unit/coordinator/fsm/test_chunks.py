@@ -36,7 +36,7 @@ def test_the_chunks_are_messages_that_add_up_to_the_whole(users, text, piece_byt
     assert merged == whole
 
 
-def test_fields_of_a_later_version_are_passed_over():
+def test_fields_of_a_later_version_are_skipped():
     later = b"\x81\x01" + bytes(8) + b"\x8d\x01" + bytes(4) + b"\x92\x01\x03abc" + b"\x98\x01\xff\xff\x03"
     data = message(3, 3).SerializeToString() + later
     found = list(chunks.split(data, piece_bytes=1))

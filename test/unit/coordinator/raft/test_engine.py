@@ -14,7 +14,7 @@ from cloudless.testing.raft.engines import Members, run
 
 
 def scenario(test):
-    """The test gets `Members`."""
+    """Runs the decorated test with a `Members` argument."""
 
     def wrapped(tmp_path):
         run(tmp_path, test)
@@ -206,7 +206,9 @@ async def test_round_trip_estimates_recover_after_a_slow_link(members: Members):
     quality.delay_min_s, quality.delay_max_s = near_s
     await first.start()
     await asyncio.sleep(60)
-    assert all(slowest_round_trip_ms(member) < 10 for member in members.up), "timeouts are a multiple of it"
+    assert all(slowest_round_trip_ms(member) < 10 for member in members.up), (
+        "the estimate recovers; timeouts are a multiple of it"
+    )
 
 
 @scenario
@@ -273,7 +275,7 @@ async def leader_closed(leader):
     await engine.propose(b"x")
 
 
-# Members come and go
+# Membership changes
 
 
 @scenario
@@ -284,7 +286,7 @@ async def test_members_are_added_promoted_and_removed_from_any_member(members: M
     await four.start()
     await follower.running.add_learner("m4", "m4:1")
     await follower.running.add_learner("m4", "m4:1")  # it is already a member
-    await members.until(lambda: "m4" in follower.running.state.voters)  # by itself
+    await members.until(lambda: "m4" in follower.running.state.voters)  # the learner is promoted automatically
     await four.put("here")
     await follower.running.remove("m4")
     await follower.running.remove("m4")
@@ -292,7 +294,7 @@ async def test_members_are_added_promoted_and_removed_from_any_member(members: M
     assert [failure.reason for failure in four.failures] == ["MemberRemoved"]
     assert "cluster add" in four.failures[0].remedy
     for asked in (four.put("there"), four.running.read_index(), four.running.transfer("m1")):
-        with pytest.raises(Unavailable) as gone:  # another member accepts it
+        with pytest.raises(Unavailable) as gone:  # Unavailable tells the caller to try another member
             await asked
         assert gone.value.reason == "MemberRemoved"
     four.engine = None
@@ -331,7 +333,9 @@ async def test_a_leader_can_remove_itself(members: Members):
     writes = [asyncio.ensure_future(each.put(f"{each.name}-{n}")) for n in range(20) for each in (leader, follower)]
     await leader.running.remove(leader.name)
     ended = await asyncio.gather(*writes, return_exceptions=True)
-    assert all(isinstance(end, Unavailable) for end in ended if isinstance(end, BaseException)), "each may be repeated"
+    assert all(isinstance(end, Unavailable) for end in ended if isinstance(end, BaseException)), (
+        "every failed write is retryable"
+    )
     assert leader.led[-1] is False
     await members.until(lambda: leader.failures)
     leader.engine = None
@@ -372,7 +376,7 @@ async def test_members_that_moved_together_find_each_other(members: Members):
     await members.until(lambda: any(member.running.leading for member in three))
     leader = next(member for member in three if member.running.leading)
     await leader.put("after")
-    for member in three[1:]:  # the last one asks for it through the API: `joining.find_others`
+    for member in three[1:]:  # a real member requests this through the API, in `joining.find_others`
         await three[0].running.add_learner(member.name, member.address)
     assert set(await members.converged()) == {"before", "after"}
     assert len(leader.running.state.voters) == 3
@@ -386,7 +390,7 @@ async def test_lagging_member_responds_to_an_unknown_leader(members: Members):
     lagging.crash()
     new = await members.add("m4")
     while await members.leader() is not new:
-        with contextlib.suppress(Unavailable):  # while it is not connected to the voters that it needs
+        with contextlib.suppress(Unavailable):  # fails until m4 is connected to enough voters
             await (await members.leader()).running.transfer("m4")
     third = next(member for member in three if member is not lagging and not member.running.leading)
     await lagging.start()
@@ -419,7 +423,7 @@ async def test_a_member_that_fell_behind_the_log_gets_a_snapshot(members: Member
     await away.put("after")
     assert len(await members.converged()) == 201
     await away.stop()
-    await away.start(snapshot_entries=8)  # from what it installed
+    await away.start(snapshot_entries=8)  # restarts from the installed snapshot
     assert len(await members.converged()) == 201
 
 
@@ -583,7 +587,7 @@ async def test_leader_with_a_full_disk_holds_writes_while_it_retries_a_transfer(
 
 
 def fail_transfers(member, *after_s: float) -> None:
-    """The member's next transfers of leadership fail, each after so many seconds."""
+    """Makes the member's next leadership transfers fail, each after the given number of seconds."""
     changes, left = member.running._driver.changes, list(after_s)
     ask = changes.here
 
@@ -598,7 +602,7 @@ def fail_transfers(member, *after_s: float) -> None:
 
 @scenario
 async def test_leader_with_a_full_disk_holds_writes_through_a_stall(members: Members):
-    """After a stall no follower was heard lately, so the next transfer fails at once."""
+    """After a stall, no follower has been heard from recently, so the next transfer fails at once."""
     await members.form(3)
     leader = await members.leader()
     fail_transfers(leader, 6, 0)
@@ -659,7 +663,7 @@ async def test_read_request_ids_differ_between_restarts(members: Members):
         first = follower.running.state.read_serial
         await follower.running.read_index()
         last = follower.running.state.read_serial
-        assert last > first, "the question went to the leader"
+        assert last > first, "the read request was sent to the leader"
         asked.append(range(first, last + 1000))
         follower.crash()
         await follower.start()
@@ -707,7 +711,7 @@ async def test_stalled_leader_disk_does_not_block_writes(members: Members):
 
 
 @scenario
-async def test_a_disk_that_fails_ends_this_member_only(members: Members):
+async def test_disk_failure_stops_only_that_member(members: Members):
     await members.form(3)
     leader = await members.leader()
     follower = members.others(leader)[0]

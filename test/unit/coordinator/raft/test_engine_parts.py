@@ -190,7 +190,7 @@ def test_full_disk_keeps_the_write_order_and_recovers_automatically(tmp_path):
         written.writer.put_work(lambda: ran.append(written.wal.last_index))
         written.writer.flush()
         await asyncio.sleep(5)
-        assert 4 < written.full < 20, "tried again, less and less often"
+        assert 4 < written.full < 20, "the write is retried with backoff"
         assert written.writer.full is not None
         assert [told[0] for told in written.durable] == [1]
         written.disk.full = False
@@ -203,7 +203,7 @@ def test_full_disk_keeps_the_write_order_and_recovers_automatically(tmp_path):
     simloop.run(main)
 
 
-def test_a_disk_that_fails_is_final(tmp_path):
+def test_disk_failure_is_permanent(tmp_path):
     async def main(loop):
         written = Written(tmp_path / "wal")
 
@@ -500,7 +500,7 @@ def test_member_introduces_itself_to_peers_it_has_not_heard_from():
     assert noted.sent == [("m3", ChangeRequest(0, INTRODUCTION, "m1", "m1:1"))]
 
 
-# Snapshots that come in
+# Incoming snapshots
 
 
 def test_snapshot_transfer_restarts_when_the_leader_rewrites_the_snapshot(tmp_path):
@@ -565,17 +565,17 @@ def test_round_trips_take_one_sample_at_a_time():
     assert trips.slowest_ms(("m2", "m3"), 900.0) == 70.0
 
 
-# Pieces of snapshots
+# Snapshot chunks
 
 
 @pytest.mark.parametrize(
     ("bytes_per_s", "way_s", "disk_s", "busy_s_max", "seconds_max"),
     [
-        (125_000, 0.04, (0.001,), 0.25, 260),  # DSL: heartbeats wait behind the piece
+        (125_000, 0.04, (0.001,), 0.25, 260),  # DSL: heartbeats queue behind a chunk
         (1_250_000, 0.04, (0.001,), 0.15, 30),
         (1_250_000, 0.25, (0.001,), 0.5, 40),  # far away: timeouts are a multiple of the round trip
         (100_000_000, 0.001, (0.001,), 0.1, 1),
-        (100_000_000, 0.001, (0.05, 0.8, 0.3, 0.5), 0.1, 30),  # a memory card: many small pieces would take an hour
+        (100_000_000, 0.001, (0.05, 0.8, 0.3, 0.5), 0.1, 30),  # a memory card: small chunks would take an hour
     ],
 )
 def test_chunk_size_bounds_the_time_a_link_is_busy(bytes_per_s, way_s, disk_s, busy_s_max, seconds_max):

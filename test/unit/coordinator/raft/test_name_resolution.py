@@ -13,7 +13,7 @@ FOUND = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 8444))] * 2
 
 @pytest.fixture
 async def asked(monkeypatch):
-    """Questions that the name server has not answered yet."""
+    """The queries that the name server has not answered yet."""
     waiting = []
 
     async def getaddrinfo(host, port, **_):

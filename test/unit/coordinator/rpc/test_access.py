@@ -353,7 +353,9 @@ async def test_streams_of_a_replaced_device_end_even_if_its_removal_was_missed()
 
 async def test_a_removed_coordinator_is_refused_and_its_streams_end() -> None:
     world = World()
-    assert world.authentication.principal(world.certificate("coordinator", "c2")).name == "c2", "the log may be behind"
+    assert world.authentication.principal(world.certificate("coordinator", "c2")).name == "c2", (
+        "an unknown coordinator is accepted, because the log may lag"
+    )
     world.state = world.state.with_coordinator(Coordinator(id="c2"))
     member = world.authentication.principal(world.certificate("coordinator", "c2"))
     stream = Stream(world, member, API + "MemberService/Observe", None)
@@ -423,7 +425,7 @@ async def test_open_stream_ends_when_its_caller_loses_access() -> None:
         await stays.task
 
 
-async def test_a_nodes_stream_outlives_its_first_certificate_when_that_was_renewed() -> None:
+async def test_node_stream_outlives_its_first_certificate_after_a_renewal() -> None:
     world = World()
     end = world.clock.ms + 60_000
     world.state = world.state.with_node(Node(id="n1", public_key_sha256="k1", certificate_expires_at_ms=end))

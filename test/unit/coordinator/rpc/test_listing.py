@@ -144,7 +144,7 @@ def test_page_continues_after_the_last_key_despite_changes() -> None:
     history.put("default", "f")
     second = _page(history, query, 2, first.next_page_token)
     assert [item.name for item in second.items] == ["e", "f"]
-    assert second.revision == first.revision == 4, "a watch from it sees all that changed between the pages"
+    assert second.revision == first.revision == 4, "a watch from this revision sees every change between the pages"
 
 
 def test_page_token_is_valid_only_for_its_query() -> None:
@@ -231,7 +231,9 @@ def test_selectors_and_namespaces_filter() -> None:
     assert _keys(history, ListOptions(namespace="other")) == ["other/c"]
     assert _keys(history, ListOptions(label_selector="app=web", all_namespaces=True)) == ["default/a", "other/c"]
     mine = _call(RoleBinding(Role.OPERATOR, "other"))
-    assert _keys(history, ListOptions(all_namespaces=True), mine) == ["other/c"], "only what the caller may see"
+    assert _keys(history, ListOptions(all_namespaces=True), mine) == ["other/c"], (
+        "the list has only what the caller may see"
+    )
 
 
 def test_ids_by_unique_prefix() -> None:

@@ -261,7 +261,8 @@ async def test_an_unknown_method_is_unimplemented(served: Any) -> None:
 
 
 async def test_refused_calls_leave_nothing_behind(served: Any) -> None:
-    """gRPC's own `abort` makes a cycle of each call; the transport counts them as open until they are collected."""
+    """gRPC's own `abort` puts each call in a reference cycle, and the transport counts it as open until it is
+    collected."""
     server, channel = served
     contexts: list[weakref.ref[Any]] = []
 

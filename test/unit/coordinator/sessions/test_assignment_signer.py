@@ -110,7 +110,7 @@ def test_a_node_that_runs_nothing_needs_no_renewal(tmp_path: Path) -> None:
 
 
 def test_equal_assignments_have_equal_bytes(tmp_path: Path) -> None:
-    """So a renewal from one coordinator is valid for a set that another one sent."""
+    """A lease renewal from one coordinator is therefore valid for a set that another one sent."""
     fabric = Fabric(tmp_path)
     one, two = Coordinator(fabric, fabric.clock, name="c1"), Coordinator(fabric, fabric.clock, name="c2")
     assert one.grant(1, WANTED).assignments == two.grant(9, WANTED).assignments
@@ -129,7 +129,7 @@ class _Hub(SessionHub):
 
 
 class Session:
-    """A real hub and a real agent on virtual time, one stream between the two; a workload with one replica."""
+    """A real hub and a real agent, joined by one stream on virtual time, and a workload with one replica."""
 
     def __init__(self, node: LeasedNode, hub: _Hub) -> None:
         self.node = node
@@ -228,7 +228,7 @@ def test_node_keeps_running_until_its_lease_expires_after_a_disconnect(tmp_path:
             await session.placed(store)
             await asyncio.sleep(1_800)
             renewals = session.kinds().count("lease_renewal")
-            assert session.kinds().count("signed_assignments") == 2  # nothing, then the replica
+            assert session.kinds().count("signed_assignments") == 2  # an empty set, then the set with the replica
             assert "assignments" not in session.kinds()
             assert 60 <= renewals <= 80  # 1,800 s at 22.5 to 30 s each, on the next heartbeat
             assert node.starts() == {"web-1": 1}

@@ -115,7 +115,7 @@ async def test_stream_that_ends_without_an_end_frame_is_broken(rig):
 
 @scenario
 async def test_cancelled_call_breaks_the_channel(rig):
-    """As gRPC ends a handler whose client has gone."""
+    """gRPC cancels a handler when its client disconnects."""
     channel, _, serving = await rig.joined()
     waiting = asyncio.ensure_future(channel.receive())
     await asyncio.sleep(1)

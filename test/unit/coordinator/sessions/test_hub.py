@@ -106,7 +106,7 @@ class Agent:
         return self
 
     async def report(self, *rows, sequence=1, full=False):
-        """Rows of (replica id, ReplicaStatus or None for gone)."""
+        """Sends a report of (replica id, status) rows. A status of None means that the replica is gone."""
         report = pb.ReplicaReport(sequence=sequence, full=full)
         for replica_id, status in rows:
             observation = report.replicas.add(replica_id=replica_id, gone=status is None)
@@ -294,7 +294,7 @@ async def test_assignments_follow_the_store_and_nothing_is_repeated(rig):
     assert [a.replica_id for a in last.assignments] == ["r1"]
     revisions = [message.revision for message in agent.of("assignments")]
     assert revisions == sorted(set(revisions))
-    assert len(revisions) <= 5  # none, r1, r1+r2 (or both at once), stopping, gone
+    assert len(revisions) <= 5  # empty, r1, r1+r2 (may be merged), stopping, removed
     assert len(other.of("assignments")) == 1
 
 
@@ -369,13 +369,13 @@ async def test_a_changed_device_is_recorded_and_a_bad_one_is_not(rig):
     await asyncio.sleep(30)
     assert rig.node().device == on_battery
     assert rig.node().state is NodeState.READY
-    assert rig.store.snapshot.index - index < 4  # refused once, not tried for ever
+    assert rig.store.snapshot.index - index < 4  # refused once and not retried
     await agent.near.send(pb.ConnectRequest(device=to_proto(DEVICE, DeviceMessage)))
     await rig.until(lambda s: s.nodes["n1"].device == DEVICE)
 
 
 @scenario
-async def test_silence_is_noticed_then_the_lease_ends(rig):
+async def test_silence_is_detected_and_then_the_lease_expires(rig):
     agent = (await Agent(rig, "n1").hello()).keep_beating()
     await rig.until_node(NodeState.READY)
     await asyncio.sleep(150)  # long enough to trust the link
@@ -452,13 +452,13 @@ def test_after_a_restart_every_node_has_time_to_come_back(tmp_path):
             agent.beating.cancel()
         with pytest.raises(Unavailable):
             await rig.hub.serve("n1", pair()[0])
-        await asyncio.sleep(3600)  # however long it was away
+        await asyncio.sleep(3600)  # the length of the downtime does not matter
         await rig.open()
         assert rig.node().state is NodeState.READY
         await asyncio.sleep(8)
         returned = (await Agent(rig, "n1").hello()).keep_beating()
         took_ms = await rig.until_node(NodeState.UNREACHABLE, "n2")
-        assert 3000 <= took_ms <= 4500  # 12 s in all
+        assert 3000 <= took_ms <= 4500  # about 12 s after the coordinator started
         assert "since the coordinator started" in rig.node("n2").state_reason
         assert await rig.until_node(NodeState.LOST, "n2") >= 59_000
         assert rig.node("n1").state is NodeState.READY
@@ -682,7 +682,7 @@ async def test_reports_survive_a_full_disk(rig):
     await agent.report(("r1", status(ReplicaPhase.RUNNING)), sequence=2)
     await asyncio.sleep(5)
     assert agent.of("report_ack") == []
-    assert agent.of("heartbeat_ack")[-1].sequence > 5  # the session goes on
+    assert agent.of("heartbeat_ack")[-1].sequence > 5  # the session continues
     rig.disk.capacity_bytes = None
     await agent.until("report_ack", lambda ack: ack.sequence == 2)
     assert rig.state.replicas["r1"].status.phase is ReplicaPhase.RUNNING
@@ -907,7 +907,7 @@ async def test_label_change_reaches_the_catalog_only_if_services_or_policies_exi
 
 
 @scenario
-async def test_a_node_has_a_new_policy_and_a_replica_s_labels_before_its_assignment(rig):
+async def test_node_gets_new_policy_and_replica_labels_before_the_assignment(rig):
     agent = await Agent(rig, "n1").hello(catalogue=True)
     await rig.until_node(NodeState.READY)
     await rig.propose(c.ReportNetwork("n1", "10.160.0.0/16"))

@@ -226,10 +226,10 @@ async def test_every_coordinator_knows_of_every_node(rig):
 
 
 @scenario
-async def test_the_leader_judges_nodes_of_other_coordinators(rig):
+async def test_leader_tracks_liveness_of_nodes_on_other_coordinators(rig):
     agent = Agent(rig, "n2", "c2")
     await rig.until_node(NodeState.READY, "n2")
-    await asyncio.sleep(150)  # its link is trusted by then
+    await asyncio.sleep(150)  # long enough for the failure detector to trust the link
     agent.fall_silent()
     assert 1300 <= await rig.until_node(NodeState.UNREACHABLE, "n2") <= 2600
     assert 59_000 <= await rig.until_node(NodeState.LOST, "n2") <= 61_000
@@ -537,7 +537,8 @@ async def test_new_leader_gives_nodes_a_grace_period(rig):
 
 @scenario
 async def test_deposed_leader_cannot_mark_nodes_unreachable(rig):
-    """After a stall every node looks silent to it. Its proposals are refused because of their term."""
+    """After a stall, every node looks silent to the old leader. Its proposals are refused because their term is
+    stale."""
     agents = [Agent(rig, "n1", "c1"), Agent(rig, "n2", "c2")]
     await rig.until_node(NodeState.READY, "n2")
     await asyncio.sleep(5)
@@ -784,7 +785,7 @@ def test_sudden_loss_is_recorded_within_the_latency_bounds(hub, how):
     async def story(rig):
         rng, took_ms = random.Random(1), []
         agent = Agent(rig, "n2", hub)
-        await asyncio.sleep(150)  # its link is trusted by then
+        await asyncio.sleep(150)  # long enough for the failure detector to trust the link
         for _ in range(40):
             await asyncio.sleep(3 + rng.random())
             agent.fall_silent() if how == "silent" else agent.vanish()

@@ -66,7 +66,7 @@ async def test_a_proposal_is_applied_and_durable_when_it_returns(disk):
     assert again.snapshot.state == store.snapshot.state
     assert again.snapshot.index == 1
     await put(again, "b")
-    assert again.snapshot.term == 2, "each start is a term of its own"
+    assert again.snapshot.term == 2, "each start begins a new term"
 
 
 async def test_the_real_disk_and_its_lock(tmp_path):
@@ -251,7 +251,7 @@ async def open_unsure(disk, answers, *, reason="NoLeader", **kwargs):
 async def test_a_proposal_of_unknown_outcome_is_repeated_with_the_same_bytes(disk):
     store, engine = await open_unsure(disk, ["before", "after", "after", ""])
     result = await put(store, "a", 7)
-    assert (result.revision, result.changed) == (1, "created"), "the first answer"
+    assert (result.revision, result.changed) == (1, "created"), "the retry returns the result of the first attempt"
     assert len(engine.proposed) == 4
     assert len(set(engine.proposed)) == 1
     assert store.snapshot.index == 3
@@ -314,7 +314,7 @@ async def test_old_states_are_retained_only_for_open_watches(disk):
         await put(store, f"n{i}", i)
         assert (await anext(quick)).state is store.snapshot.state
     resumed = store.watch(100)
-    for i in range(300):  # however far behind, it sees each state
+    for i in range(300):  # a watch sees every state, however far behind it is
         batch = await anext(slow)
         assert (batch.index, len(batch.state.values)) == (i + 1, i + 1)
     slow.close()
@@ -322,7 +322,9 @@ async def test_old_states_are_retained_only_for_open_watches(disk):
         await put(store, f"n{i}", i)
     behind = [await anext(resumed) for _ in range(300)]
     assert [batch.index for batch in behind] == list(range(101, 401))
-    assert all(batch.kept is not None for batch in behind), "it was open when they came, or before they were let go"
+    assert all(batch.kept is not None for batch in behind), (
+        "states are retained for a watch that opened before they were dropped"
+    )
     resumed.close()
     for i in range(400, 600):
         await put(store, f"n{i}", i)
@@ -356,7 +358,7 @@ async def test_installing_a_snapshot_replaces_the_state_and_sends_watchers_to_li
     fresh = store.watch(50)
     assert fresh.ready() is None
     assert await store.install(machine.encode(store.snapshot.state, index=40, term=7)) == (40, 7)
-    assert store.snapshot.index == 50, "an older one changes nothing"
+    assert store.snapshot.index == 50, "an older snapshot changes nothing"
     store.apply(LogEntry(51, 8, machine.entry(Put("x", 1), state=state, actor="a", request_id="q", issued_at_ms=1)))
     assert (await anext(fresh)).index == 51
     with pytest.raises(ValueError, match="Expecting value"):
@@ -364,7 +366,7 @@ async def test_installing_a_snapshot_replaces_the_state_and_sends_watchers_to_li
     assert store.snapshot.index == 51
 
 
-async def test_one_member_has_no_membership_and_leads_as_long_as_it_can_write(disk):
+async def test_single_member_engine_has_no_membership_and_leads_while_it_can_write(disk):
     store = await Store.open(
         DIR,
         machine=LedgerMachine(),

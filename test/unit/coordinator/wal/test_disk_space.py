@@ -47,7 +47,7 @@ def disk() -> SimDisk:
     return SimDisk(1)
 
 
-def test_a_sync_has_a_new_size_to_write_once_in_hundreds_of_entries(disk):
+def test_file_size_changes_only_once_in_hundreds_of_entries(disk):
     log = opened(disk, segment_bytes=16 * 2**20)
     sizes = {size(disk)}
     for entry in entries(1, 1000, size=100):
@@ -111,7 +111,7 @@ def test_a_finished_segment_ends_at_its_last_record(disk):
     assert everything(opened(disk, segment_bytes=2000)) == entries(1, 100)
 
 
-def test_zeros_behind_an_older_segment_are_damage(disk):
+def test_trailing_zeros_in_an_older_segment_are_corruption(disk):
     log = opened(disk, segment_bytes=200)
     for entry in entries(1, 9):
         log.append([entry])
@@ -138,7 +138,7 @@ def test_torn_record_in_preallocated_space_is_cut_with_a_warning(disk):
     assert [(line["event"], line["offset"], line["bytes"]) for line in said] == [("wal.tail_cut", end, 512)]
 
 
-def test_zeros_before_a_record_that_came_later_are_damage(disk):
+def test_zeros_before_a_later_record_are_corruption(disk):
     log = opened(disk)
     log.append(entries(1, 3))
     lost = end_of_records(disk)
@@ -207,7 +207,7 @@ def test_log_works_without_preallocation(disk, monkeypatch, code):
     assert said == []
 
 
-def test_a_full_file_system_that_cannot_cut_a_file_is_stopped_and_started(disk, monkeypatch):
+def test_log_closes_and_reopens_on_a_full_disk_that_cannot_truncate(disk, monkeypatch):
     """On a copy-on-write file system, truncation needs free space."""
 
     def refuse(*_):

@@ -1,4 +1,4 @@
-"""The log and the snapshots, example by example. Crashes at random moments: test/property/test_wal_crash.py."""
+"""Example-based tests of the log and snapshots. test/property/test_wal_crash.py covers crashes at random points."""
 
 import contextlib
 import errno
@@ -301,7 +301,7 @@ def test_a_torn_group_with_surviving_later_records_is_truncated_and_not_corrupt(
     assert everything(open_log(disk)) == entries(1, 2)
 
 
-def test_damage_in_an_older_segment_refuses_even_at_its_end(disk):
+def test_damage_in_an_older_segment_is_refused_even_at_its_end(disk):
     log = open_log(disk, segment_bytes=200)
     for i in range(1, 9):
         log.append(entries(i, i))
@@ -311,7 +311,7 @@ def test_damage_in_an_older_segment_refuses_even_at_its_end(disk):
         open_log(disk, segment_bytes=200)
 
 
-def test_a_missing_segment_refuses(disk):
+def test_log_with_a_missing_segment_is_refused(disk):
     log = open_log(disk, segment_bytes=200)
     for i in range(1, 12):
         log.append(entries(i, i))
@@ -364,7 +364,7 @@ def test_a_refused_group_does_not_come_back_after_a_crash():
         assert everything(open_log(disk)) == entries(1, 3)
 
 
-def test_a_full_disk_when_a_segment_is_due(disk):
+def test_full_disk_at_a_segment_rollover(disk):
     log = open_log(disk, segment_bytes=100)
     log.append(entries(1, 3))
     disk.capacity_bytes = disk.used_bytes() + 10
@@ -422,7 +422,7 @@ def test_the_newest_two_snapshots_are_kept(disk):
     assert again.compactable_index() == 20
 
 
-def test_a_damaged_snapshot_is_passed_over_and_replaced(disk):
+def test_damaged_snapshot_is_skipped_and_replaced(disk):
     folder = Path("/data/snapshots")
     snapshots = Snapshots(disk, folder)
     for index in (10, 20):

@@ -33,7 +33,7 @@ def test_data_lost_by_a_failed_sync_is_rewritten(seed: int) -> None:
     disk.fail_syncs(1)
     with pytest.raises(Unavailable, match="disk failed"):
         log.append([LogEntry(2, 1, b"two")])
-    disk.restart()  # the process alone
+    disk.restart()  # only the process restarts; the page cache survives
     log = opened(disk)
     assert entries(log) == [b"one", b"two"]
     log.append([LogEntry(3, 1, b"three")])

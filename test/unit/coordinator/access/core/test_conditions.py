@@ -408,7 +408,7 @@ CEL = [
     (DENY, "has(spec.securityContext)", nginx, []),
     (DENY, "spec.containers[0].resources.limits.memory > 1000000", nginx, [""]),
     (DENY, "!('team' in metadata.labels)", nginx, [""]),
-    (DENY, "metadata.labels.team == 'x'", nginx, [""]),  # it has no such label: no answer, so denied
+    (DENY, "metadata.labels.team == 'x'", nginx, [""]),  # the label is missing, so evaluation fails and the rule denies
     (ALLOW, "spec.type == 'service'", nginx, []),
     (ALLOW, "spec.type == 'job'", nginx, [""]),
     (ALLOW, "spec.nope == 'job'", nginx, ["", ""]),

@@ -153,7 +153,7 @@ def test_command_sealed_for_a_stale_state_is_rejected() -> None:
     early = proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA)
     rotation = proposals.rotate_master_key(log.state, ENVELOPE)
     assert log.propose(rotation).accepted
-    assert log.propose(early).reason == "DecidedBefore", "it is under the former master key"
+    assert log.propose(early).reason == "DecidedBefore", "the command was sealed with the previous master key"
 
     rotation = proposals.rotate_master_key(log.state, ENVELOPE)
     log.propose(DeleteSecret("team", "regcred"))
@@ -221,7 +221,7 @@ def test_node_gets_only_the_secrets_of_its_volumes() -> None:
 
 
 def test_finished_run_grants_no_access_to_its_secrets() -> None:
-    """It is kept for its logs, perhaps for months, and the secrets may have other values by now."""
+    """A finished run is kept for its logs, perhaps for months, and the secrets may have changed since."""
     log = Log()
     assert log.propose(c.PutWorkload(Metadata("web", "team"), KNOWING)).accepted
     run = Replica(id="web-1", workload="web", namespace="team", generation=1, node_id="n1", run=1)
@@ -274,7 +274,7 @@ def test_invalid_secret_is_refused_without_quoting_its_values(type: str, data: d
 
 
 def test_the_last_applied_annotation_of_kubectl_is_refused_on_a_secret() -> None:
-    """It has the values, and annotations are stored in clear."""
+    """That annotation contains the secret's values, and annotations are stored unencrypted."""
     noted = Metadata("regcred", "team", {}, {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {}}'})
     [found] = validate_secret(noted, REGISTRY, DATA)
     assert "contains the values in plaintext" in found.message

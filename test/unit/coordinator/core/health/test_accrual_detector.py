@@ -20,7 +20,7 @@ def patience_ms(arrivals, **delays):
 
 
 def dropped(rng, loss, count, jitter_ms=60):
-    """Each heartbeat is lost on its own, as on a link without retransmission."""
+    """Each heartbeat is lost independently, as on a link without retransmission."""
     for beat in range(1, count):
         if rng.random() >= loss:
             yield beat * INTERVAL_MS + int(rng.random() * jitter_ms)
@@ -37,7 +37,7 @@ def retransmitted(rng, loss, count):
         before_ms, at_ms = at_ms, max(at_ms, beat * INTERVAL_MS + delay_ms)
         if at_ms > before_ms + 10_000:
             dialling_ms = 20
-            while rng.random() < 1 - (1 - loss) ** 3:  # a handshake is lost with any of its packets
+            while rng.random() < 1 - (1 - loss) ** 3:  # a handshake fails if any of its three packets is lost
                 dialling_ms += 1000
             at_ms = before_ms + 10_000 + dialling_ms
         yield at_ms
@@ -114,10 +114,10 @@ def test_timeout_shrinks_on_a_stable_link_and_grows_after_a_loss():
     assert patience[0] >= 15_000
     assert patience == sorted(patience, reverse=True)
     assert (patience[45], patience[90], patience[-1]) == (4_400, 2_400, 2_400)
-    arrivals.arrived(at_ms=181 * INTERVAL_MS, interval_ms=INTERVAL_MS)  # one was lost
+    arrivals.arrived(at_ms=181 * INTERVAL_MS, interval_ms=INTERVAL_MS)  # one heartbeat was lost
     assert patience_ms(arrivals) >= 9_000
     before_ms = patience_ms(arrivals)
-    arrivals.arrived(at_ms=182_300, interval_ms=INTERVAL_MS)  # and one is late
+    arrivals.arrived(at_ms=182_300, interval_ms=INTERVAL_MS)  # this heartbeat is late
     assert patience_ms(arrivals) > before_ms
     assert arrivals.phi(20) > arrivals.phi(2)
 

@@ -1,4 +1,4 @@
-"""Two agents with one identity: the decision."""
+"""Which agent keeps the session when two agents use the same identity."""
 
 import pytest
 from hypothesis import given
@@ -10,13 +10,13 @@ from cloudless.coordinator.core.health.duplicate_identity import Resolution, Ses
 @pytest.mark.parametrize(
     ("heard_at_ms", "now_ms", "answer"),
     [
-        (9_500, 10_000, Resolution.WAITS),  # it spoke just before the newcomer came
-        (10_400, 10_500, Resolution.WAITS),  # what it had sent before it died may come that late
+        (9_500, 10_000, Resolution.WAITS),  # the incumbent was heard just before the newcomer connected
+        (10_400, 10_500, Resolution.WAITS),  # a message from a dead incumbent can arrive this late
         (10_999, 11_000, Resolution.WAITS),
-        (11_000, 11_000, Resolution.REFUSED),  # it lives
+        (11_000, 11_000, Resolution.REFUSED),  # the incumbent is alive
         (11_000, 60_000, Resolution.REFUSED),
         (9_500, 13_499, Resolution.WAITS),
-        (9_500, 13_500, Resolution.ADMITTED),  # its word is old
+        (9_500, 13_500, Resolution.ADMITTED),  # the incumbent's last message is too old
         (6_000, 10_000, Resolution.ADMITTED),
         (0, 10_000, Resolution.ADMITTED),
     ],
@@ -29,10 +29,10 @@ def test_verdict_depends_on_when_the_incumbent_was_last_heard(heard_at_ms, now_m
 @pytest.mark.parametrize(
     ("first_at_ms", "spoke_at_ms", "answer"),
     [
-        (11_100, 11_100, Resolution.WAITS),  # one word alone: a dead process may have sent it
-        (10_900, 11_300, Resolution.WAITS),  # what was held up comes in one go
+        (11_100, 11_100, Resolution.WAITS),  # a single message may come from a process that has since died
+        (10_900, 11_300, Resolution.WAITS),  # delayed messages arrive in one burst
         (10_400, 11_400, Resolution.REFUSED),
-        (10_100, 9_000, Resolution.WAITS),  # heard now, but sent before the newcomer came
+        (10_100, 9_000, Resolution.WAITS),  # received now, but sent before the newcomer connected
     ],
 )
 def test_delayed_messages_do_not_prove_the_incumbent_alive(first_at_ms, spoke_at_ms, answer):

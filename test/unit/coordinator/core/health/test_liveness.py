@@ -26,14 +26,14 @@ def at(recorded, now_ms, **contact):
         (READY, 150_000, {"heard_at_ms": 149_000}, None, 153_000),
         (READY, 152_999, {"heard_at_ms": 149_000}, None, 153_000),
         (READY, 153_000, {"heard_at_ms": 149_000}, UNREACHABLE, None),
-        # its stream broke: the sooner of the two limits
+        # the stream broke: the earlier of the two deadlines applies
         (READY, 150_100, {"heard_at_ms": 150_000, "broke_at_ms": 150_050}, None, 151_050),
         (READY, 151_050, {"heard_at_ms": 150_000, "broke_at_ms": 150_050}, UNREACHABLE, None),
         (READY, 150_100, {"heard_at_ms": 148_050, "broke_at_ms": 150_050}, None, 151_050),
-        # it was closed after a silence, which adds no information
+        # the stream closed after a silence, which does not move the deadline
         (READY, 151_100, {"heard_at_ms": 148_000, "broke_at_ms": 150_050}, None, 152_000),
         (READY, 152_000, {"heard_at_ms": 148_000, "broke_at_ms": 150_050}, UNREACHABLE, None),
-        # it said goodbye
+        # the node disconnected gracefully
         (READY, 150_001, {"heard_at_ms": 150_000, "left": "left"}, UNREACHABLE, None),
         # not heard from since this coordinator became leader
         (READY, BEGAN_MS, {}, None, BEGAN_MS + 12_000),
@@ -44,7 +44,7 @@ def at(recorded, now_ms, **contact):
         (UNREACHABLE, 210_000, {}, None, 270_000),
         (UNREACHABLE, 210_000, {"unreachable_since_ms": 150_000, "heard_at_ms": 209_000}, None, 213_000),
         (UNREACHABLE, 213_000, {"unreachable_since_ms": 150_000, "heard_at_ms": 209_000}, LOST, None),
-        # nothing is due
+        # no transition is pending
         (LOST, 210_000, {}, None, None),
         (ENROLLING, 210_000, {}, None, None),
         (None, 210_000, {}, None, None),

@@ -323,7 +323,7 @@ def test_refresh_of_many_old_records_is_rate_limited():
     """Forty nodes from before records were kept, in a fabric whose last coordinator was upgraded just now."""
 
     class Keeper:
-        """A store that applies at once."""
+        """A store that applies each command immediately."""
 
         leading, term = True, 7
 

@@ -194,7 +194,9 @@ def test_a_schema_below_that_of_another_coordinator_is_accepted() -> None:
     fabric.apply(announce("c1", schema=2))
     fabric.apply(announce("c2", schema=3))
     assert fabric.apply(announce("c3", schema=2)).result.accepted
-    assert fabric.apply(announce("c2", schema=2)).result.accepted, "back to what the others run"
+    assert fabric.apply(announce("c2", schema=2)).result.accepted, (
+        "a coordinator may downgrade to the schema of the others"
+    )
 
 
 def test_a_removed_coordinator_leaves_its_id_behind() -> None:
@@ -361,7 +363,7 @@ def test_an_upgrade_one_member_after_the_other() -> None:
     assert [event.type for event in members[0].state.events].count("cluster.tested") == 3
     members[2].restart(1)
     back = members[2].apply(members[2].entry(members[2].announcement()))
-    assert back.result.reason == "CoordinatorTooOld", "its log holds what that version does not understand"
+    assert back.result.reason == "CoordinatorTooOld", "the log has entries that the older version cannot apply"
 
 
 def test_members_diverge_without_the_version_gate() -> None:
@@ -419,7 +421,9 @@ async def test_the_store_asks_before_it_proposes(tmp_path: Path) -> None:
         before = store.snapshot.index
         with pytest.raises(FailedPrecondition) as caught:
             await store.propose(EVENT, actor=ALICE)
-        assert (caught.value.reason, store.snapshot.index) == ("UpgradeNotFinished", before), "the log has none of it"
+        assert (caught.value.reason, store.snapshot.index) == ("UpgradeNotFinished", before), (
+            "the refused command is not in the log"
+        )
         assert "coordinator c2" in caught.value.message
         await store.propose(announce("c2", version="2.0"), actor="coordinator/c2")
         assert (await store.propose(EVENT, actor=ALICE)).accepted

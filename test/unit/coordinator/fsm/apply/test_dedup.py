@@ -25,7 +25,7 @@ RESTART = c.RestartWorkload("default", "web")
 
 
 class Log:
-    """Remembers the answers to its last three requests."""
+    """A log that caches the results of its last three requests."""
 
     def __init__(self) -> None:
         self.state = replace(State.empty("test.local"), results=DedupCache(BoundedLog(3)))
@@ -53,7 +53,7 @@ def test_retry_with_an_evicted_result_is_refused() -> None:
     sent_at = log.index
     assert log.apply(RESTART, "once").accepted
     log.others(2)
-    assert log.apply(RESTART, "once", sent_at + 1).accepted, "remembered"
+    assert log.apply(RESTART, "once", sent_at + 1).accepted, "the result is still cached"
     log.others(1)
     for _ in range(2):
         refused = log.apply(RESTART, "once", sent_at + 1)
@@ -99,7 +99,7 @@ def test_since_index_requires_its_schema() -> None:
         assert log_entry.decode(data).since_index == written
 
 
-# -- how far the log was ----------------------------------------------------------------------------------
+# -- log index at the time of a request -------------------------------------------------------------------
 
 
 def test_request_index_is_after_the_entries_that_preceded_its_send_time() -> None:
@@ -112,7 +112,7 @@ def test_request_index_is_after_the_entries_that_preceded_its_send_time() -> Non
     assert reached.since(0.0) == 1
 
 
-PAUSES_S = st.integers(0, 2048).map(lambda number: number / 1024)  # which add up without an error
+PAUSES_S = st.integers(0, 2048).map(lambda number: number / 1024)  # binary fractions add up exactly
 
 
 @given(st.lists(st.tuples(PAUSES_S, st.integers(0, 50), st.integers(0, 50)), min_size=1, max_size=40), st.data())

@@ -77,7 +77,7 @@ def test_no_node_gets_a_subnet_outside_the_fabrics_network(fabric):
 def test_configured_subnet_must_be_in_an_allowed_network(fabric):
     assert says(fabric, "a", "10.170.0.0/16").subnets == ("10.170.0.0/16",)
     assert says(fabric, "b", "10.88.7.0/24", own_subnets=("10.99.0.0/16", "10.88.0.0/16")).subnets == ("10.88.7.0/24",)
-    assert says(fabric, "b", "10.88.7.0/24").subnets == ("10.88.7.0/24",), "a node keeps what it has"
+    assert says(fabric, "b", "10.88.7.0/24").subnets == ("10.88.7.0/24",), "a node keeps its existing subnet"
     assert says(fabric, "c", "10.88.0.0/15", own_subnets=("10.88.0.0/16",)).subnets == ("10.160.0.0/24",)
     assert "no subnet of a node" in fabric.state.nodes["c"].network.refused
 

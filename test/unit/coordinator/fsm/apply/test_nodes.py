@@ -56,7 +56,7 @@ def test_enrolment_is_refused_with_its_reason(fabric, change, code, reason):
     assert fabric.state.tokens["t"].uses == 0
 
 
-def test_a_token_ends_by_revocation_expiry_and_use(fabric):
+def test_revoked_expired_or_used_up_token_is_refused(fabric):
     fabric.apply(c.RevokeToken("t"))
     assert refusal(fabric.apply(ENROL)) == ("token_refused", "TokenRevoked")
     fabric.apply(c.CreateToken(dataclasses.replace(TOKEN, id="u", max_uses=1)))
@@ -68,7 +68,7 @@ def test_a_token_ends_by_revocation_expiry_and_use(fabric):
     assert refusal(fabric.apply(dataclasses.replace(ENROL, token_id="v"))) == ("token_refused", "TokenExpired")
 
 
-def test_a_name_belongs_to_its_key(fabric):
+def test_node_name_is_bound_to_its_key(fabric):
     assert fabric.apply(ENROL).result.accepted
     other = dataclasses.replace(ENROL, public_key_sha256="key-2")
     assert refusal(fabric.apply(other)) == ("already_exists", "NodeKeyMismatch")
@@ -258,7 +258,9 @@ def test_removal_needs_an_empty_node_or_force():
     fabric.settle()
     refused = fabric.apply(c.RemoveNode("a"))
     assert refusal(refused) == ("failed_precondition", "NodeNotEmpty")
-    assert refused.result.message == "2 replica(s) are still on node a", "the cause alone"
+    assert refused.result.message == "2 replica(s) are still on node a", (
+        "the message has only the cause, not the remedy"
+    )
     assert refused.result.remedy.startswith("drain it first (cloudlessctl node drain a), or ")
     applied = fabric.apply(c.RemoveNode("a", force=True))
     assert applied.result.changed == "deleted"

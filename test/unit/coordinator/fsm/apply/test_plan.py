@@ -213,7 +213,8 @@ def test_an_available_replica_is_not_stopped_on_an_outdated_view(fabric):
     seen = len(fabric.log)
     report(fabric, "a", "web-1", P.RUNNING)
     assert fabric.apply(plan(stops=("web-2",), at=seen)).result.changed == "unchanged"
-    assert fabric.apply(plan(stops=("web-1",), at=seen)).result.changed == "updated"  # serves nobody
+    # The replica web-1 is not ready, so it serves no traffic.
+    assert fabric.apply(plan(stops=("web-1",), at=seen)).result.changed == "updated"
     assert fabric.apply(plan(stops=("web-2",), at=len(fabric.log))).result.changed == "updated"
 
 
@@ -228,7 +229,7 @@ def test_replica_that_became_ready_after_the_plan_is_not_stopped_as_unready(fabr
     seen = len(fabric.log)
     report(fabric, "b", "web-2", P.READY)
     fabric.apply(plan(planned("web-3", "b"), stops=("web-1", "web-2"), at=seen))
-    assert fabric.state.replicas["web-1"].stopping  # it was ready then, too
+    assert fabric.state.replicas["web-1"].stopping  # web-1 was already ready when the plan was made
     assert fabric.state.replicas["web-2"].stopping is not known
     assert ("web-3" in fabric.state.replicas) is not known
     fabric.apply(plan(planned("web-3", "b"), stops=("web-2",), at=len(fabric.log)))

@@ -1,4 +1,4 @@
-"""Workloads, users, de-duplication and the machine's own promises."""
+"""Workloads, users, request deduplication and the guarantees of the state machine."""
 
 import dataclasses
 
@@ -255,7 +255,7 @@ def test_garbage_is_refused_and_changes_nothing(fabric):
 
 def test_bug_in_apply_is_a_refusal_unless_strict(fabric, monkeypatch):
     def broken(t, command):
-        t.remove_tokens(["x"])  # KeyError after a write would be lost as well
+        t.remove_tokens(["x"])  # raises KeyError; any earlier write would be discarded too
         raise AssertionError
 
     monkeypatch.setitem(COMMANDS, c.NoOp, CommandType(c.NoOp, broken, since=1))

@@ -105,5 +105,5 @@ def test_host_network_replica_exposes_only_declared_ports(fabric: Fabric, kind: 
             admit(state, "server", namespace=NAMESPACE, replica_id="tool-1", port=port)
         assert refused.value.reason == "PortNotDeclared"
     assert admit(state, "server", namespace=NAMESPACE, replica_id=web.id, port=2379) == web, (
-        "it has a loopback of its own"
+        "a replica in its own network namespace has its own loopback"
     )

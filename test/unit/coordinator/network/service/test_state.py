@@ -120,7 +120,9 @@ def test_a_node_port_belongs_to_one_service_or_to_workloads(fabric: Fabric) -> N
     assert (entry.entrances, entry.ports[0].node_port) == (("n2",), 3080)
     assert asked("one", 3080, node_selector={"node": "n9"}) == ""
     entry = entry_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "one"])
-    assert (entry.entrances, entry.ports[0].node_port) == ((), 0), "not on all nodes, because it is on none"
+    assert (entry.entrances, entry.ports[0].node_port) == ((), 0), (
+        "a selector that matches no node must not open the port on all nodes"
+    )
 
 
 def test_each_replica_belongs_to_the_first_backend_that_selects_it(fabric: Fabric) -> None:
@@ -157,7 +159,7 @@ def test_endpoint_address_must_belong_to_the_replica_node(fabric: Fabric) -> Non
     (mine,) = (replica.id for replica in fabric.replicas("web") if replica.node_id == "n1")
     for address, served_by in (
         ("10.160.0.9", {"n1"}),
-        ("10.160.1.9", set()),  # of n2
+        ("10.160.1.9", set()),  # in the subnet of n2
         ("192.168.1.1", set()),  # outside the fabric, as a process reports it
     ):
         say(fabric, mine, address=address)

@@ -151,7 +151,7 @@ def test_learners_and_non_members_never_campaign() -> None:
         member.receive("a", AppendEntries(1, 0, 0, 0, 1))
         assert member.receive("a", TimeoutNow(1)) == []
         assert member.state.role is Role.FOLLOWER
-        # its own configuration may be outdated (§4.1)
+        # a member's own configuration may be outdated (§4.1)
         assert member.asked("b", 2, transfer=True) == VoteResponse(2, True)
 
 

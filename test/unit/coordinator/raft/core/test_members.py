@@ -61,7 +61,7 @@ def test_a_member_joins_without_a_vote_and_gets_one_when_it_has_caught_up() -> N
     leader.feed(ev.Promote(3, "d"))
     assert leader.state.voters == ("a", "b", "c", "d")
     leader.acknowledge("b")
-    assert answers(leader) == [], "two of four are no majority"
+    assert answers(leader) == [], "two of four voters are not a majority"
     leader.acknowledge("d")
     assert answers(leader) == [fx.ChangeAnswered(3)]
 
@@ -136,7 +136,7 @@ def test_removal_is_refused_if_the_remaining_voters_lack_a_responsive_quorum() -
     leader.feed(ev.Remove(1, "b"))
     assert answers(leader) == [fx.ChangeAnswered(1, "MajoritySilent")]
     leader.feed(ev.Remove(2, "a"))
-    assert answers(leader) == [fx.ChangeAnswered(2, "MajoritySilent")], "nor the leader itself"
+    assert answers(leader) == [fx.ChangeAnswered(2, "MajoritySilent")], "removing the leader itself is refused too"
     leader.feed(ev.Remove(3, "c"))
     leader.acknowledge("b")
     assert answers(leader) == [fx.ChangeAnswered(3)], "a silent voter can be removed"
@@ -195,7 +195,7 @@ def test_a_leader_that_removes_itself_leads_until_the_commit_and_then_hands_over
     assert leader.state.voters == ("b", "c")
     leader.acknowledge("b")
     assert leader.state.role is Role.LEADER
-    assert leader.state.commit_index == 1, "it does not count itself for entries after its no-op"
+    assert leader.state.commit_index == 1, "the leader does not count itself for entries after its no-op"
     sent = leader.acknowledge("c")
     assert leader.state.role is Role.FOLLOWER
     assert answers(leader) == [fx.ChangeAnswered(1)]
@@ -210,7 +210,7 @@ def test_removed_member_is_notified_and_then_ignored() -> None:
     leader = led()
     sent = leader.feed(ev.Remove(1, "c"))
     assert [to for to, m in sent if isinstance(m, AppendEntries) and m.entries] == ["b", "c"]
-    assert leader.asked("c", 9, pre=True) == VoteResponse(1, False, True), "as long as it is not committed"
+    assert leader.asked("c", 9, pre=True) == VoteResponse(1, False, True), "c is answered until its removal commits"
     sent = leader.acknowledge("b")
     assert [(to, m.commit_index) for to, m in sent if isinstance(m, AppendEntries)] == [("b", 2), ("c", 2)]
     assert leader.receive("c", RequestVote(99, 99, 99, transfer=True)) == []
@@ -342,11 +342,11 @@ def test_a_follower_asks_its_leader() -> None:
 def test_a_read_is_always_answered() -> None:
     follower = CoreMember("b", term=1, terms=[1])
     follower.feed(ev.Read(1))
-    assert read_answers(follower) == [fx.ReadAnswered(1, 0)], "nobody leads"
+    assert read_answers(follower) == [fx.ReadAnswered(1, 0)], "there is no leader"
     follower.follow("a", 1)
     follower.feed(ev.Read(2))
     follower.receive("c", AppendEntries(2, 1, 1, 1, 1))
-    assert read_answers(follower) == [fx.ReadAnswered(2, 0)], "another leads"
+    assert read_answers(follower) == [fx.ReadAnswered(2, 0)], "the leader has changed"
     follower.feed(ev.Read(3))
     ticks = 0
     while not (found := read_answers(follower)):

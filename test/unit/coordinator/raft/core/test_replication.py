@@ -91,7 +91,7 @@ def test_entries_are_sent_before_the_leaders_sync_and_acknowledged_after_the_fol
     follower.auto_sync = False
     assert follower.receive("a", sent[0][1]) == []
     assert follower.state.log.last_index == 3
-    # A heartbeat is answered at once, with what is on the disk.
+    # A heartbeat is answered at once, and acknowledges only durable entries.
     beat = AppendEntries(1, 3, 1, 3, 9)
     assert follower.receive("a", beat) == [("a", AppendResponse(1, True, 1, 9))]
     assert follower.state.commit_index == 1
@@ -107,7 +107,7 @@ def test_follower_acknowledges_no_entries_until_the_term_is_durable() -> None:
     assert follower.receive("a", AppendEntries(3, 2, 1, 2, 6)) == [("a", AppendResponse(3, True, 2, 6))]
 
 
-def test_only_a_real_conflict_cuts_the_log() -> None:
+def test_only_a_real_conflict_truncates_the_log() -> None:
     follower = CoreMember("b", term=4, terms=[1, 1, 2, 2, 2]).follow("a", 4)
     old = AppendEntries(4, 0, 0, 0, 1, entries(1, [1, 1]))
     assert follower.receive("a", old)[0][1] == AppendResponse(4, True, 5, 1)
@@ -138,7 +138,7 @@ def test_verified_index_resets_when_the_leader_changes() -> None:
     assert follower.state.commit_index == 0
 
 
-def test_committed_entries_are_never_cut() -> None:
+def test_committed_entries_are_never_truncated() -> None:
     follower = CoreMember("b", term=2, terms=[1, 1, 2]).follow("a", 2, commit_index=3)
     before = follower.state
     for message in (
@@ -217,7 +217,7 @@ def test_a_lost_batch_is_noticed_by_the_next_heartbeat_and_sent_again_once() -> 
     assert (refusal[1].success, refusal[1].refused_index, refusal[1].hint_index) == (False, 7, 1)
     again = leader.receive("b", refusal[1])
     assert appends(again) == [("b", 1, 6)]
-    assert leader.receive("b", refusal[1]) == [], "an old refusal"
+    assert leader.receive("b", refusal[1]) == [], "a stale rejection is ignored"
     pump(leader, follower, first=[("a", to, m) for to, m in again])
     assert follower.state.commit_index == 7
     assert leader.state.progress["b"].mode is Mode.REPLICATE
@@ -254,7 +254,9 @@ def test_persist_of_a_truncated_tail_does_not_advance_the_durable_index() -> Non
     follower.receive("c", AppendEntries(2, 1, 1, 0, 1, entries(2, [2])))
     follower.receive("a", AppendEntries(3, 1, 1, 0, 1, entries(2, [1, 1])))
     follower.feed(ev.Persisted(first, 3, 1))
-    assert (follower.state.log.last_index, follower.state.durable_index) == (3, 1), "the same index and term again"
+    assert (follower.state.log.last_index, follower.state.durable_index) == (3, 1), (
+        "a stale sync does not count, although the index and term match"
+    )
     follower.sync()
     assert follower.state.durable_index == 3
 

@@ -37,7 +37,7 @@ def test_member_behind_the_compacted_log_gets_a_snapshot_and_then_entries() -> N
         assert asked(leader) == [(100, offset)]
     leader.receive("b", SnapshotResponse(2, 100, 20))
     leader.receive("b", SnapshotResponse(2, 99, 15))
-    assert asked(leader) == [], "nothing new, and another snapshot"
+    assert asked(leader) == [], "responses without progress or for another snapshot are ignored"
     sent = leader.receive("b", SnapshotResponse(2, 100, 25, installed=True, round=leader.state.round))
     assert [(to, m.previous_index, len(m.entries)) for to, m in sent if isinstance(m, AppendEntries)] == [
         ("b", 100, 21)
@@ -57,14 +57,14 @@ def test_no_snapshot_is_read_for_a_silent_peer() -> None:
     for _ in range(40):
         leader.acknowledge("c")
         leader.tick()
-    assert len(asked(leader)) <= 10, "as long as it may be a short break"
+    assert len(asked(leader)) <= 10, "chunks are read only while the silence may be brief"
     for _ in range(20):
         leader.acknowledge("c")
         leader.tick()
     assert asked(leader) == []
     leader.receive("b", AppendResponse(2, True, 0, leader.state.round))
     leader.tick()
-    assert asked(leader) == [(0, 0)], "it is back"
+    assert asked(leader) == [(0, 0)], "the transfer restarts when the peer responds again"
 
 
 def test_heartbeats_during_a_snapshot_transfer_match_any_log() -> None:
@@ -130,11 +130,13 @@ def stored(member: CoreMember) -> list[tuple[int, bool]]:
 def test_chunks_are_stored_in_order_and_the_snapshot_replaces_the_log() -> None:
     member = receiver()
     assert member.receive("a", piece(0)) == []
-    assert member.state.leader == "a", "a sign of life"
+    assert member.state.leader == "a", "a chunk counts as contact with the leader"
     member.receive("a", piece(0))
-    assert stored(member) == [(0, False)], "a repeated one is dropped"
+    assert stored(member) == [(0, False)], "a duplicate chunk is dropped"
     assert member.feed(ev.SnapshotStored("a", 3, 50, 4)) == [("a", SnapshotResponse(3, 50, 4, False, 1))]
-    assert member.receive("a", piece(8, 2)) == [("a", SnapshotResponse(3, 50, 4, False, 1))], "a gap"
+    assert member.receive("a", piece(8, 2)) == [("a", SnapshotResponse(3, 50, 4, False, 1))], (
+        "a chunk after a gap is not stored"
+    )
     assert member.receive("a", piece(0)) == [("a", SnapshotResponse(3, 50, 4, False, 1))]
     member.receive("a", piece(4))
     member.feed(ev.SnapshotStored("a", 3, 50, 8))
@@ -156,7 +158,7 @@ def test_chunks_are_stored_in_order_and_the_snapshot_replaces_the_log() -> None:
     state = member.state
     assert (state.log, state.commit_index, state.snapshot_index) == (LogShape(50, 2, 50), 50, 50)
     assert state.voters == ("a", "b", "c", "d")
-    assert member.took(fx.Commit) == [], "it is the shell's state already"
+    assert member.took(fx.Commit) == [], "the shell has already applied the snapshot"
     member.receive("a", AppendEntries(3, 50, 2, 51, 9, entries(51, [3])))
     assert member.state.commit_index == 51
 
@@ -166,7 +168,9 @@ def test_a_log_that_holds_the_snapshots_last_entry_is_kept() -> None:
     member.receive("a", piece(0, 10, index=4))
     assert stored(member) == [(0, True)]
     member.receive("a", AppendEntries(3, 5, 2, 5, 2, entries(6, [3])))
-    assert (member.state.log.last_index, member.state.commit_index) == (6, 5), "it goes on, and overtakes the snapshot"
+    assert (member.state.log.last_index, member.state.commit_index) == (6, 5), (
+        "replication continues past the snapshot's index"
+    )
     member.feed(ev.SnapshotInstalled("a", 4, 2, MEMBERS))
     assert member.state.log == LogShape.of(0, 0, [1, 1, 2, 2, 2, 3])
     assert member.state.commit_index == 5

@@ -76,7 +76,7 @@ async def test_idle_peer_is_pinged_and_dropped_a_minute_later() -> None:
     socket.kinds()
     assert await after(5) == []
     assert await after(5) == [(client.PING, 0)]
-    assert await after(55) == []  # once is enough
+    assert await after(55) == []  # the ping is sent only once
     connection.data_received(frame(client.PING, client.ACK, 0, bytes(8)))
     assert await after(5) == []
     assert await after(5) == [(client.PING, 0)]
@@ -174,7 +174,7 @@ async def test_other_protocol_gets_goaway_and_is_closed(data: bytes) -> None:
 
 
 async def test_plaintext_connection_half_closes_and_waits_for_the_peer() -> None:
-    """Else it may lose the last answer: a socket that is closed with something unread resets the connection."""
+    """Otherwise the peer may lose the last response: closing a socket with unread data resets the connection."""
 
     class Clear(Socket):
         def can_write_eof(self) -> bool:
@@ -193,7 +193,7 @@ async def test_plaintext_connection_half_closes_and_waits_for_the_peer() -> None
     assert b"the last one" in socket.sent
     connection.data_received(frame(client.WINDOW_UPDATE, 0, 0, bytes([0, 1, 0, 0])))
     assert socket.closed == "half"
-    assert connection.eof_received() is None  # closes it
+    assert connection.eof_received() is None  # returning None closes the connection
     connection.connection_lost(None)
 
 

@@ -122,7 +122,7 @@ def test_arguments_of_another_type_are_refused(session: Session) -> None:
         (b"\2\0\0\0\0", http2.MALFORMED, b""),
         (b"\0" + struct.pack("!I", MESSAGE_MAX + 1), http2.TOO_LARGE, struct.pack("=I", MESSAGE_MAX + 1)),
         (b"\1\xff\xff\xff\xff", http2.TOO_LARGE, b"\xff" * 4),
-        (b"\0\0\0\0\2x", http2.MALFORMED, b""),  # and no more
+        (b"\0\0\0\0\2x", http2.MALFORMED, b""),  # the stream ends in the middle of the message
         (b"\0\0", http2.MALFORMED, b""),
     ],
 )
@@ -145,7 +145,7 @@ def test_ending_a_call_resets_a_stream_that_is_still_sending(session: Session) -
 
 def test_cancelled_call_is_reported_in_every_state(session: Session) -> None:
     session.receive(b"".join(request(stream) for stream in (1, 3, 5, 7, 9)))
-    session.answer(3, b"a" * 100_000)  # more than its window
+    session.answer(3, b"a" * 100_000)  # larger than the stream's window
     session.answer(5, None)
     sent(session)
     session.answer(7, b"not yet sent")
@@ -178,7 +178,7 @@ def test_flow_control_window_never_leaks(session: Session) -> None:
         assert _pour(session, windows, stream, padded)
         session.answer(stream, None, ENDED)
         for _ in range(10):
-            assert windows.spend(stream, len(padded))  # the client has not heard of it
+            assert windows.spend(stream, len(padded))  # the client has not seen the end of the call yet
             session.receive(frame(client.DATA, client.PADDED, stream, padded))
     # Cancelled unread calls and oversized messages leak none either.
     for stream in range(1203, 2403, 2):
@@ -201,7 +201,7 @@ def test_held_stream_exhausts_its_window_and_resumes_on_release(session: Session
     while _pour(session, windows, 1, data):
         count += 1
     assert 2**20 < count * len(data) <= 2**21
-    assert _pour(session, windows, 3, data)  # others are not stopped
+    assert _pour(session, windows, 3, data)  # other streams are not blocked
     session.hold(1, False)
     for _ in range(1000):
         assert _pour(session, windows, 1, data)

@@ -20,7 +20,7 @@ from cloudless.testing.fakes.fabric_model import service
         (ResourceAmounts(101, 100), ResourceAmounts(100, 100), ("cpu_millis",)),
         (ResourceAmounts(1, 1), ResourceAmounts(), ("cpu_millis", "memory_bytes")),
         (ResourceAmounts(), ResourceAmounts(), ()),
-        (ResourceAmounts(storage_bytes=9, egress_bps=9, pids=9), ResourceAmounts(), ()),  # not stated: not limited
+        (ResourceAmounts(storage_bytes=9, egress_bps=9, pids=9), ResourceAmounts(), ()),  # an unset amount is unlimited
         (ResourceAmounts(storage_bytes=9, pids=9), ResourceAmounts(storage_bytes=8, pids=9), ("storage_bytes",)),
     ],
 )

@@ -92,7 +92,7 @@ def test_history_is_kept_with_its_replicas():
     ],
 )
 def test_missed_run_policy_after_six_hours_without_a_leader(missed, concurrency, expected):
-    """Down from 12:10 to 18:10; hourly runs."""
+    """There is no leader from 12:10 to 18:10, and the cron runs hourly."""
     fabric = fabric_at()
     put(fabric, missed=missed, concurrency=concurrency)
     fabric.advance(30 * SECOND + 10 * MINUTE)
@@ -316,7 +316,9 @@ def test_the_plans_of_two_leaders_start_a_due_time_once():
     ours, theirs = plan(fabric, before, NOON + 5), plan(fabric, before, NOON + 20)
     assert fabric.apply(ours).result.accepted
     assert refusal(fabric.apply(theirs)) == ("conflict", "RunsChanged")
-    assert not fabric.apply(ours).result.accepted or len(fabric.runs()) == 1, "a repeat"
+    assert not fabric.apply(ours).result.accepted or len(fabric.runs()) == 1, (
+        "applying the plan again starts no second run"
+    )
     fabric.settle()
     fabric.advance(MINUTE)
     assert scheduled(fabric) == [0]

@@ -340,7 +340,7 @@ def test_a_job_that_becomes_a_service_and_back(fabric):
     assert fabric.runs() == []
     put(fabric)
     fabric.advance(2_000)
-    assert fabric.story() == [(2, "Succeeded")], "a number is given once"
+    assert fabric.story() == [(2, "Succeeded")], "run numbers are never reused"
     assert all(r.run for r in fabric.replicas("work"))
 
 
@@ -352,8 +352,8 @@ def test_plans_with_inconsistent_runs_are_refused_as_a_whole(fabric):
     fabric.advance(2_000)
     (done,) = fabric.runs()
     for run in (
-        dataclasses.replace(done, phase=RunPhase.RUNNING),  # it ended
-        dataclasses.replace(done, number=3),  # not the next one
+        dataclasses.replace(done, phase=RunPhase.RUNNING),  # the run has already ended
+        dataclasses.replace(done, number=3),  # not the next run number
         dataclasses.replace(done, number=2, phase=RunPhase.RUNNING),  # its generation already has a run
         dataclasses.replace(done, number=2, manual=True),
     ):

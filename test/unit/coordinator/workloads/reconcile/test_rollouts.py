@@ -367,7 +367,7 @@ def test_no_serving_replica_is_stopped_in_favour_of_an_unreachable_one():
     away = web.fabric.replicas("web")[0]
     web.fabric.apply(c.ReportNode(away.node_id, NodeState.UNREACHABLE))
     web.count = 2
-    web.put("web:2")  # three may stay: the two that are wanted, and the surge
+    web.put("web:2")  # three replicas may stay: the desired two plus the surge
     assert sum(not r.stopping and r.node_id != away.node_id for r in web.fabric.replicas("web")) == 3
     web.fabric.apply(c.ReportNode(away.node_id, NodeState.READY))
     web.fabric.settle()
@@ -509,7 +509,7 @@ def test_flapping_replica_does_not_extend_the_progress_deadline():
     while web.record.generation == 2 and web.fabric.now_ms - began < 60 * MINUTE:
         web.fabric.reconcile_dirty()
         web.fabric.agents_step()
-        web.fabric.reconcile_dirty()  # sees it available
+        web.fabric.reconcile_dirty()  # the controller sees the replica as available
         flap()
         web.fabric.now_ms += 1_000
         web.fabric.dirty.add(KEY)
@@ -707,7 +707,7 @@ def test_a_system_workload_is_paused_resumed_and_rolled_back():
     assert (web.of(1), web.phase) == (4, RolloutPhase.PAUSED)
     web.fabric.join("e")
     web.fabric.settle()
-    assert web.of(1) == 5, "a node that joins gets what the others run"
+    assert web.of(1) == 5, "a new node gets the version that the others run"
     web.say(RESUME)
     web.advance(6 * MINUTE)
     assert (web.phase, web.images, web.of(3)) == (RolloutPhase.ROLLED_BACK, ["web:1"], 5)
@@ -733,7 +733,7 @@ def test_owner_eviction_moves_replicas_or_stops_them_down_to_min_available(room,
     assert len(fabric.ready("web")) == left
 
 
-# -- what people see --------------------------------------------------------------------------------------
+# -- status output ----------------------------------------------------------------------------------------
 
 
 def test_status_reports_rollout_progress():

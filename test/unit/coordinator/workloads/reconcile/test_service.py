@@ -45,7 +45,7 @@ def generations(fabric):
     return sorted(r.generation for r in fabric.replicas("web") if not r.stopping)
 
 
-def test_the_wanted_number_is_kept():
+def test_desired_replica_count_is_maintained():
     fabric = fabric_of("a", "b")
     fabric.put("web", service(replicas=3))
     fabric.settle()
@@ -225,7 +225,7 @@ def test_on_reconnect_the_rule_decides(rule, left):
     fabric.advance(5000)
     fabric.apply(c.ReportNode("a", NodeState.READY))
     fabric.settle()
-    assert len(fabric.ready("web")) == 4  # the node's fresh report is awaited
+    assert len(fabric.ready("web")) == 4  # the controller waits for a fresh report from the node
     fabric.advance(5000)
     after = {r.id for r in fabric.replicas("web")}
     assert len(after) == 3
@@ -261,7 +261,7 @@ def test_a_lost_node_is_replaced_at_once_and_tidied_up_when_it_returns(away):
 def test_deletion_of_a_workload_on_a_lost_node_completes(away):
     away.apply(c.DeleteWorkload(NAMESPACE, "web"))
     away.settle()
-    assert KEY in away.state.workloads  # a may still be running it
+    assert KEY in away.state.workloads  # node a may still be running a replica
     away.apply(c.ReportNode("a", NodeState.LOST))
     away.settle()
     assert KEY not in away.state.workloads

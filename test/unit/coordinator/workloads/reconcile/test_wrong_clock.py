@@ -151,7 +151,7 @@ def test_job_deadline_restarts_once_the_corrected_clock_is_trusted():
     fabric.lasts_ms = lambda replica: 10 * HOUR
     fabric.put("work", job(deadline_ms=HOUR))
     fabric.settle()
-    fabric.now_ms -= 48 * HOUR  # while nobody led
+    fabric.now_ms -= 48 * HOUR  # while there is no leader
     anew(fabric)
     fabric.advance(SURE_MS)
     anew(fabric)
@@ -220,7 +220,7 @@ def test_run_times_are_not_corrected_while_an_older_coordinator_is_a_member():
 
 
 def cron_decided_ahead():
-    """A cron of every minute, on a clock that is two days ahead; it has run once."""
+    """A cron that is due every minute, and has run once on a clock that is two days ahead."""
     fabric = with_nodes(JobFabric())
     fabric.put("work", job(schedule=Schedule("* * * * *", missed=MissedRuns.RUN_ALL, history=100)))
     fabric.settle()
@@ -233,7 +233,7 @@ def test_cron_resumes_once_the_corrected_clock_is_trusted(set_back):
     fabric = cron_decided_ahead()
     set_back(fabric, 48)
     fabric.advance(SURE_MS - 1)
-    assert fabric.state.workloads[WORK].last_run == 1, "the clock of today may be the wrong one"
+    assert fabric.state.workloads[WORK].last_run == 1, "the corrected clock is not trusted yet"
     fabric.advance(5 * MINUTE + 1)
     first, *others = fabric.runs()
     assert [run.phase for run in others] == [RunPhase.SUCCEEDED] * 5
@@ -247,7 +247,7 @@ def test_a_clock_that_is_behind_for_a_while_repeats_no_runs():
     fabric.set_clock(48 * HOUR)
     fabric.advance(SECOND)
     dues = [run.scheduled_at_ms for run in fabric.runs()]
-    assert len(dues) == len(set(dues)) == 6  # the five minutes that passed meanwhile
+    assert len(dues) == len(set(dues)) == 6  # the first run, plus one for each of the five elapsed minutes
 
 
 def test_cron_is_not_set_back_while_an_older_coordinator_is_a_member():

@@ -76,7 +76,7 @@ def test_stopping_replica_counts_for_anti_affinity_but_not_for_affinity(four):
     (decision,) = decide(four, Placement(affinity=(Affinity("db", topology_key="zone", required=True),)))
     assert decision.node_id == ""
     apart = Placement(anti_affinity=(AntiAffinity("db", "zone", True),))
-    assert nodes_of(decide(four, apart)) == ["a"], "but it is there until it is gone"
+    assert nodes_of(decide(four, apart)) == ["a"], "a stopping replica counts for anti-affinity until it is gone"
 
 
 def test_labels_of_other_namespaces_do_not_count(four):
@@ -91,7 +91,7 @@ def test_preferred_affinity_outweighs_the_score_only_at_a_high_weight(four):
         term = Affinity("db", topology_key="zone", weight=weight)
         return nodes_of(decide(four, Placement(affinity=(term,)), usage=usage))[0]
 
-    assert chosen(100) == chosen(0) == "c", "not stated is 100"
+    assert chosen(100) == chosen(0) == "c", "an unset weight means 100"
     assert chosen(1) == "a"
 
 

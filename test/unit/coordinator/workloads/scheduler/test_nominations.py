@@ -257,7 +257,7 @@ def test_small_nodes_do_not_block_a_system_workload_on_other_nodes(monkeypatch):
     assert len(fabric.replicas("each")) == 5, "at most one plan's worth of replicas wait on full nodes"
 
 
-# -- what is left of runs ---------------------------------------------------------------------------------
+# -- finished runs ----------------------------------------------------------------------------------------
 
 
 def test_finished_run_does_not_block_its_host_port():

@@ -58,7 +58,9 @@ def test_fewest_replicas_are_preempted():
     fabric.put("plain", prioritised(40))
     fabric.put("cheap", prioritised(10, cpu_millis=500, replicas=2))
     fabric.settle()
-    assert named(fabric, search(fabric, prioritised(50))) == ("b", ["plain"]), "one of 40 and not two of 10"
+    assert named(fabric, search(fabric, prioritised(50))) == ("b", ["plain"]), (
+        "one replica of priority 40 is preferred to two of priority 10"
+    )
 
 
 def test_two_replicas_are_preempted_when_one_is_not_enough(full):
@@ -88,7 +90,7 @@ def test_a_node_where_no_minimum_is_broken_is_preferred(full):
     full.settle()
     assert named(full, search(full, prioritised(50))) == ("b", ["plain"])
     found = search(full, prioritised(50, cpu_millis=2000))
-    assert found.breaks_min_available == ((NAMESPACE, "cheap"),), "nothing else would do"
+    assert found.breaks_min_available == ((NAMESPACE, "cheap"),), "no other choice of victims frees enough capacity"
 
 
 def test_youngest_replica_is_preempted_among_equal_priorities():
@@ -120,7 +122,7 @@ def test_no_second_preemption_while_victims_are_stopping(full):
     assert search(full, spec, freed_on) == ["b"]
 
 
-def test_a_host_port_is_made_free():
+def test_preemption_frees_a_host_port():
     fabric = Fabric()
     fabric.join("a")
 

@@ -200,7 +200,7 @@ def test_the_nearer_node_wins(three):
     assert decide(three, service(), usage=usage)[0].node_id == "c"
 
 
-def test_the_steadier_node_wins():
+def test_more_reliable_node_wins():
     fabric = Fabric()
     fabric.join("b")
     fabric.now_ms += 3_600_000
@@ -224,7 +224,7 @@ def test_a_node_where_the_workload_just_failed_is_avoided(three):
     assert three.places("web") == ["b"]
 
 
-# -- what is known of a device ----------------------------------------------------------------------------
+# -- device history ---------------------------------------------------------------------------------------
 
 HOUR = 3_600_000
 LONG_AGO = START_MS - 10_000 * HOUR
@@ -252,7 +252,7 @@ def test_the_record_of_a_node_counts():
 def test_old_losses_count_less():
     weeks = [steady(known(losses=8000), now_ms=START_MS + week * 168 * HOUR) for week in (0, 1, 3, 100)]
     assert weeks == sorted(weeks)
-    assert weeks[1] == pytest.approx(1 / 2, abs=1e-2), "of eight losses four are left after a week"
+    assert weeks[1] == pytest.approx(1 / 2, abs=1e-2), "eight losses decay to four after a week"
     assert weeks[-1] == pytest.approx(1.0, abs=1e-2)
 
 
@@ -275,7 +275,9 @@ def test_a_device_that_usually_leaves_soon_is_less_reliable():
     assert steady(None, presence=NodePresence(at_work), now_ms=evening) == 0.0
     unseen = tuple(-1 if hour >= 24 else permille for hour, permille in enumerate(at_work))
     tuesday = evening + 24 * HOUR
-    assert steady(None, presence=NodePresence(unseen), now_ms=tuesday) == 0.0, "as on the day that was seen"
+    assert steady(None, presence=NodePresence(unseen), now_ms=tuesday) == 0.0, (
+        "an unobserved day uses the hours of the observed day"
+    )
     assert steady(None, presence=NodePresence((-1,) * 168), now_ms=evening) > 0.9
     assert steady(None, presence=NodePresence((5, 6)), now_ms=evening) > 0.9
 
