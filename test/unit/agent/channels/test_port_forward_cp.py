@@ -1,4 +1,4 @@
-"""Channels of an agent that reach into replicas: ports, files, usage; the test plays the coordinator."""
+"""Agent channels for port forwarding, file copies and usage. The test acts as the coordinator."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 
 
 class Pipe:
-    """The agent's end of a channel. Holds at most `room` frames: back-pressure."""
+    """The agent's end of a channel. It buffers at most `room` frames, to apply backpressure."""
 
     def __init__(self, room: int = 1000) -> None:
         self.sent: asyncio.Queue[pb.ChannelRequest] = asyncio.Queue(room)
@@ -107,7 +107,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
 
 
 class Server:
-    """A TCP server in the replica: `accepted` gives its connections."""
+    """A TCP server in the replica. `accepted` holds the connections that it has accepted."""
 
     def __init__(self) -> None:
         self.accepted: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = asyncio.Queue()
@@ -125,7 +125,7 @@ class Server:
         self._server.close()
 
 
-async def test_each_side_ends_its_own_direction(node: Node) -> None:
+async def test_each_side_can_half_close_the_connection(node: Node) -> None:
     async with Server() as server:
         pipe = node.open(port=pb.PortOpen(replica_id="r1", port=server.port))
         await pipe.until("ready")
@@ -244,7 +244,7 @@ async def test_each_direction_has_its_own_flow_control_window(node: Node) -> Non
             await reader.readexactly(2**19)
             assert (await pipe.next()).received_bytes
         pipe.say(received_bytes=came)
-        assert (await pipe.next()).data, "it continues after the acknowledgement"
+        assert (await pipe.next()).data, "output resumes after the acknowledgement"
         writer.transport.abort()
 
 

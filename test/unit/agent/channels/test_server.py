@@ -29,7 +29,7 @@ from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
 
 
 class Pipe:
-    """The agent's end of a channel; the test plays the coordinator. Holds at most `room` frames: back-pressure."""
+    """The agent's end of a channel. The test acts as the coordinator. A limit of `room` frames applies backpressure."""
 
     def __init__(self, room: int = 1000) -> None:
         self.sent: asyncio.Queue[pb.ChannelRequest] = asyncio.Queue(room)
@@ -61,7 +61,7 @@ class Pipe:
             return await self.sent.get()
 
     async def all(self) -> list[pb.ChannelRequest]:
-        """Everything up to the end."""
+        """Returns all frames until the channel ends."""
         frames = [await self.next()]
         while frames[-1].WhichOneof("frame") != "end":
             frames.append(await self.next())
@@ -229,7 +229,7 @@ async def test_closed_channel_is_freed_without_the_garbage_collector(node: Node,
             async with asyncio.timeout(60):
                 await pipe.closed.wait()
         async with asyncio.timeout(60):
-            while streams() > before:  # the node holds the last stream, as it held the first
+            while streams() > before:  # wait until the closed streams are freed
                 await asyncio.sleep(0.01)
     finally:
         gc.enable()

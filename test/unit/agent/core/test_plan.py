@@ -27,7 +27,7 @@ A_STOPPING = replace(A, stopping=True)
         ({"a": A}, {}, set(), (Start(A),)),
         ({"a": A}, {}, {"a"}, (Adopt(A),)),
         ({"a": A}, {"a": A}, {"a"}, ()),
-        ({"a": A}, {"a": A}, set(), ()),  # already supervised, so its own step handles it
+        ({"a": A}, {"a": A}, set(), ()),  # already supervised, so the plan needs no action
         ({"a": A_STOPPING}, {"a": A}, {"a"}, (Update(A_STOPPING),)),
         ({"a": A_STOPPING}, {}, {"a"}, (Adopt(A_STOPPING),)),
         ({"a": A}, {}, {"b"}, (Start(A), RemoveUnknown("b"))),

@@ -117,7 +117,7 @@ def test_adopted_replica_keeps_its_probe_schedule() -> None:
     assert p.begin(wanted, now_ms=0, age_ms=7_000).liveness.due_at_ms == 0
 
 
-def test_a_result_of_an_unasked_probe_is_ignored() -> None:
+def test_result_of_a_probe_that_was_not_started_is_ignored() -> None:
     wanted = container(readiness=Probe(tcp=TCP))
     state = p.begin(wanted, now_ms=0)
     assert p.record(state, wanted, K.READINESS, ok=True, detail="", now_ms=0, age_ms=0) == state

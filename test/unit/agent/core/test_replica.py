@@ -48,7 +48,7 @@ class Story:
     name: str
     assignment: Assignment
     script: tuple[Callable[[Harness], None], ...]
-    phase: P | None  # None: gone
+    phase: P | None  # None means that the replica is removed
     runs: int
 
 
@@ -84,7 +84,7 @@ def reboot(h: Harness) -> None:
 
 
 def exits_while_looked_at(h: Harness) -> None:
-    """The resync starts before the exit, and its result arrives after it."""
+    """Starts a resync before the container exits, and delivers its result after the exit."""
     h.post(m.MarkedDirty())
     exits(1)(h)
 
@@ -230,7 +230,7 @@ def test_hook_time_counts_against_the_grace_period() -> None:
     h.pending.clear()
     stop(h)
     assert h.state.phase is P.STOPPING
-    assert not status_of(h.state).containers[0].ready, "no traffic comes while the hook runs"
+    assert not status_of(h.state).containers[0].ready, "the replica gets no traffic while the hook runs"
     [hook] = asked(h, m.RunPreStop)
     assert (hook.probe.exec, hook.probe.timeout_ms) == (ExecProbe(("drain",)), 10_000)
     assert not asked(h, m.StopContainer)
@@ -330,7 +330,7 @@ def test_a_hold_is_not_a_failure_even_if_the_agent_dies_during_it() -> None:
         h.world.exit("c0", 137, wall_ms=h.now_ms)
         h.boot()
         h.settle()
-        assert h.state.phase is P.READY, "the number of retries is about its own failures"
+        assert h.state.phase is P.READY, "the retry limit counts only the container's own failures"
     for _ in range(3):  # the device reboots too
         h.post(m.Held("OwnerTerms", ""))
         while h.pending:
@@ -355,10 +355,10 @@ def test_reboot_does_not_count_as_a_container_failure(remembered: bool) -> None:
         status = status_of(h.state)
         assert (status.phase, status.restart_count) == (P.READY, cuts)
         assert status.containers[0].last_reason == "DeviceRebooted"
-        assert h.now_ms == began_ms, "nothing to wait for"
+        assert h.now_ms == began_ms, "a reboot causes no restart backoff"
     exits(1)(h)
     h.settle()
-    assert h.state.phase is P.READY, "the first failure of its own"
+    assert h.state.phase is P.READY, "this is the first failure that counts against the retry limit"
     exits(1)(h)
     h.settle()
     assert (h.state.phase, h.state.reason) == (P.FAILED, "RetriesExhausted")

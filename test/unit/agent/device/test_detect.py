@@ -453,7 +453,7 @@ def test_power_and_link_state_are_refreshed_periodically(make, tmp_path):
     assert sampler.sample().power_source == "battery"
     clock.ms = 5_000
     assert sampler.sample().power_source == "mains"
-    assert sampler.sample().metered  # the same link that was found metered
+    assert sampler.sample().metered  # the link has not changed, so it is still metered
     make({"/proc/net/route": ROUTE + route("eth0")})
     clock.ms = 20_000
     assert not sampler.sample().metered

@@ -132,7 +132,7 @@ def test_clock_jumps_cause_at_most_one_renewal_each(tmp_path: Path) -> None:
         for _ in range(24):
             await asyncio.sleep(3600)
             device.clock.slept_ms += 2 * DAY_H * HOUR_MS
-        assert device.renewals <= 24, "one for each time that the certificate seemed to have expired"
+        assert device.renewals <= 24, "at most one renewal per apparent expiry of the certificate"
         await device.stop()
 
     run(main, limit_s=1e7)

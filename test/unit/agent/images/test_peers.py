@@ -1,5 +1,4 @@
-"""Blobs from peers, on virtual time: peers that disconnect, corrupt data, stall or are busy; and the order of registry,
-mirror and peer."""
+"""Blob downloads from peers that disconnect, corrupt data, stall or are busy, and the order of blob sources."""
 
 import asyncio
 import contextlib
@@ -80,7 +79,7 @@ class Others:
             stream.answer(NotFound("none of 3 other nodes gives it", reason="NoNeighbour"))
             return
         node = self.nodes[name]
-        if isinstance(node, list):  # its first messages
+        if isinstance(node, list):  # a list holds the first messages of the response
             if node:
                 stream.answer(node.pop())
                 return
@@ -90,7 +89,7 @@ class Others:
 
 
 def gives(data, *, until=None, then="end", pause_s=0.0):
-    """Sends the data up to `until`, and then ends gracefully, disconnects or stalls."""
+    """Sends the data up to offset `until`, and then ends gracefully, disconnects or stalls."""
 
     async def node(stream, offset):
         end = len(data) if until is None else until
@@ -217,7 +216,7 @@ def test_corrupt_data_is_discarded_and_its_sender_excluded():
         assert await world.layer() == ["n2"]
         second = world.others.starts[1]
         assert (second.offset, list(second.not_from), second.altered_by) == (0, ["n1"], "n1")
-        assert await world.layer() == ["n2"]  # nor by the next pull
+        assert await world.layer() == ["n2"]  # the next pull also excludes n1
         assert list(world.others.starts[-1].not_from) == ["n1"]
         await asyncio.sleep(601)
         assert world.neighbours.avoided(DIGEST) == set()

@@ -86,7 +86,7 @@ def test_pull_is_cancelled_when_its_last_waiter_leaves():
         assert world.ended == []
         second.cancel()
         await asyncio.sleep(0)
-        third = world.get()  # while the second's pull is still ending
+        third = world.get()  # starts while the second pull is still being cancelled
         await third
         assert world.ended == ["cancelled", "pulled"]
         assert len(world.begun) == 2
@@ -104,7 +104,7 @@ def test_pulls_with_different_secrets_are_separate():
         await failure(world.get(mine))
         before, world.error = world.loop.time(), None
         await world.get(yours)
-        assert world.loop.time() == before + 10  # another caller's rejection does not delay it
+        assert world.loop.time() == before + 10  # a pull that failed for another caller does not delay this one
 
     story(tell)
 
@@ -152,7 +152,7 @@ def test_manual_pull_ends_the_backoff_of_waiters():
         for _ in range(5):
             await failure(world.get(backs_off=False))
         world.told.clear()
-        waiting = world.get()  # 16 s
+        waiting = world.get()  # the backoff is 16 s
         await asyncio.sleep(1.2)
         world.error = None
         await world.get(backs_off=False)
@@ -243,7 +243,9 @@ def test_prepare_and_pull_errors_keep_their_cause():
         shelf.answer = FailedPrecondition("gone", reason="ImageNotFound")
         refused = await failure(manager.prepare(Container(image="r.lan/b"), tell=world.tell))
         assert refused.reason == "ImageNotFound"
-        assert "set imagePullPolicy to IfNotPresent" in refused.message, "it is here, perhaps from an archive"
+        assert "set imagePullPolicy to IfNotPresent" in refused.message, (
+            "the image exists locally, perhaps imported from an archive"
+        )
         # over a channel, this must not look like an unreachable coordinator
         told = await failure(manager.pull("r.lan/a:1", tell=world.tell))
         assert isinstance(told, FailedPrecondition)

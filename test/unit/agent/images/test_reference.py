@@ -48,7 +48,7 @@ def test_reference_is_normalized(text, full, host):
     assert str(parsed) == full
     assert parsed.host == host
     assert reference.parse(full) == parsed
-    assert full in reference_candidates(text)  # it is found under the name that a pull gives it
+    assert full in reference_candidates(text)  # the candidates include the name under which a pull stores the image
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ def test_the_best_variant_is_chosen():
     ],
 )
 def test_a_key_that_is_a_url_names_its_host(keys, used):
-    """As in Docker and Podman. The path of a key without a scheme limits it to those repositories."""
+    """Docker and Podman do the same. In a key without a scheme, a path limits the key to those repositories."""
     auths = {key: {"username": key, "password": "p"} for key in keys}
     known = registry_credentials.parse(json.dumps({"auths": auths}).encode())
     assert registry_credentials.find(known, "quay.io", "team/app") == (used and Credential(used, "p"))
@@ -260,7 +260,7 @@ def test_a_workloads_own_credentials_win_and_apply_only_to_their_registry():
         ("ghcr.io", "team/app", None, "node"),
     ):
         assert asyncio.run(known.find(registry, repository, secrets)).username == name
-    assert asked == [mine] * 4  # each time: nothing is kept
+    assert asked == [mine] * 4  # the secret is fetched each time, not cached
 
 
 def test_progress_text():

@@ -1,4 +1,4 @@
-"""The registry client against an in-process HTTP server that misbehaves as told."""
+"""The registry client against an in-process HTTP server with scripted faults."""
 
 import asyncio
 import base64
@@ -42,7 +42,7 @@ MANIFEST_DIGEST = "sha256:" + hashlib.sha256(MANIFEST).hexdigest()
 
 
 class Server:
-    """`answer(handler)` serves each GET and HEAD; `seen` are method, path and headers."""
+    """`answer(handler)` serves each GET and HEAD. `seen` records the method, path and headers of each request."""
 
     def __init__(self, answer, tls=None):
         self.seen = []
@@ -134,7 +134,7 @@ def hurried(monkeypatch):
 
 
 def run(server, work, *, credential=None, credentials=None, mirrors=None, insecure=(), now_s=time.monotonic):
-    """`work(registry, reference)` with a registry that is the server."""
+    """Runs `work(registry, reference)` with a registry client that connects to `server`."""
     plain = (f"http://{server.address}", *insecure)
     config = RegistriesConfig(insecure=plain, mirrors=mirrors or {})
 
@@ -403,7 +403,7 @@ def test_tokens_are_kept_and_replaced(serve):
 
 
 def test_expired_password_is_refreshed_on_403(serve):
-    """As Amazon's registries do, whose passwords last half a day."""
+    """Amazon's registries answer 403 to an expired password. Their passwords last 12 hours."""
     known = Known(Credential("AWS", "old"))
 
     def answer(handler):

@@ -199,12 +199,12 @@ def test_verified_signature_is_cached():
     trust = SignatureVerifier(shelf, remote)
     assert verify(trust, demand(OURS), ask=False) == "SignatureMissing"
     assert verify(trust, demand(OURS)) == ""
-    shelf.here = True  # the image has come
+    shelf.here = True  # the image is now on the node
     assert verify(trust, demand(OURS), ask=False) == ""
     assert shelf.kept == (GOOD,)
     assert remote.asked == 3
     assert verify(SignatureVerifier(shelf, Remote(registry=[])), demand(OURS)) == ""
-    # another key is asked for: the registry may have its signature, too
+    # A second key is required, so the verifier asks the registry for a signature by that key.
     assert verify(trust, demand(OURS), demand(THEIRS)) == ""
     assert set(shelf.kept) == {GOOD, FOREIGN}
     assert verify(trust, SignatureDemand("another:1", (), "nobody")) == ""

@@ -43,7 +43,7 @@ async def test_previous_returns_the_log_of_the_previous_run(tmp_path: Path) -> N
         await read(path, previous=True)
     assert none.value.reason == "NoPreviousRun"
     run_index.mark(path, 1)
-    run_index.mark(path, 1)  # told twice
+    run_index.mark(path, 1)  # marking the same run again has no effect
     append(path, b"two\n")
     assert await read(path, previous=True) == b"one\none again\n"
     assert await read(path, previous=True, tail_lines=1) == b"one again\n"
@@ -53,7 +53,7 @@ async def test_previous_returns_the_log_of_the_previous_run(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("rotated_after", range(6))
-async def test_runs_over_a_rotation(tmp_path: Path, rotated_after: int) -> None:
+async def test_run_boundaries_survive_a_rotation(tmp_path: Path, rotated_after: int) -> None:
     path = tmp_path / "main.log"
     watcher = LogWatcher(max_bytes=1)
     watcher.watch([path])
@@ -145,7 +145,8 @@ def kept(tmp_path: Path, replica: str, kept_logs: RetainedLogs, *, data: bytes, 
 
 
 async def test_logs_of_removed_replicas_are_retained_within_limits(tmp_path: Path) -> None:
-    kept_logs = RetainedLogs(tmp_path / "kept", bytes_max=50_000, hours=2)  # each takes a folder and four small files
+    # Each log uses a directory and four small files.
+    kept_logs = RetainedLogs(tmp_path / "kept", bytes_max=50_000, hours=2)
     for number in range(4):
         kept(tmp_path, f"web-{number}", kept_logs, data=b"x" * 999 + b"\n", now_ms=number * 1000)
     assert [kept_logs.find(f"web-{number}") is not None for number in range(4)] == [False, False, True, True]
@@ -161,19 +162,19 @@ async def test_logs_of_removed_replicas_are_retained_within_limits(tmp_path: Pat
 
 @pytest.mark.slow
 def test_retained_logs_of_short_jobs_respect_the_limit_in_disk_blocks(tmp_path: Path) -> None:
-    """A file of five bytes takes a block."""
+    """Even a five-byte file occupies a whole disk block."""
     kept_logs = RetainedLogs(tmp_path / "kept", bytes_max=2**20, hours=2)
     for number in range(1000):
         kept(tmp_path, f"job-{number:03}", kept_logs, data=b"done\n", now_ms=number)
     files = [file for folder in (tmp_path / "kept").iterdir() for file in folder.iterdir()]
     assert sum(max(file.stat().st_size, 4096) for file in files) <= 2**20
     left = sorted(os.listdir(tmp_path / "kept"))
-    assert left == [f"job-{number:03}" for number in range(1000 - len(left), 1000)], "the oldest go first"
+    assert left == [f"job-{number:03}" for number in range(1000 - len(left), 1000)], "the oldest logs are deleted first"
     assert len(left) > 40
 
 
 @pytest.mark.parametrize("limits", [{"bytes_max": 0, "hours": 1}, {"bytes_max": 1000, "hours": 0}])
-def test_keeping_can_be_switched_off(tmp_path: Path, limits: dict[str, int]) -> None:
+def test_retention_can_be_disabled(tmp_path: Path, limits: dict[str, int]) -> None:
     kept(tmp_path, "web-0", RetainedLogs(tmp_path / "kept", **limits), data=b"x\n", now_ms=0)
     assert not (tmp_path / "kept").exists()
 
@@ -184,7 +185,7 @@ def test_unsafe_replica_names_are_not_found(tmp_path: Path, name: str) -> None:
 
 
 class Log:
-    """A log in memory; `feed` adds to it, None ends it."""
+    """An in-memory log. `feed` appends to it, and feeding None ends it."""
 
     def __init__(self, prefix: str, *chunks: bytes, open_: bool = False) -> None:
         self.prefix = prefix.encode()

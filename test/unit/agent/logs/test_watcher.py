@@ -1,4 +1,4 @@
-"""The log watcher with the kernel's own notifications, and followers whose log comes, goes or rotates."""
+"""The log watcher with real kernel notifications, and followers whose log is created, removed or rotated."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ async def test_a_log_is_rotated_and_followed_across(tmp_path: Path) -> None:
     watcher = LogWatcher(max_bytes=2048)
     watcher.watch([path])
     async with running(watcher):
-        with path.open("ab", buffering=0) as writer:  # as containerd's shim: opened once, appending
+        with path.open("ab", buffering=0) as writer:  # opened once in append mode, as containerd's shim does
             follower = Follower(path, watcher)
             for number in range(16):
                 writer.write(b"%05d %s\n" % (number, b"x" * 300))
@@ -135,7 +135,7 @@ async def test_a_follower_waits_for_a_log_that_is_not_there_yet_and_ends_when_it
         append(path, b"first\n")
         await follower.until(b"first\n")
         append(path, b"last\n")
-        shutil.rmtree(path.parent)  # its last lines are still to be read through the open file
+        shutil.rmtree(path.parent)  # the follower can still read the last lines through its open file
         follower.over = True
         watcher.watch([])
         await asyncio.wait_for(follower.task, 60)
@@ -143,7 +143,7 @@ async def test_a_follower_waits_for_a_log_that_is_not_there_yet_and_ends_when_it
         assert not path.parent.exists()
 
 
-async def test_two_followers_and_a_slow_one(tmp_path: Path) -> None:
+async def test_two_followers_each_get_their_own_tail_and_new_lines(tmp_path: Path) -> None:
     path = tmp_path / "main.log"
     append(path, b"a\nb\nc\n")
     watcher = LogWatcher(max_bytes=0)

@@ -177,7 +177,7 @@ async def test_a_new_node_waits_for_a_subnet_and_keeps_one_that_is_in_use():
     subnets.give([IPv4Network("10.160.4.0/24"), IPv4Network("10.160.3.0/24")], subnets.fabric)
     assert subnets.of(IPv4Address("10.160.3.9")) == IPv4Network("10.160.3.0/24")
     assert subnets.of(IPv4Address("10.88.7.9")) == IPv4Network("10.88.7.0/24"), (
-        "it predates the coordinators' assignment"
+        "an address from before the coordinators assigned subnets keeps its subnet"
     )
     unwatch()
     subnets.use(frozenset({IPv4Network("10.160.3.0/24")}))

@@ -78,7 +78,7 @@ async def test_incremental_catalog_matches_a_full_catalog(rig: Rig, tmp_path: Pa
             at += 1
             change(f"s{at}" if change == rig.put else f"s{at - 5}")
         version = await rig.settled()
-        if number != 2:  # it was offline, and receives both changes at once
+        if number != 2:  # in this round the node is offline, so it later gets two changes at once
             follower.take(list(rig.catalogue.since(known)))
             known = version
             parts = list(rig.catalogue.since(0))
@@ -112,7 +112,7 @@ def test_only_addresses_become_firewall_rules(tmp_path: Path) -> None:
     assert copy.services["a", "bad"].virtual_ip == ""
 
 
-async def test_the_copy_outlives_the_agent(tmp_path: Path) -> None:
+async def test_stored_catalog_survives_an_agent_restart(tmp_path: Path) -> None:
     path = tmp_path / "catalogue"
     copy = CatalogueCache(path, fabric="f")
     copy.load()
@@ -122,7 +122,7 @@ async def test_the_copy_outlives_the_agent(tmp_path: Path) -> None:
     copy.take([message])
     older = session_pb2.Catalogue(revision=6, network=NETWORK)
     older.removed.add(namespace="a", name="web")
-    copy.take([older])  # from a session that is ending
+    copy.take([older])  # a stale update from a session that is closing
     assert list(copy.services) == [("a", "web")]
     keeping = asyncio.ensure_future(copy.keep())
     while not path.exists():

@@ -1,4 +1,4 @@
-"""Host names in `spec.egress`: the addresses in DNS answers to replicas are the ones that are opened."""
+"""Host names in `spec.egress`: the firewall allows the addresses in the DNS answers that replicas receive."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ async def test_dns_answer_is_held_until_its_egress_rule_is_open(monkeypatch: pyt
     assert isolation.tell("10.160.0.2", b"no answer") is None
     first, second = isolation.tell("10.160.0.2", told), isolation.tell("10.160.0.2", told)
     assert first is not None
-    assert second is not None, "it is not open yet"
+    assert second is not None, "the firewall does not allow the address yet"
     await asyncio.gather(first, second)
     assert "{ 192.0.2.1 }" in written[-1]
     assert isolation.tell("10.160.0.2", told) is None
@@ -110,7 +110,7 @@ async def test_dns_answer_is_held_until_its_egress_rule_is_open(monkeypatch: pyt
     assert isolation.tell("10.160.0.2", told) is None
 
 
-def test_each_name_has_its_set() -> None:
+def test_each_host_name_has_its_own_nftables_set() -> None:
     held = {IPv4Address("10.160.0.2"): API}
     table = leaving("br0", held, ["10.0.0.0/8"], {"api.example.com": frozenset({"192.0.2.1"})})
     ((name, (_, addresses)),) = [each for each in table.sets.items() if each[0].startswith("host_")]

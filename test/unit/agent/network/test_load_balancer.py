@@ -68,7 +68,7 @@ def test_prefer_close_selects_only_the_nearest_endpoints() -> None:
         ((_, found),) = backends_of([service], distance).items()
         assert found.targets == ((endpoints.pop(0).address, 80),), first
     assert len(closest(endpoints, distance)) == 3, "all endpoints outside its region are equal"
-    # Of each backend, so that weights hold wherever it runs.
+    # The nearest endpoints are chosen per backend, so that the weights apply wherever each backend runs.
     split = [dataclasses.replace(endpoints[0], node_id="n1"), dataclasses.replace(endpoints[1], backend=1)]
     assert closest(split, distance) == split
 
@@ -84,7 +84,7 @@ def test_weighted_order_is_proportional_over_any_stretch(shares: dict[int, int],
     assert set(order) == {key for key, share in shares.items() if share}
 
 
-def test_the_whole_table() -> None:
+def test_full_nftables_table() -> None:
     text = ruleset("br0", IPv4Network("10.192.0.0/16"), {WEB: Backends((ONE, TWO)), DNS: Backends((ONE,))})
     assert text.startswith("add table ip cloudless_br0_services\ndelete table ip cloudless_br0_services\n")
     assert "{ 10.192.0.1 . tcp . 80 : goto tcp_10_192_0_1_80, 10.192.0.2 . udp . 53 : goto udp_10_192_0_2_53 }" in text
@@ -115,7 +115,9 @@ def test_node_port_routes_to_the_service_backends() -> None:
     assert entrances_on("n1", [service]) == {("tcp", 3080), ("udp", 3053)}
     assert entrances_on("n1", [dataclasses.replace(service, entrances=("n2",))]) == set()
     found = backends_of([service], entrances={("tcp", 3080)})
-    assert [each.node_port for _, each in sorted(found.items())] == [3080, 0], "somebody else has the other one"
+    assert [each.node_port for _, each in sorted(found.items())] == [3080, 0], (
+        "the UDP node port is in use by something else"
+    )
 
     open_, closed = {WEB: Backends((ONE,), node_port=3080)}, {WEB: Backends((ONE,))}
     assert "elements = { tcp . 3080 : goto tcp_10_192_0_1_80 }" in ruleset("br0", IPv4Network("10.192.0.0/16"), open_)
@@ -136,7 +138,7 @@ def test_udp_flows_to_removed_endpoints_are_flushed() -> None:
         for sent_to, port, answered_from in (
             ("10.192.0.2", 53, "10.160.0.2"),
             ("10.192.0.2", 53, "10.160.1.2"),
-            ("10.192.0.1", 80, "10.160.0.2"),  # this port is one of TCP
+            ("10.192.0.1", 80, "10.160.0.2"),  # this service port is TCP, not UDP
             ("192.0.2.1", 53, "10.160.0.2"),  # through a host port, or to the replica itself
         )
     ]
@@ -148,5 +150,5 @@ def test_udp_flows_to_removed_endpoints_are_flushed() -> None:
     assert not through(Flow((elsewhere, 3053), elsewhere)), "another server uses the same port"
     assert through(Flow((node, 3053), node)), "the flow began while no endpoint served"
     closed = stale_flows(network, {}, open_, is_own=is_own)
-    assert closed(Flow((node, 3053), IPv4Address("10.160.1.2"))), "the last one has gone"
+    assert closed(Flow((node, 3053), IPv4Address("10.160.1.2"))), "the service has no endpoints left"
     assert not closed(Flow((node, 3053), node))

@@ -5,7 +5,7 @@ from cloudless.agent.network.outlier_detection import SILENT, OutlierDetector
 
 
 async def test_removed_endpoint_is_neither_probed_nor_counted(monkeypatch):
-    """Its node is gone permanently and will never answer."""
+    """The endpoint's node was removed permanently and will never answer."""
     asked = []
 
     async def answers(target):

@@ -111,7 +111,7 @@ async def test_answer_waits_for_its_egress_rule(rig: Rig) -> None:
         return open_()
 
     rig.resolver.tell = tell
-    for asked in (1, 2):  # the second time, the answer is remembered
+    for asked in (1, 2):  # the second answer comes from the cache
         assert (await rig.ask("example.com")).records == ["1.2.3.4"]
         assert opened == [("127.0.0.1", "example.com", {"1.2.3.4"})] * asked
 

@@ -82,7 +82,7 @@ async def test_sent_and_lost_packets_are_counted(pair):
     one.mesh.look()
     sent, lost = (figure._value.get() for figure in (metrics.PACKETS_SENT, metrics.PACKETS_LOST))
     assert await one.sends(two, b"arrives")
-    session(one, "b").channel._state.next_number += 3  # as if they were under way
+    session(one, "b").channel._state.next_number += 3  # skip three packet numbers, as if those packets were lost
     assert await one.sends(two, b"arrives too")
     await one.until(lambda: metrics.PACKETS_LOST._value.get() == lost + 3)
     one.mesh.look()
@@ -138,7 +138,7 @@ def test_loss_beyond_a_two_byte_packet_number_is_survived(sides):
     assert two.takes() == ([], [bytes(OFFLOAD_BYTES) + data])
 
 
-def test_a_late_packet_counts_once_and_a_very_late_one_never(sides):
+def test_late_packet_is_delivered_once_and_a_very_late_one_is_dropped(sides):
     one, two = sides
     data = packet(one.address, two.address)
     sealed = [one.seal(two, b"\x30" + data) for _ in range(5000)]

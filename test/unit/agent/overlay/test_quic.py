@@ -42,7 +42,7 @@ def fabric(tmp_path_factory):
 
 @pytest.fixture(params=["", "ab", "a", "b"], ids=["python", "fast", "fast-to-python", "python-to-fast"])
 async def pair(fabric, request):
-    """Two nodes that know each other; those that are named have the fast path."""
+    """Two nodes that are peers. The fixture's parameter names the nodes that use the fast path."""
     nodes = [MeshNode(name, fabric.member("node", name), fast=name in request.param) for name in "ab"]
     know(*nodes)
     yield nodes
@@ -75,7 +75,7 @@ async def test_session_survives_loss_duplication_and_reordering(pair):
             await asyncio.sleep(0.05)
         session = one.mesh.sessions()
         two.got.clear()
-        filling = bytes(1000)  # one to a datagram
+        filling = bytes(1000)  # large enough that each packet needs its own datagram
         sent = [packet(one.address, two.address, struct.pack("!H", number) + filling) for number in range(2000)]
         for start in range(0, 2000, 20):
             one.carry(sent[start : start + 20])
@@ -226,12 +226,12 @@ async def test_a_peer_that_was_killed_and_came_back_is_found_again(pair, fabric)
     one, two = pair
     assert await one.sends(two)
     port = two.socket.port
-    two.stop()  # says nothing
+    two.stop()  # the peer is not notified
     two = pair[1] = MeshNode("b", two.credentials, port=port)
     know(one, two)
     data = packet(one.address, two.address, b"back")
     async with asyncio.timeout(60):
-        while data not in two.got:  # as TCP repeats what was lost
+        while data not in two.got:  # resend lost packets, as TCP would
             one.carry([data])
             await asyncio.sleep(0.05)
 
@@ -312,7 +312,7 @@ async def test_survey_probes_the_path_to_every_peer(pair, monkeypatch):
     one.mesh.update([one.peer(), two.peer(), Peer("c", "k", ("10.160.2.0/24",)), Peer("d", "k")])
     direct, lost = await survey.ways(one.mesh, mtu=1280, away={"d"})
     assert (direct.node_id, direct.kind, direct.whole) == ("b", paths.Kind.DIRECT, True)
-    assert direct.line_bytes > 1500, "as loopback has it"
+    assert direct.line_bytes > 1500, "loopback has an MTU above 1500"
     assert (lost.node_id, lost.kind, lost.why) == ("c", None, "it advertises no address")
 
 

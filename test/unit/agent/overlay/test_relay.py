@@ -89,13 +89,13 @@ def test_only_members_are_relayed():
     to = made()
     assert list(asks(to, STRANGER)) == [stun.XOR_MAPPED_ADDRESS]
     assert joins(to, A, "a")
-    assert send(to, A, "b") is None, "b is not there"
+    assert send(to, A, "b") is None, "b has not joined the relay"
     assert joins(to, B, "b")
     assert send(to, A, "b") == (relay.wrap(b"packet", relay.alias("a")), B)
     assert send(to, STRANGER, "b") is None
     assert not joins(to, STRANGER, "c")
     other = asks(to, STRANGER, COOKIE=bytes(16))[stun.COOKIE]
-    assert not joins(to, A, "a", cookie=other), "a cookie is good for one address"
+    assert not joins(to, A, "a", cookie=other), "a cookie is valid for one address only"
     assert to.take(stun.encode(Message(stun.REQUEST, TRANSACTION, {0x0003: b"1234"})), A, now=0.0) is None
 
 
@@ -131,7 +131,7 @@ def test_relay_bandwidth_is_limited_per_member_and_in_total():
     assert joins(to, A, "a")
     assert send(to, A, "b", bytes(900), now=0.01) is None, "rejoining does not reset the limit"
     sent = sum(send(to, A, "b", bytes(991), now=1 + number / 1000) is not None for number in range(2000))
-    assert 40 <= sent <= 43, "a thousand bytes each, for two seconds"
+    assert 40 <= sent <= 43, "the limit admits about 40 packets of 1000 bytes in two seconds"
     assert not joins(made(bytes_per_s=0), A, "a")
 
 
@@ -184,7 +184,7 @@ async def test_a_node_relays_between_others_and_has_sessions_of_its_own_meanwhil
     for node in everybody:  # only the relay's address is known
         node.mesh.update([each.peer() if each is between else hidden(each.peer()) for each in everybody])
         await node.outside.ask()
-    assert one.outside.servers() == [], "it is no coordinator"
+    assert one.outside.servers() == [], "the relay is not a coordinator"
     assert await one.sends(two, b"x" * 1260)
     assert (await one.mesh.path("b")).relay == relays[0]
     assert await one.sends(between, b"to itself")

@@ -26,7 +26,7 @@ def as_the_kernel_has_it(address: str) -> str:
 
 @pytest.fixture
 def system(tmp_path: Path) -> System:
-    """A device in a home, with another agent beside this one."""
+    """A device on a home network that also runs a second agent."""
     lines = ["Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT"]
     for link, network, gateway, mask in (
         ("eth0", "0.0.0.0", "192.168.1.1", "0.0.0.0"),

@@ -445,7 +445,7 @@ async def test_privileged_and_host_access_need_the_owners_consent(tmp_path: Path
     rules = OwnerRules(watch, supervisor)
     device.file.write_text("allow_privileged: true\n")
     await watch.poll()
-    assert watch.limits.allow_privileged, "the inputs of the device's features"
+    assert watch.limits.allow_privileged, "the device's features are derived from these limits"
     rules.apply()
     assert supervisor.calls == [("hold", "OwnerTerms", "only")], "host paths and devices are still refused"
     supervisor.assign("plain")

@@ -76,7 +76,7 @@ async def running(path: Path, talk: Talk, *, meshed: bool = True) -> AsyncIterat
 
 
 async def echo_to_the_end(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answers only once the other side has ended its direction."""
+    """Replies only after the client has closed its sending direction."""
     writer.write(b"got " + await reader.read())
     writer.close()
 
@@ -123,7 +123,7 @@ async def test_socks_request_with_a_name_that_the_proxy_resolves(tmp_path: Path)
         writer.write_eof()
         assert await reader.read() == b"got hi"
         reader, _ = await ask("job-2", node.password("job-2"), b"web.shop")
-        assert (await reader.read())[:4] == b"\x01\x00\x05\x02", "not allowed"
+        assert (await reader.read())[:4] == b"\x01\x00\x05\x02", "the SOCKS reply is 'connection not allowed'"
         reader, _ = await ask("job-1", "guess", b"web")
         assert await reader.read() == b"\x01\x01"
         reader, writer = await node.connect()
@@ -192,7 +192,7 @@ async def test_slow_reader_applies_backpressure(tmp_path: Path) -> None:
 
         sending = asyncio.create_task(send())
         before = -1
-        while before != sent:  # until nothing moves
+        while before != sent:  # until the sender stalls
             before = sent
             await asyncio.sleep(0.2)
         assert sent < 32 * 2**20

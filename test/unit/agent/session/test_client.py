@@ -27,7 +27,7 @@ from cloudless.testing.simloop import SimClock, run
 
 
 class FakeNode:
-    """The supervisor, as a link sees it."""
+    """A fake supervisor, with the interface that a session link uses."""
 
     def __init__(self) -> None:
         self.reports = StatusReports()
@@ -355,7 +355,8 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
 
 @pytest.mark.slow
 def test_ended_links_leave_no_reference_cycles(on_world) -> None:
-    """Their connections would stay open on both sides until a collection, which may take days on an idle agent."""
+    """A cycle would keep the connection open on both sides until garbage collection, which may take days on an idle
+    agent."""
 
     def links() -> int:
         return sum(isinstance(each, Link) for each in gc.get_objects())
@@ -409,7 +410,7 @@ def test_device_change_between_hello_and_welcome_is_reported(on_world, beside: b
                 w.session.rotate()
             number = int(beside)
             await w.until(lambda: len(w.peers) > number and w.peers[number].got)
-            assert not w.peers[number].reports()  # it has not received Welcome yet
+            assert not w.peers[number].reports()  # the agent has not received Welcome yet
             w.device = DeviceInfo(device_class=DeviceClass.PHONE)
             w.session.device_changed()
             await w.until(lambda: len(w.peers[number].heartbeats()) > 1)
@@ -665,6 +666,6 @@ def test_heavy_loss_does_not_cause_coordinator_flapping(on_world, seed: int) -> 
                 lost += not w.session.connected
                 await asyncio.sleep(0.1)
             assert len(w.peers) <= 20
-            assert lost < 100  # of 300 s
+            assert lost < 100  # disconnected for less than 10 s of the 300 s
 
     on_world(story, quality=LinkQuality(loss=0.3))

@@ -15,7 +15,7 @@ from cloudless.errors import Unavailable
 
 
 class Refusing:
-    """A call on which every operation fails as gRPC's core lets it fail."""
+    """A call on which every operation raises the error of gRPC's core."""
 
     def __init__(self) -> None:
         self.cancelled = self.released = False

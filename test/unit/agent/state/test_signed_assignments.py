@@ -123,7 +123,7 @@ def test_any_alteration_is_detected(fabric: Fabric, alter: Callable[..., None], 
     assert refusal(grants(fabric), message) == reason
 
 
-def test_assignments_of_one_set_under_the_lease_of_another(fabric: Fabric) -> None:
+def test_lease_does_not_cover_the_assignments_of_another_set(fabric: Fabric) -> None:
     coordinator = Coordinator(fabric, fabric.clock)
     one, two = coordinator.grant(7, WANTED), coordinator.grant(8)
     two.assignments = one.assignments
@@ -166,7 +166,7 @@ async def test_the_journal_keeps_the_set_and_its_newest_lease(fabric: Fabric, tm
     assert found.lease is not None
     assert found.lease.issued_at_ms == issued_at_ms + 5
     assert found.time == TimePoint(5, 6, "boot")
-    # A set that came later is not covered by the renewal of an earlier one.
+    # Renewing the lease of an earlier set does not renew a later set.
     await _kept(fabric, tmp_path, coordinator.grant(8))
     assert _journal(fabric, tmp_path).load().lease.revision == 8  # type: ignore[union-attr]
 

@@ -129,7 +129,7 @@ def test_unavailable_image_does_not_count_as_a_crash_or_failure(on_node, error) 
             status = supervisor.reports.get("web-1").status
             assert (status.phase, status.reason, status.restart_count) == (ReplicaPhase.STARTING, "ImageNotFound", 0)
             assert status.message == "main: registry.lan has no image 1 of app"
-            assert 10 <= registry.asked <= 20  # a minute apart in the end, whatever the restart policy's backoff is
+            assert 10 <= registry.asked <= 20  # the retry interval grows to a minute, regardless of the restart backoff
             registry.error = None
             registry.here.set()
             await node.until_phase("web-1", ReplicaPhase.READY)

@@ -67,7 +67,8 @@ def test_renewals_are_frequent_enough_for_the_shortest_lease(leases: list[int], 
         (TimePoint(3_000_000, 500, "b1"), 9_000_000, 2_500, 3_002_000),  # in the same boot, the wall clock is ignored
         (TimePoint(3_000_000, 500, "b1"), 5, 2_500, 3_002_000),
         (TimePoint(3_000_000, 500, "b0"), 9_000_000, 2_500, 9_000_000),  # another boot
-        (TimePoint(3_000_000, 500, "b0"), 5, 2_500, 3_002_500),  # another boot, and no clock: the uptime counts
+        # Another boot, and the clock was reset: the uptime is added.
+        (TimePoint(3_000_000, 500, "b0"), 5, 2_500, 3_002_500),
         (TimePoint(3_000_000, 9_500, ""), 5, 2_500, 3_002_500),
         (TimePoint(7, 500, "b0"), 5, 2_500, LEASE.issued_at_ms),  # not before the lease was issued
         (TimePoint(3_000_000, 9_500, "b1"), 5, 2_500, 3_000_000),  # a boot clock that went back
@@ -84,7 +85,7 @@ def test_trusted_time_after_a_restart(saved: TimePoint | None, wall: int, bootti
         (None, "b1", False),
         (TimePoint(1, 1, "b1"), "b1", False),
         (TimePoint(1, 1, "b0"), "b1", True),
-        (TimePoint(1, 1, ""), "b1", False),  # nobody knows
+        (TimePoint(1, 1, ""), "b1", False),  # the earlier boot id is unknown
         (TimePoint(1, 1, "b0"), "", False),
     ],
 )
@@ -174,7 +175,7 @@ def test_expired_replica_restarts_when_a_coordinator_is_back(on_node) -> None:
             await _started(node, wanted)
             await asyncio.sleep(300)
             assert node.runs() == []
-            await node.told(2, wanted)  # as at a new session: the same set
+            await node.told(2, wanted)  # a new session resends the same set
             await node.until_phase("web-1", ReplicaPhase.READY)
             assert node.starts() == {"web-1": 2}
             assert node.restarts() == 1
@@ -198,7 +199,7 @@ def test_a_reboot_without_a_coordinator_starts_what_the_lease_allows(on_node) ->
         async with node.agent(settled=False):
             await _started(node, leased(assignment("short"), HOUR_MS), assignment("day"))
             await asyncio.sleep(1_800)
-        await asyncio.sleep(3_600)  # it is off
+        await asyncio.sleep(3_600)  # the device is powered off
         node.reboot()
         async with node.agent():
             await node.until_phase("day", ReplicaPhase.READY)
@@ -211,7 +212,7 @@ def test_a_reboot_without_a_coordinator_starts_what_the_lease_allows(on_node) ->
 
 
 def test_device_without_a_clock_resumes_from_the_saved_time(on_node) -> None:
-    """Time while powered off does not count. Of the time before, only the unsaved part is lost."""
+    """Time while powered off does not count. A power cut loses only the time since the last save."""
 
     async def story(node: LeasedNode) -> None:
         node.clock.skew_ms = -node.clock.EPOCH_MS  # the clock resets to 1970 at each boot
@@ -219,11 +220,11 @@ def test_device_without_a_clock_resumes_from_the_saved_time(on_node) -> None:
             await _started(node, leased(assignment(), 4 * HOUR_MS))
             await asyncio.sleep(3_600)
         for _ in range(3):
-            await asyncio.sleep(DAY_S)  # it is off
+            await asyncio.sleep(DAY_S)  # the device is powered off
             node.reboot()
             async with node.agent(settled=False):
                 await node.until_phase("web-1", ReplicaPhase.READY)
-                await asyncio.sleep(2_700)  # of which at most half an hour may be lost
+                await asyncio.sleep(2_700)  # the reboot may lose at most half an hour of this time
         node.reboot()
         async with node.agent(settled=False):
             await asyncio.sleep(5 * 1_800)
@@ -280,7 +281,7 @@ def test_wall_clock_jump_does_not_affect_leases(on_node, days: int) -> None:
             node.clock.skew_ms = days * DAY_S * 1000
             await asyncio.sleep(300)
             assert node.runs() == ["web-1"]
-        async with node.agent():  # the agent alone restarted
+        async with node.agent():  # only the agent restarts
             await asyncio.sleep(270)
             assert node.runs() == ["web-1"]
             await asyncio.sleep(60)

@@ -89,7 +89,7 @@ def test_evicted_replica_frees_its_space_without_a_coordinator(on_node) -> None:
                 assert watch.active == ()
             status = supervisor.reports.get("db-0").status
             assert (status.phase, status.reason) == (ReplicaPhase.FAILED, "Evicted")
-            assert not supervisor.reports.get("db-0").gone, "its coordinator has yet to stop it"
+            assert not supervisor.reports.get("db-0").gone, "the replica is reported until a coordinator stops it"
         async with node.agent() as supervisor:  # the agent restarts, still without a coordinator
             await asyncio.sleep(60)
             assert supervisor.reports.get("db-0").status.reason == "Evicted"
@@ -132,13 +132,13 @@ def test_stuck_cleanup_stops_blocking_evictions(on_node) -> None:
             await asyncio.sleep(300)
             assert not supervisor.clear_evicted()
             await asyncio.sleep(3_600)
-            assert not node.device.sandboxes, "it is tried anyway"
+            assert not node.device.sandboxes, "the cleanup is still retried"
 
     on_node(story)
 
 
 def test_read_only_file_system_is_reported(on_node, capsys) -> None:
-    """The kernel does this to a worn memory card."""
+    """The kernel remounts a worn memory card read-only."""
 
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:

@@ -100,7 +100,7 @@ def test_the_device_restarts_without_a_coordinator_and_work_comes_back(on_node) 
         async with node.agent():
             await node.until_phase("web-1", ReplicaPhase.READY)
             assert node.restarts() == 1
-            assert node.supervisor.phase("job-1") is ReplicaPhase.SUCCEEDED  # and is not run again
+            assert node.supervisor.phase("job-1") is ReplicaPhase.SUCCEEDED  # the finished job is not run again
             await asyncio.sleep(60)
             assert set(node.device.sandboxes) == {"web-1"}
 
@@ -274,7 +274,7 @@ def test_unknown_replicas_are_kept_until_the_first_assignment(on_node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment(), assignment("web-2")])
             await node.until_phase("web-2", ReplicaPhase.READY)
-        async with node.agent(fabric="another") as supervisor:  # its journal does not count
+        async with node.agent(fabric="another") as supervisor:  # the journal of another fabric is ignored
             await asyncio.sleep(100)
             assert set(node.device.sandboxes) == {"web-1", "web-2"}
             starts = node.starts()
@@ -340,7 +340,7 @@ def test_a_spec_that_can_never_start_fails_the_replica(on_node) -> None:
 
 
 @pytest.mark.parametrize("call", ["ensure_sandbox", "start_container", "stop_container", "remove_sandbox", "list"])
-def test_each_call_may_fail_for_a_while(on_node, call: str) -> None:
+def test_transient_failure_of_any_runtime_call_is_survived(on_node, call: str) -> None:
     async def story(node: Node) -> None:
         for _ in range(4):
             node.device.fail(call, Unavailable("no answer", reason="RuntimeUnavailable"))

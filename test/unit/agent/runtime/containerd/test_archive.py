@@ -45,7 +45,7 @@ def write_tar(path, files, *, links=(), format=tarfile.PAX_FORMAT):
 
 
 def make_image(*, architecture="amd64", layers=(LAYER,), config_changes=None, manifest_changes=None):
-    """(blobs, manifest bytes) of one image."""
+    """Returns the blobs and the manifest bytes of one image."""
     document = {
         "architecture": architecture,
         "os": "linux",

@@ -67,7 +67,7 @@ def build(container=None, *, workload=None, image=None, user=None, on=HOST, netw
 
 
 def calls(document):
-    """Names of calls that are allowed without condition."""
+    """The names of the system calls that are allowed unconditionally."""
     return {
         name
         for rule in document["linux"]["seccomp"]["syscalls"]
@@ -407,7 +407,7 @@ def test_user_namespace_maps_a_range_of_ids():
 def test_no_two_replicas_have_the_same_ids():
     book = ids.IdAllocator(ids.CONTAINERS)
     first = {name: book.allocate(name) for name in map(str, range(500))}
-    assert len(set(first.values())) == 500, "some of these begin at the same place"
+    assert len(set(first.values())) == 500, "ids stay distinct although some names hash to the same range"
     assert all(2**30 <= value < 0x6FFF_0000 and value % 65_536 == 0 for value in first.values())
     again = ids.IdAllocator(ids.CONTAINERS)
     again.restore({"a": first["7"]})
@@ -837,6 +837,6 @@ def test_egress_limit_is_summed_and_stored_in_sandbox_labels():
     longest = EgressRule("255.255.255.255/32", tuple(range(60_000, 60_000 + PORTS_MAX)), Protocol.TCP)
     sandbox = dataclasses.replace(sandbox, spec=WorkloadSpec(egress=Egress((longest,) * RULES_MAX)))
     labelled = labels.sandbox_labels(sandbox, address="10.0.0.7", ports=(), host_network=False)
-    assert max(len(key + value) for key, value in labelled.items()) <= 4096, "containerd takes no longer ones"
-    del written["cloudless.dev/egress-bps"]  # of an earlier version
+    assert max(len(key + value) for key, value in labelled.items()) <= 4096, "containerd rejects longer labels"
+    del written["cloudless.dev/egress-bps"]  # an earlier version did not write this label
     assert labels.read_sandbox(written).egress_bps == 0

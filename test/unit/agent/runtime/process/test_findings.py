@@ -44,7 +44,7 @@ async def test_a_failed_probe_never_disables_the_sandbox(broken, monkeypatch, tm
     assert refused.value.reason == "KernelNotProbed"
     assert {f.available for f in features._probed(System.here())} == {False}
 
-    monkeypatch.undo()  # there is memory again
+    monkeypatch.undo()  # memory is available again
     await runtime.start()
     await runtime.purge()
     assert features._probed(System.here())[0].available is findings.run()["seccomp"].available

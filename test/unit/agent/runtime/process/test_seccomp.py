@@ -99,14 +99,14 @@ def test_foreign_programs_and_x32_calls():
     code = seccomp.program("amd64", unix_sockets=True)
     assert evaluate(code, number=0, arch=0x40000003) & 0xFFFF == errno.EPERM  # i386
     assert verdict("amd64", 0x40000000 | 1) == errno.ENOSYS  # x32
-    assert verdict("arm", 0x0F0005) == 0  # set_tls, without which nothing runs
+    assert verdict("arm", 0x0F0005) == 0  # set_tls, which every program needs
 
 
 def test_an_architecture_without_numbers_has_no_filter():
     assert seccomp.program("riscv64", unix_sockets=True) is None
 
 
-def test_the_kernel_agrees(tmp_path):
+def test_kernel_enforces_the_filter(tmp_path):
     """Every denied call, made for real under the loaded filter."""
     tables = seccomp.DENIED | seccomp.ABSENT
     column = list(AUDIT).index(HERE)
