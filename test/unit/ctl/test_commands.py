@@ -536,7 +536,7 @@ def test_wait_for_a_node(ctl: Ctl, fabric: FakeControl) -> None:
     assert (outcome.code, outcome.err.splitlines()[0]) == (6, "error: node/n3 is not ready: Unreachable")
 
 
-# tokens, people, images, events, cluster
+# tokens, users, images, events, cluster
 
 
 def test_token_create_list_and_revoke(ctl: Ctl, control: FakeControl) -> None:
@@ -559,7 +559,7 @@ def test_user_put_writes_pem_files(ctl: Ctl, tmp_path: Path) -> None:
     modes = {file.name: file.stat().st_mode & 0o777 for file in folder.iterdir()}
     assert modes == {"ca.pem": 0o600, "certificate.pem": 0o600, "key.pem": 0o600}
     again = ctl("user", "put", "prometheus", "--role", "viewer", "--pem", str(folder))
-    assert again.code == 2, "it would lose a key"
+    assert again.code == 2, "overwriting would lose the existing key"
 
 
 @pytest.mark.parametrize("flag", ["--out", "--pem"])
@@ -591,7 +591,9 @@ def test_user_put_list_and_revoke(ctl: Ctl, control: FakeControl, tmp_path: Path
     assert made.out == "user/alice has operator@shop,viewer\n"
     assert out.stat().st_mode & 0o777 == 0o600
     assert ctl("config", "import", str(out)).out == "context 'alice@test' imported\n"
-    assert ctl("user", "put", "alice", "--role", "viewer", "--out", str(out)).code == 2, "it would lose a key"
+    assert ctl("user", "put", "alice", "--role", "viewer", "--out", str(out)).code == 2, (
+        "overwriting would lose the existing key"
+    )
     assert ctl("user", "put", "bob", "--role", "king").code == 2
     wider = ctl("-n", "shop", "user", "put", "bob", "--role", "operator")
     assert (wider.code, wider.err) == (
@@ -625,7 +627,7 @@ def test_images_go_to_every_ready_node(ctl: Ctl, fabric: FakeControl, tmp_path: 
 
 
 def test_nodes_pull_and_prune_images(ctl: Ctl, fabric: FakeControl) -> None:
-    assert ctl("image", "pull", "nginx:1.27").code == 2  # on which nodes?
+    assert ctl("image", "pull", "nginx:1.27").code == 2  # no node is specified
     pulled = ctl("image", "pull", "nginx:1.27", "redis:7", "--node", "n1")
     assert pulled.out == lines("""
         node/n1: pulled nginx:1.27 (sha256:cdcdcdcdcdcd, 3.2Mi)
@@ -851,7 +853,7 @@ def test_enum_names_match_the_domain_values() -> None:
                 assert word(enum, value.number) == by_name[value.name.removeprefix(prefix)]
 
 
-def test_instant_span_and_age_formats() -> None:
+def test_timestamp_duration_and_age_formats() -> None:
     from cloudless.ctl.output.times import age, instant, span
 
     assert instant(NOW_MS) == "2027-01-15T08:00:00Z"

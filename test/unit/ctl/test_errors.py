@@ -207,7 +207,7 @@ def test_import_keeps_a_context_of_another_user(ctl: Ctl, control: FakeControl, 
 def test_import_replaces_a_context_of_the_same_user(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     file, fresh = tmp_path / "admin.yaml", "-----BEGIN FRESH-----\n"
     own = context_of(control)
-    # While its authority changes, a fabric has two roots.
+    # During a CA rotation, a fabric has two root certificates.
     newer = dataclasses.replace(own, certificate=fresh, key=fresh, bundle=fresh + own.bundle)
     Contexts().merge(newer).save(file)
     assert ctl("config", "import", str(file)).out == "context 'test' imported\n"
@@ -229,7 +229,7 @@ def test_import_of_several_contexts_is_atomic(ctl: Ctl, control: FakeControl, tm
     assert ctl("config", "rename-context", "nope", "x").code == 3
 
 
-# folders of Kustomize
+# Kustomize directories
 
 
 @pytest.mark.parametrize("name", ["kustomization.yaml", "kustomization.yml", "Kustomization"])

@@ -25,7 +25,7 @@ ME = SpiffeId("test", USER, "admin")
 
 
 class Issuer:
-    """An authority whose clock the tests set."""
+    """A CA whose clock the tests set."""
 
     def __init__(self, directory: Path) -> None:
         self.now_ms = NOW_MS
@@ -83,7 +83,7 @@ def test_an_aging_certificate_is_renewed_with_its_key(ctl: Ctl, control: FakeCon
     assert (saved.current, saved.get("other")) == ("test", other)
     assert ctl.config.stat().st_mode & 0o777 == 0o600
     ctl("get", "nodes")
-    assert renewals(control) == 1, "once is enough"
+    assert renewals(control) == 1, "the certificate is renewed only once"
 
 
 def test_fresh_certificate_is_parsed_once(
@@ -108,11 +108,11 @@ def test_failed_renewal_does_not_fail_the_command(ctl: Ctl, control: FakeControl
     assert "# the certificate was not renewed: nobody is renewed here" in ctl("get", "nodes", "-v").err
     control.sign = lambda request: ("-----BEGIN CERTIFICATE-----\nnone\n", 0)
     assert ctl("get", "nodes").err == "no nodes\n"
-    assert contexts.load(ctl.config).get().certificate == issuer_text(ctl), "what cannot be read is not saved"
+    assert contexts.load(ctl.config).get().certificate == issuer_text(ctl), "an unparsable certificate is not saved"
 
 
 def issuer_text(ctl: Ctl) -> str:
-    """The certificate that the file holds, if it is one."""
+    """The certificate in the contexts file, which must be valid."""
     text = contexts.load(ctl.config).get().certificate
     csr.read_certificate(text.encode())
     return text
@@ -166,7 +166,7 @@ def test_doctor_renews_and_reports_a_failed_renewal(ctl: Ctl, control: FakeContr
         "level": "ok", "check": "certificate", "remedy": "",
         "text": "the certificate of admin is valid for another 1d6h",
     }  # fmt: skip
-    assert renewals(control) == before + 1, "once is enough"
+    assert renewals(control) == before + 1, "the certificate is renewed only once"
 
 
 def test_doctor_reports_an_unwritable_contexts_file(

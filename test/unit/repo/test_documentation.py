@@ -51,7 +51,7 @@ def found(pattern):
 def words_of(call):
     try:
         words = shlex.split(call, comments=True)
-    except ValueError:  # a quotation that goes on in the next line
+    except ValueError:  # a quoted string that continues on the next line
         words = call.split()
     for end, word in enumerate(words):
         if word in ("|", "&&", "||", ">", "<", ";") or word.startswith((">", "2>")):

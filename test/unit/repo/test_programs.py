@@ -72,7 +72,7 @@ def test_systemd_restarts_only_on_recoverable_failures(program, final: set[int])
     unit.read(UNITS / f"{program.PROGRAM}.service")
     assert set(map(int, unit["Service"]["RestartPreventExitStatus"].split())) == final
     assert "Documentation" not in unit["Unit"], "no page is installed with the programs"
-    reload = "/bin/kill -HUP $MAINPID" if program is agent else ""  # it would end a coordinator
+    reload = "/bin/kill -HUP $MAINPID" if program is agent else ""  # SIGHUP would terminate a coordinator
     assert unit["Service"].get("ExecReload", "") == reload
 
 

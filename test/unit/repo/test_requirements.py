@@ -10,7 +10,7 @@ TEXT = (ROOT / "docs" / "requirements.md").read_text()
 CLAIMS = sorted(set(re.findall(r"`(test/[\w/.]+\.py)(?:::(\w+))?`", TEXT)))
 
 
-def test_the_document_claims_something():
+def test_document_cites_tests():
     assert len(CLAIMS) > 20
 
 

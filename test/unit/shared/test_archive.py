@@ -107,7 +107,7 @@ def test_other_tar_programs_read_the_archive(source: Path, tmp_path: Path) -> No
 def test_archives_from_other_tar_programs_are_read(source: Path, tmp_path: Path, form: int) -> None:
     buffer = io.BytesIO()
     if form == tarfile.USTAR_FORMAT:
-        (source / ("d" * 120) / ("ü" * 60)).unlink()  # more than that format holds
+        (source / ("d" * 120) / ("ü" * 60)).unlink()  # too long for that tar format
     with tarfile.open(fileobj=buffer, mode="w", format=form) as archive:
         archive.add(source, "source")
     out = tmp_path / "out"
@@ -186,7 +186,7 @@ def decoded(data: bytes) -> list[Any]:
 
 
 def fixed(item: Entry, outside: Path) -> Entry:
-    """With the folder's real name."""
+    """The entry with the real path of the outside directory filled in."""
     place = str(outside)
     return Entry(
         item.path.replace("/OUTSIDE", place),

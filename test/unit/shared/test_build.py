@@ -1,4 +1,4 @@
-"""Two builds of one release can be told apart; two installations of one build cannot."""
+"""The build id differs between two builds of one release, and is the same for two installations of one build."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ def test_container_runs_on_virtual_time(tmp_path):
 
 
 def test_behaviour_depends_on_the_attempt(tmp_path):
-    """Fails twice, then runs: what a restart test needs."""
+    """The container fails twice and then runs, as restart tests require."""
 
     def behave(_sandbox, _container, attempt):
         return Behaviour(exit_after_ms=100, exit_code=1) if attempt < 2 else Behaviour()

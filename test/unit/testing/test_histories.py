@@ -20,7 +20,7 @@ def attempt(at: float, call: tuple[Any, ...], result: Any = True, outcome: Outco
 
 
 def check(attempts: list[Attempt], *done: str) -> None:
-    """`done`: the request ids that the log has."""
+    """Checks a history. `done` lists the request ids that are in the log."""
     events = [SimpleNamespace(request_id=f"user/admin/{each:-<36}/0") for each in done]
     History(attempts).check(events)
 

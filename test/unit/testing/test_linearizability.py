@@ -168,7 +168,7 @@ def test_a_call_cannot_return_before_it_was_made() -> None:
         check(Register(), [op("read", at=(2, 1))])
 
 
-def test_a_search_that_takes_too_long_is_given_up() -> None:
+def test_search_that_takes_too_long_is_abandoned() -> None:
     history = [op("append", i, at=(0, 99)) for i in range(12)] + [op("read", at=(100, 101), gives=("x",))]
     with pytest.raises(Undecided, match="operations"):
         check(Register(), history, steps_max=1000)
@@ -284,7 +284,7 @@ def simulated(rng: random.Random, *, clients: int, operations: int, kinds: tuple
 
 
 def brute_force(history: list[Operation]) -> bool:
-    """Every order of every choice of the unanswered operations."""
+    """Tries every subset of the unanswered operations in every order."""
     answered = [o for o in history if o.returned is not None]
     unanswered = [o for o in history if o.returned is None]
     return any(

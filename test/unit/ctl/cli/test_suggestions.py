@@ -1,4 +1,4 @@
-"""cloudlessctl's messages, suggestions and aliases for users who know other tools, guess, or wait."""
+"""cloudlessctl's messages, suggestions and aliases, for users who come from other tools or guess a command."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def fabric(control: FakeControl, ctl: Ctl) -> FakeControl:
 
 @pytest.fixture
 def half_way(fabric: FakeControl) -> FakeControl:
-    """`web` is being updated: a replica of each generation is ready, the second new one starts."""
+    """`web` during an update: one replica of each generation is ready, and the second new replica is starting."""
     workload = fabric.workloads["default", "web"]
     workload.generation = 2
     fabric.replicas["web-00001"].generation = 2
@@ -265,7 +265,7 @@ def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: FakeControl, tmp_path
     assert control.calls == []
 
 
-# commands that are not there
+# unknown commands
 
 
 @pytest.mark.parametrize(
@@ -494,7 +494,7 @@ def test_describe_node_labels_usage_as_device_wide(ctl: Ctl, fabric: FakeControl
 
 
 def watch_events(ctl: Ctl, control: FakeControl, *words: str, last: str) -> list[str]:
-    """The lines of `events -w` until one with `last` in it was written."""
+    """Collects the output of `events -w` until a line contains `last`."""
     seen, ended = threading.Event(), []
 
     class Recorder(io.StringIO):
@@ -529,7 +529,7 @@ def test_events_watch_keeps_its_column_widths(ctl: Ctl, fabric: FakeControl) -> 
     header, *rows = watch_events(ctl, fabric, "events", "-w", last="the very last")
     assert header.split() == ctl("events").out.splitlines()[0].split()
     assert [row.split()[2] for row in rows] == ["workload.scaled"] * 10 + ["node.ready", "node.lost"]
-    assert len({row.index(row.split(maxsplit=4)[4]) for row in rows}) == 1, "aligned"
+    assert len({row.index(row.split(maxsplit=4)[4]) for row in rows}) == 1, "the columns are aligned"
     fabric.calls.clear()
     rows = watch_events(ctl, fabric, "events", "-w", "--no-headers", "--limit", "2", last="the end")
     assert [row.split()[2] for row in rows] == ["node.ready", "node.lost", "node.ready", "node.lost"]

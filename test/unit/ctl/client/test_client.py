@@ -230,7 +230,7 @@ def test_call_fails_when_no_coordinator_responds(control: FakeControl) -> None:
     client.close()
 
 
-def test_pages_and_gathering(control: FakeControl, client: Client) -> None:
+def test_paginated_lists_are_gathered(control: FakeControl, client: Client) -> None:
     for number in range(5):
         control.add_node(f"n{number}")
     control.page_size_max = 2
@@ -261,7 +261,7 @@ def test_watch_resumes_after_a_disconnect(control: FakeControl, client: Client, 
     assert next(messages).node.node.id == "n1"
     control.add_node("n2")
     seen = next(message for message in messages if message.HasField("node"))
-    assert seen.node.node.id in ("n1", "n2"), "from the present state a node may come twice"
+    assert seen.node.node.id in ("n1", "n2"), "a watch that restarts from the current state may repeat a node"
     messages.close()  # type: ignore[attr-defined]
     revisions = [request.from_revision for method, request, _ in control.calls if method == "WatchNodes"]
     assert revisions == ([1, 1] if isinstance(error, Unavailable) else [1, 0])
@@ -311,7 +311,7 @@ def test_get_watch_shows_each_change(control: FakeControl, tmp_path: Path) -> No
         assert shown["n2"].wait(60)
         control.end_watches()
         control.add_node("n3")
-        assert shown["n3"].wait(60), "the watch goes on where it ended"
+        assert shown["n3"].wait(60), "the watch resumes where it ended"
         control.fail("WatchNodes", PermissionDenied("your role was taken away"))
         control.end_watches()
         thread.join(60)
@@ -354,7 +354,7 @@ def test_exec_sends_stdin_and_its_end(control: FakeControl, tmp_path: Path) -> N
     echoed = process("exec", "-i", "web-00000", "--", "cat", data=data)
     assert (echoed.returncode, echoed.stdout == data) == (0, True), echoed.stderr
     ended = process("exec", "-i", "web-00000", "--", "exit", "3", data=None)
-    assert ended.returncode == 3, "a stdin that stays open does not hold it"
+    assert ended.returncode == 3, "an open stdin does not prevent the exit"
 
 
 def test_a_short_command_imports_little() -> None:

@@ -128,7 +128,7 @@ def test_hedged_write_skips_a_slow_coordinator_and_is_applied_once(
     assert 0.9 < took_s(lambda: create(client)) < 1 + NO_WAIT_S
     assert request_ids(two) == ["id-0"]
     stalled.set()
-    create(client)  # goes to the one that answered
+    create(client)  # sent to the coordinator that answered
     assert request_ids(two) == ["id-0", "id-1"]
 
 
@@ -304,7 +304,7 @@ def test_learnt_addresses_are_saved_in_the_contexts_file(one: FakeControl, two: 
     ctl.config.parent.chmod(0o500)
     try:
         one.coordinators = (one.address,)
-        assert ctl("get", "nodes").code == 0  # a folder that cannot be written fails no command
+        assert ctl("get", "nodes").code == 0  # an unwritable directory does not fail the command
     finally:
         ctl.config.parent.chmod(0o700)
 
@@ -372,7 +372,7 @@ def test_shutdown_during_a_handshake_is_not_a_certificate_rejection(clients) -> 
     client._credentials = Ours
     assert isinstance(client._failed(REFUSING, PeerDisconnected()), Unauthenticated)
     client._succeeded("another:1", ())
-    for address in ("another:1", REFUSING):  # also when that one is gone as well
+    for address in ("another:1", REFUSING):  # including the address that last succeeded
         assert isinstance(client._failed(address, PeerDisconnected()), Unavailable)
 
 

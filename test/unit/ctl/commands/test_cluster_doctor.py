@@ -41,7 +41,7 @@ def control() -> Iterator[FakeControl]:
 
 
 def findings(control: FakeControl, tmp_path: Path, *words: str) -> dict[str, dict[str, str]]:
-    """By check."""
+    """The doctor's findings, keyed by check."""
     shown = Ctl(control, tmp_path)(*(words or ("cluster", "doctor")), "-o", "json")
     return {finding["check"]: finding for finding in json.loads(shown.out)}
 
@@ -121,7 +121,7 @@ def test_doctor_reports_assignments_newer_than_the_log(control: FakeControl, tmp
         "the coordinators' log was rolled back: updates are ignored by node/n1",
     )
     assert "cluster recover" in found["remedy"]
-    control.cluster.applied = 1_000_000_900  # they were recovered
+    control.cluster.applied = 1_000_000_900  # the coordinators were recovered
     assert "nodes' work" not in findings(control, tmp_path)
 
 
@@ -164,7 +164,7 @@ def test_doctor_reports_an_admitted_member_that_is_not_a_voter(
 ) -> None:
     control.cluster.roles["c4"] = role
     control.cluster.joined_at_ms["c4"] = NOW_MS - 60_000
-    assert "members" not in findings(control, tmp_path), "it has just come"
+    assert "members" not in findings(control, tmp_path), "a member that joined recently is not reported"
     control.cluster.joined_at_ms["c4"] = NOW_MS - 2 * HOUR_MS
     found = findings(control, tmp_path)["members"]
     assert (found["level"], found["text"]) == ("warning", text)

@@ -52,7 +52,7 @@ def sent(control: FakeControl, method: str) -> list[object]:
     return [request for called, request, _ in control.calls if called == method]
 
 
-# looking
+# viewing
 
 
 async def test_every_list_has_its_columns_and_counts(ctl: Ctl, control: FakeControl) -> None:
@@ -186,7 +186,7 @@ def test_error_lines_are_stripped_of_control_characters() -> None:
     assert list(error_lines(error)) == ["error: no ]0;title ", "hint: wait [2J"]
 
 
-# acting
+# actions
 
 
 @pytest.mark.slow
@@ -325,7 +325,7 @@ async def test_column_widens_with_its_content(ctl: Ctl) -> None:
     app = ctl.app()
     async with shown(app) as screen:
         await screen.until("2/2    Available", "1m   service")
-        await screen.picture()  # the rest has come, too
+        await screen.picture()  # wait for the remaining updates
         rebuilt = screen.listing.rebuilt
         app.clock = Later()
         await screen.until("1h6m  service")
@@ -343,7 +343,7 @@ async def test_idle_dashboard_makes_few_calls(ctl: Ctl, control: FakeControl) ->
         assert [request.options.page_size for request in sent(control, "ListNodes")][:1] == [1]
 
 
-# narrow, plain and no terminals
+# narrow terminals, no colours, and no terminal
 
 
 async def test_layout_fits_forty_columns(ctl: Ctl) -> None:

@@ -45,7 +45,7 @@ def test_join_command_pipes_the_token_to_the_installer(ctl: Ctl, control: FakeCo
 
 @pytest.mark.parametrize("name", ["pi-*", "-", "Pi"])
 def test_join_rejects_an_invalid_node_name(ctl: Ctl, control: FakeControl, name: str) -> None:
-    """A token admits patterns; the installer takes a name."""
+    """A token accepts name patterns, but the installer needs an exact name."""
     refused = ctl("join", "--", name)
     assert (refused.code, refused.out, control.tokens) == (2, "", {})
     assert refused.err.startswith(f"error: {name!r} is not a valid name\nhint: ")

@@ -40,5 +40,5 @@ def test_exec_with_an_id_prefix_prints_the_full_id(ctl: Ctl, control: FakeContro
     whole = ctl("exec", replica, "--", "true").err
     assert ctl("exec", replica[:-2], "--", "true").err == f"in replica {replica}\n{whole}"
     assert ctl("exec", f"replica/{replica[:-2]}", "--", "true").err == f"in replica {replica}\n{whole}"
-    assert ctl("exec", "web", "--", "true").err == whole, "its workload was meant"
+    assert ctl("exec", "web", "--", "true").err == whole, "a workload name is not an id prefix, so no id is printed"
     assert control.executed[-1].start.replica_id == replica

@@ -102,8 +102,8 @@ def test_dropped_interrupt_is_raised_again(prepared: str, dropping: str) -> None
 @pytest.mark.parametrize(
     ("line", "at"),
     [
-        ("get workloads -w", ("importlib._bootstrap>", "cb")),  # dropped
-        ("events -w", ("grpc/_channel.py", "__del__")),  # dropped
+        ("get workloads -w", ("importlib._bootstrap>", "cb")),  # Python swallows the exception here
+        ("events -w", ("grpc/_channel.py", "__del__")),  # Python swallows the exception here
         ("get workloads -w", ("grpc/_channel.py", "_run_channel_spin_thread")),  # closing would wait for that thread
         ("events -w", ("threading.py", "_acquire_restore")),  # this causes a different error
         ("logs -f web-00000", ("grpc/_channel.py", "_next")),

@@ -1,4 +1,4 @@
-"""cloudlessctl as a program of its own: readers that leave, closed streams, and locales that are not UTF-8."""
+"""cloudlessctl as a subprocess, with closed pipes, closed streams, and locales that are not UTF-8."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def environment(tmp_path: Path) -> dict[str, str]:
 def program(
     environment: dict[str, str], *arguments: str, stdin: bytes = b"", redirected: str = ""
 ) -> subprocess.CompletedProcess[bytes]:
-    """`redirected`: what a shell does to its streams, such as `>&-`."""
+    """Runs cloudlessctl. `redirected` is a shell redirection of its streams, such as `>&-`."""
     command = ["sh", "-c", f'exec "$@" {redirected}', "sh", *PROGRAM, *arguments]
     return subprocess.run(command, env=environment, input=stdin, capture_output=True, timeout=60, check=False)
 
@@ -45,8 +45,8 @@ def program(
 @pytest.mark.parametrize(
     ("arguments", "code"),
     [
-        (["explain", "--recursive"], 0),  # more than a buffer holds
-        (["version", "--client"], 0),  # less, so that it is written at the end
+        (["explain", "--recursive"], 0),  # more output than the buffer holds
+        (["version", "--client"], 0),  # fits in the buffer, so it is written at exit
         (["apply", "--help"], 0),
         (["config", "use-context", "nope"], 3),
     ],
@@ -91,7 +91,7 @@ def test_closed_or_full_streams_are_handled(
 @pytest.mark.parametrize("locale", [{"PYTHONIOENCODING": "latin-1"}, {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0"},
                                     {"PYTHONIOENCODING": "ascii", "PYTHONUTF8": "0"}])  # fmt: skip
 def test_pipe_output_is_utf_8_in_every_locale(environment: dict[str, str], locale: dict[str, str]) -> None:
-    """So that it can be applied again."""
+    """The output must be UTF-8 so that it can be applied again."""
     wanted = ["apply", "--dry-run", "-f", "-", "-o", "yaml"]
     first = program(environment | locale, *wanted, stdin=MANIFEST.encode())
     assert (first.returncode, first.stderr) == (0, b"")
@@ -145,7 +145,7 @@ def test_slow_reader_receives_all_output(
 
 
 def _waiting(pipe: int) -> int:
-    """How many bytes are in it."""
+    """The number of unread bytes in the pipe."""
     return int.from_bytes(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 

@@ -89,7 +89,7 @@ class Terminal:
 
 
 def test_exec_on_a_terminal(control: FakeControl, tmp_path: Path) -> None:
-    """Keys arrive raw (Ctrl-C too), the size follows, the exit code comes back, the terminal is as before."""
+    """Keys arrive raw (including Ctrl-C), resizes and the exit code are forwarded, and the terminal is restored."""
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
 
@@ -149,7 +149,7 @@ def test_raw_mode_keeps_typed_ahead_input() -> None:
     try:
         os.write(master, b"ls\n")
         echoed = b""
-        while b"\n" not in echoed:  # from then on it is on this end's terminal
+        while b"\n" not in echoed:  # the echo shows that the input has reached the local terminal
             echoed += os.read(master, 100)
         with raw(slave):
             assert select.select([slave], [], [], 0)[0]
@@ -191,7 +191,7 @@ def test_merged_logs_isolate_the_control_sequences_of_replicas(control: FakeCont
     control.logs["web-00000"] = b"\x1b[8mhidden\n\x1b[1Aup\r\x1b]0;title\n\x1bP never ended\n"
     control.logs["web-00001"] = b"\x1b[32mgreen\x1b[0m \xc3\x9b\xc2\x9b2J\tdone\n"
     raw = ctl("logs", "workload/web").out.encode()
-    assert all(line in raw for log in control.logs.values() for line in log.split(b"\n")), "programs get it as it is"
+    assert all(line in raw for log in control.logs.values() for line in log.split(b"\n")), "piped output is unchanged"
     terminal = Terminal(ctl, "logs", "workload/web")
     assert terminal.process.wait(60) == 0
     terminal.read_until(b"done")

@@ -97,5 +97,5 @@ def test_codec_releases_its_references():
     counts = sys.getrefcount(name), sys.getrefcount(labels), sys.getrefcount(value)
     for _ in range(1000):
         codec.encode(value)
-        codec.encode(Metadata(name, 5, labels))  # given up
+        codec.encode(Metadata(name, 5, labels))  # the codec gives up on this invalid value
     assert (sys.getrefcount(name), sys.getrefcount(labels), sys.getrefcount(value)) == counts

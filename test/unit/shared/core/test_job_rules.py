@@ -78,7 +78,9 @@ def test_refused(spec, path, message, remedy):
     (violation,) = [v for v in validate_spec(spec) if v.path == path]
     assert message in violation.message
     assert remedy in violation.remedy
-    assert [v.path for v in validate_spec(defaults.spec_of(spec)) if v.path == path] == [path], "with defaults, too"
+    assert [v.path for v in validate_spec(defaults.spec_of(spec)) if v.path == path] == [path], (
+        "the violation remains after defaults are applied"
+    )
 
 
 def test_defaults():

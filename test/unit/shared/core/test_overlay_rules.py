@@ -20,7 +20,7 @@ def test_addresses_are_tried_last_working_first_then_nearest_first():
     assert paths.in_order([FAR, LAN, NEAR], own=own, worked=LAN) == [LAN, NEAR, FAR]
     assert paths.in_order([FAR], own=own, worked=("1.2.3.4", 40000))[0] == ("1.2.3.4", 40000)
     assert paths.in_order([("2001:db8::9", 1), FAR], own=own) == [("2001:db8::9", 1), FAR]
-    assert paths.in_order([("192.168.7.2", 1)], own=own) == [], "it leads to this device itself"
+    assert paths.in_order([("192.168.7.2", 1)], own=own) == [], "the address belongs to this device"
 
 
 def test_unreachable_peer_is_retried_with_backoff():
@@ -38,7 +38,8 @@ NOW = 1000.0
         ({"asked_at": NOW - 3}, SessionAction.REPLACE),
         ({"asked_at": NOW - 15}, SessionAction.END_LOST),
         ({"sent_at": NOW - 20}, SessionAction.PING),
-        ({"sent_at": NOW - 20, "begun_by": "b"}, SessionAction.NOTHING),  # that side pings
+        # The peer began the session, so the peer pings.
+        ({"sent_at": NOW - 20, "begun_by": "b"}, SessionAction.NOTHING),
         ({"carried_at": NOW - 300, "sent_at": NOW - 20}, SessionAction.END_IDLE),
         ({"carried_at": NOW - 300, "asked_at": NOW - 15}, SessionAction.END_LOST),
     ],

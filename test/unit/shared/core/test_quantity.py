@@ -81,7 +81,7 @@ def test_formatted_quantity_round_trips(parse: Callable[[str], int], write: Call
 
 @pytest.mark.parametrize(("parse", "write"), PAIRS)
 @given(text=st.text(max_size=40) | st.from_regex(r"\A[0-9.]{1,20}[A-Za-z]{0,4}\Z"))
-def test_any_text_reads_or_is_refused(parse: Callable[[str], int], write: Callable[[int], str], text: str) -> None:
+def test_any_text_is_parsed_or_refused(parse: Callable[[str], int], write: Callable[[int], str], text: str) -> None:
     try:
         value = parse(text)
     except q.QuantityError:

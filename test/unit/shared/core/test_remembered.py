@@ -4,7 +4,7 @@ from cloudless.core.remembered import KEPT, remembered
 
 
 class Thing:
-    """Equal to all others."""
+    """An object that compares equal to every other."""
 
     def __eq__(self, other):
         return True
@@ -20,7 +20,7 @@ def test_each_object_is_computed_once():
 
 
 def test_freed_objects_leave_no_stale_results():
-    """The identity of an object that is gone may be that of the next one."""
+    """A new object may reuse the id of a freed one."""
     answers = remembered(lambda number: number[0])
     assert [answers([number]) for number in range(5 * KEPT)] == list(range(5 * KEPT))
 

@@ -121,7 +121,8 @@ def test_an_empty_spec_and_metadata() -> None:
 def test_each_violation_names_its_path(spec: WorkloadSpec, expected: list[str]) -> None:
     found = paths(spec)
     full = [path if path.startswith("spec.") else f"spec.containers[0].{path}" for path in expected]
-    names = [f"spec.containers[{number}].name" for number in range(40)]  # of the case with too many containers
+    # Ignore these paths, which the case with too many containers adds.
+    names = [f"spec.containers[{number}].name" for number in range(40)]
     assert [path for path in found if path not in names] == full
 
 

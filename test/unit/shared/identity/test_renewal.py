@@ -73,7 +73,7 @@ def test_requested_renewal_happens_within_a_minute(tmp_path):
         loop.call_later(3600, rig.renewer.renew_soon)
         await rig.until_renewed(2)
         assert 3600 <= rig.asked_at_s[0] <= 3660
-        assert rig.asked_at_s[1] > 15 * 3600, "once"
+        assert rig.asked_at_s[1] > 15 * 3600, "the request causes only one early renewal"
 
     run(main, limit_s=1e6)
 
@@ -211,6 +211,6 @@ def test_one_minute_lifetime(tmp_path):
         rig.failures = [Unavailable("away")] * 3
         await rig.until_renewed()
         assert 36 < rig.asked_at_s[0] < 40
-        assert rig.asked_at_s[-1] < 55  # three retries still fit into the life
+        assert rig.asked_at_s[-1] < 55  # three retries fit within the certificate's lifetime
 
     run(main)

@@ -46,7 +46,8 @@ def test_signature_is_bound_to_data_and_context(fabric: Fabric) -> None:
     signature = signed(fabric)
     assert check(fabric, signature, data=DATA + b".") == "SignatureInvalid"
     assert check(fabric, signature, context=b"another use\n") == "SignatureInvalid"
-    assert check(fabric, signature, context=CONTEXT + DATA[:1], data=DATA[1:]).startswith("spiffe:")  # fixed contexts
+    # The boundary between context and data is not signed. This is safe because contexts are constants.
+    assert check(fabric, signature, context=CONTEXT + DATA[:1], data=DATA[1:]).startswith("spiffe:")
     assert check(fabric, dataclasses.replace(signature, signature=b"")) == "SignatureInvalid"
     other = signed(fabric)
     assert check(fabric, dataclasses.replace(signature, certificates=other.certificates)) == "SignatureInvalid"

@@ -296,7 +296,7 @@ def test_services_that_prefer_close_replicas(word):
 
 
 @pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
-def test_what_the_charts_of_nats_and_vault_use(kind):
+def test_fields_used_by_the_nats_and_vault_charts(kind):
     workload = deployment(kind, pod={"shareProcessNamespace": True}, updateStrategy={"type": "OnDelete"})
     parsed = read(workload, webhooks("Ignore"))
     assert not parsed.problems

@@ -117,7 +117,7 @@ def test_sampler_applies_ratio_and_rate_limit() -> None:
     assert [tracing.Sampler(0.25, draw=lambda: next(drawn)).wanted() for _ in range(4)] == [True, False, True, False]
     now_s = 0.0
     beginnings = tracing.Sampler(spans_per_s=10, seconds=lambda: now_s)
-    for _ in range(15):  # a trace that has begun goes on
+    for _ in range(15):  # a trace that has started is still sampled
         assert beginnings.wanted() or beginnings._left < 1
         beginnings.count()
     assert not beginnings.wanted()
@@ -181,7 +181,7 @@ def test_the_trace_of_an_entry_changes_no_state() -> None:
         log_entry.encode(log_entry.Entry(schemas.SCHEMA, "r", 1, "user/a", command, traceparent))
         for traceparent in ("", ABOVE)
     )
-    assert traced.startswith(plain[:2])  # of the same schema: every version may read it
+    assert traced.startswith(plain[:2])  # the schema is the same, so every version can read the entry
     without, with_it = (machine.apply(State.empty("t"), data, index=1, term=1) for data in (plain, traced))
     assert state_hash(with_it.state) == state_hash(without.state)
     assert (without.traceparent, with_it.traceparent) == ("", ABOVE)
