@@ -46,6 +46,8 @@ owner:
   host_paths: []
   # Device files and CDI devices that workloads may use: /dev/ttyUSB*, /dev/dri, nvidia.com/gpu=*.
   devices: []
+  # The device is the fabric's own, not lent: host access that an admin grants to an app needs no consent here. The fabric's admins can then become root on it.
+  dedicated: false
   # File written by `cloudless-agent owner`. It overrides the other owner settings and is reloaded when it changes; empty: DATA_DIR/owner.yaml.
   file: ""
   # Time zone of owner.hours, for example Europe/Berlin; empty: the device's time zone.
