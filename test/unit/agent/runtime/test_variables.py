@@ -1,4 +1,4 @@
-"""Values that refer to others, and what becomes secret by that."""
+"""Environment variables that refer to other values, and when such a reference makes a variable secret."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the log led to once, it leads to for ever: entries that are committed keep their bytes and their effect."""
+"""Committed log entries must keep their encoding and their effect in every later version."""
 
 import contextlib
 import dataclasses
@@ -78,7 +78,8 @@ def _fields_set(value):
 
 
 def test_every_declared_field_is_set_in_a_golden_log():
-    """By an entry, or by `apply` in a record. Runs are text in an entry, and have the next test."""
+    """An entry sets the field, or `apply` sets it in a record. Entries store runs as text, so the next test covers
+    runs."""
     declared = {name for name, field in stored_fields.inventory().items() if field.schema > LAST_BY_FUNCTION}
     found = {"json:Origin.utc_offset_ms", "json:Header.undelivered"}
     for log in LOGS.values():

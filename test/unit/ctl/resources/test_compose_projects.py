@@ -1,4 +1,4 @@
-"""Compose files at the fabric: which files make a project, and that projects do not replace each other's."""
+"""Applying Compose files: which files form a project, and that one project does not replace another's resources."""
 
 from __future__ import annotations
 
