@@ -100,7 +100,7 @@ MOVED: dict[str, str] = {
     "manifest.foreign.compose_values": "manifest.foreign.compose.values",
     "manifest.foreign.compose_variables": "manifest.foreign.compose.files.variables",
     "manifest.foreign.compose_volumes": "manifest.foreign.compose.volumes",
-    "manifest.foreign.compose_words": "manifest.foreign.compose.words",
+    "manifest.foreign.compose_words": "manifest.foreign.compose.container",
     "manifest.foreign.containers": "manifest.foreign.kubernetes.containers",
     "manifest.foreign.deploying": "manifest.foreign.compose.deploying",
     "manifest.foreign.ingress_fields": "manifest.foreign.kubernetes.ingress_fields",

@@ -462,8 +462,9 @@ class ReplicaNetworks:
         self, replica_id: str, address: IPv4Address, owner: str, egress: Egress | None, nameservers: tuple[str, ...]
     ) -> AttachedReplica:
         upstream = tuple(each for each in nameservers if each != DOCKER_RESOLVER)
-        servers = NameServers(upstream, self.namespace_path(replica_id)) if upstream else None
-        return AttachedReplica(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers)
+        path = self.namespace_path(replica_id)
+        servers = NameServers(upstream, path) if upstream else None
+        return AttachedReplica(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers, path)
 
     def _link_name(self, replica_id: str) -> str:
         return "cl" + hashlib.sha256(f"{self.bridge}/{self._directory}/{replica_id}".encode()).hexdigest()[:12]

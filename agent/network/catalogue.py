@@ -20,7 +20,14 @@ from cloudless.agent.state.journal import frame, unframe
 from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService, ServiceEndpoint, is_reachable
+from cloudless.core.service import (
+    EVERYBODY,
+    CatalogueNode,
+    CatalogueReplica,
+    CatalogueService,
+    ServiceEndpoint,
+    is_reachable,
+)
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.host_names import parse_address
 from cloudless.core.syntax.labels import is_dns_label
@@ -84,9 +91,23 @@ class CatalogueCache:
                 self._urgent.set()
 
     def _vital(self) -> object:
-        """What a restart must not undo: the policies, and the apps of this node's replicas."""
-        members = self.nodes[self._node_id].members if self._node_id in self.nodes else ()
-        return dict(self.policies), {each.id: each.app for each in members if each.app}
+        """What a restart must not undo: the policies, and the apps and static addresses of this node's replicas."""
+        return dict(self.policies), {each.id: each.app for each in self._own() if each.app}, self.redirects()
+
+    def _own(self) -> tuple[CatalogueReplica, ...]:
+        return self.nodes[self._node_id].members if self._node_id in self.nodes else ()
+
+    def redirects(self) -> dict[str, dict[str, str]]:
+        """For this node's replicas by id, where each static address leads; empty: nowhere at present."""
+        return {
+            each.id: {
+                address: _destination(self.services.get((each.namespace, name)))
+                for address, name in each.static_addresses.items()
+                if is_reachable(address)
+            }
+            for each in self._own()
+            if each.static_addresses
+        }
 
     def restrictions(self) -> Policies:
         if not self.policies:
@@ -164,6 +185,12 @@ class CatalogueCache:
                 namespace=namespace, name=name, spec=to_proto(each.spec, service_pb2.NetworkPolicySpec)
             )
         return frame(message.SerializeToString(), fabric=self._fabric)
+
+
+def _destination(service: CatalogueService | None) -> str:
+    if service is None:
+        return ""
+    return service.virtual_ip or next((each.address for each in service.endpoints), "")
 
 
 def _sanitized_service(service: CatalogueService) -> CatalogueService:

@@ -36,6 +36,7 @@ from cloudless.agent.network.families import IPV4, Family, families
 from cloudless.agent.network.families import remove_tables as remove_named
 from cloudless.agent.network.firewall import app_rules
 from cloudless.agent.network.firewall.app_rules import AppAddresses
+from cloudless.agent.network.firewall.static_addresses import Redirects, StaticAddresses
 from cloudless.agent.network.policies import Policies, Topology
 from cloudless.agent.network.tables import Table, script
 from cloudless.aio.waiting import run_to_completion
@@ -66,6 +67,7 @@ class AttachedReplica:
     namespace: str
     egress: Egress | None = None  # None: anywhere
     nameservers: NameServers | None = None  # None: the node's
+    network: Path | None = None  # the file of its network namespace
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,10 +216,13 @@ class Isolation:
         *,
         restrictions: Callable[[], Policies] = Policies,
         apps: Callable[[], AppReplicas] = AppReplicas,
+        redirects: Callable[[], Mapping[str, Redirects]] = dict,
     ) -> None:
-        """`ipv6` is None without IPv6. `restrictions` and `apps` are read at each write, so that a new replica's
-        first table has what arrived before its assignment."""
+        """`ipv6` is None without IPv6. `restrictions`, `apps` and `redirects` are read at each write, so that a new
+        replica's first table has what arrived before its assignment."""
         self._apps = apps
+        self._redirects = redirects
+        self._static = StaticAddresses()
         self._in_apps: dict[str, CatalogueReplica] = {}  # the residents of Compose apps, by id
         self._restrictions = restrictions
         self.bridge = bridge
@@ -249,6 +254,7 @@ class Isolation:
     def drop(self, replica_id: str) -> None:
         resident = self._residents.pop(replica_id, None)
         self._in_apps.pop(replica_id, None)
+        self._static.forget(replica_id)
         if resident is not None:
             self._by_address.pop(str(resident.address), None)
             self._by_name.pop(str(resident.address), None)
@@ -327,6 +333,8 @@ class Isolation:
                 self._write, dict(self._residents), self._remote, known, self._restrictions(), self._app_addresses()
             )
             await run_to_completion(work)
+            networks = {id_: each.network for id_, each in self._residents.items() if each.network is not None}
+            await self._static.write(networks, self._redirects())
 
     def _write(
         self,

@@ -65,7 +65,10 @@ class ServiceNetwork:
     def __init__(self, *, bridge: str, node_id: str, path: Path, fabric: str, ipv6: Embedding | None = None) -> None:
         """`path` is the catalogue's file. `ipv6` is None if this node has no IPv6."""
         self.catalogue = CatalogueCache(path, fabric=fabric, node_id=node_id)
-        self.isolation = Isolation(bridge, ipv6, restrictions=self.catalogue.restrictions, apps=self.catalogue.apps)
+        known = self.catalogue
+        self.isolation = Isolation(
+            bridge, ipv6, restrictions=known.restrictions, apps=known.apps, redirects=known.redirects
+        )
         self._ipv6 = ipv6
         self._families = families(ipv6)
         self._bridge = bridge

@@ -234,6 +234,7 @@ class CatalogueReplica:
     ports: tuple[ContainerPort, ...] = ()
     app: str = ""  # only of a Compose app
     compose_service: str = ""  # only with `app`
+    static_addresses: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the service that it reaches at each
 
 
 @quick_frozen
@@ -246,4 +247,4 @@ class CatalogueNode:
     replicas: Mapping[str, str] = dataclasses.field(default_factory=dict)
     region: str = ""
     zone: str = ""
-    members: tuple[CatalogueReplica, ...] = ()  # without network policies, only the replicas of Compose apps
+    members: tuple[CatalogueReplica, ...] = ()  # without network policies, only those in apps or with static addresses

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from cloudless.manifest import Source, parse
 from cloudless.manifest.foreign.compose import fields as compose_fields
+from cloudless.manifest.foreign.compose.container import split_words
 from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
 from cloudless.manifest.foreign.compose.files.variables import InterpolationError, interpolate
-from cloudless.manifest.foreign.compose.words import split_words
 from cloudless.manifest.foreign.field_table import Table
 
 SETTINGS = settings(max_examples=500, deadline=None, suppress_health_check=list(HealthCheck))

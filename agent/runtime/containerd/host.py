@@ -121,7 +121,7 @@ def features(
         _unless("containerd.egress", no_egress, "nftables"),
         _unless("containerd.egress-names", no_egress or no_resolver, "nftables"),
         _unless("containerd.network-policy", no_isolation or policies.why_not(), "nftables"),
-        Feature("containerd.app-networks", True, "private service names"),
+        Feature("containerd.app-networks", True, "private service names, static addresses"),
         _privileged(host),
     ]
     found += [

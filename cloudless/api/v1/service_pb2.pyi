@@ -295,8 +295,15 @@ class CatalogueService(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ..., app: _Optional[str] = ..., compose_project: _Optional[str] = ..., compose_service: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ...) -> None: ...
 
 class CatalogueReplica(_message.Message):
-    __slots__ = ("id", "namespace", "address", "labels", "ports", "app", "compose_service")
+    __slots__ = ("id", "namespace", "address", "labels", "ports", "app", "compose_service", "static_addresses")
     class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class StaticAddressesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -310,6 +317,7 @@ class CatalogueReplica(_message.Message):
     PORTS_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
     COMPOSE_SERVICE_FIELD_NUMBER: _ClassVar[int]
+    STATIC_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     id: str
     namespace: str
     address: str
@@ -317,7 +325,8 @@ class CatalogueReplica(_message.Message):
     ports: _containers.RepeatedCompositeFieldContainer[_spec_pb2.ContainerPort]
     app: str
     compose_service: str
-    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., ports: _Optional[_Iterable[_Union[_spec_pb2.ContainerPort, _Mapping]]] = ..., app: _Optional[str] = ..., compose_service: _Optional[str] = ...) -> None: ...
+    static_addresses: _containers.ScalarMap[str, str]
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., ports: _Optional[_Iterable[_Union[_spec_pb2.ContainerPort, _Mapping]]] = ..., app: _Optional[str] = ..., compose_service: _Optional[str] = ..., static_addresses: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class CatalogueNode(_message.Message):
     __slots__ = ("node_id", "subnets", "replicas", "region", "zone", "members")

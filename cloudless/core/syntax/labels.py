@@ -16,6 +16,7 @@ COMPOSE_ONE_OFF: Final = "com.docker.compose.oneoff"  # `True` on the job of a `
 COMPOSE_UNNAMED: Final = "compose.cloudless.dev/unnamed"  # annotation: the project has its directory's name
 COMPOSE_DIRECTORY: Final = "com.docker.compose.project.working_dir"  # annotation: the project's directory
 COMPOSE_RESTART_WITH: Final = "compose.cloudless.dev/restart-with"  # annotation: dependencies with `restart: true`
+COMPOSE_ADDRESSES: Final = "compose.cloudless.dev/addresses"  # annotation: ADDRESS=SERVICE for each `ipv4_address`
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
 COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether a Volume has data or settings
 AWAITS_IMPORT: Final = "cloudless.dev/awaits-import"  # annotation: replicas wait for an import into the new Volume

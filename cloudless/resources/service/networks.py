@@ -7,18 +7,33 @@ says nothing of them, so a change of networks, or the adoption of a project, res
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 from typing import Final
 
-from cloudless.core.service import EVERYBODY, AppNetwork, CatalogueReplica, CatalogueService
+from cloudless.core.service import EVERYBODY, AppNetwork, CatalogueReplica, CatalogueService, is_reachable
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.labels import APP, COMPOSE_SERVICE
+from cloudless.core.syntax.labels import APP, COMPOSE_ADDRESSES, COMPOSE_SERVICE, is_dns_label
 
-FEATURE: Final = "containerd.app-networks"  # of a node that keeps the names and connections of apps apart
+FEATURE: Final = "containerd.app-networks"  # of a node that keeps apps apart, and redirects static addresses
+STATIC_ADDRESSES_MAX: Final = 256
 
 
 def app_of(metadata: Metadata) -> str:
     """The Compose app of a workload or Service; empty if it has none."""
     return metadata.labels.get(APP, "") if COMPOSE_SERVICE in metadata.labels else ""
+
+
+def static_addresses_of(metadata: Metadata) -> dict[str, str]:
+    """The Service that a workload's replicas reach at each address. Only the client's own workload states this, so no
+    other resource can divert its traffic. Malformed entries are skipped."""
+    entries = (each.partition("=") for each in metadata.annotations.get(COMPOSE_ADDRESSES, "").split())
+    listed = islice(entries, STATIC_ADDRESSES_MAX)
+    return {address: name for address, _, name in listed if is_reachable(address) and is_dns_label(name)}
+
+
+def has_compose_network(metadata: Metadata) -> bool:
+    """Whether a workload relies on `FEATURE`, and so its replicas are in the catalog."""
+    return bool(app_of(metadata)) or COMPOSE_ADDRESSES in metadata.annotations
 
 
 def are_joined(namespace: str, network: AppNetwork, other_namespace: str, other: AppNetwork) -> bool:

@@ -23,7 +23,7 @@ from cloudless.core.syntax.label_matching import replica_labels, selects
 from cloudless.core.syntax.labels import APP, COMPOSE_SERVICE
 from cloudless.resources.networkpolicy.matching import admits_anyone
 from cloudless.resources.networkpolicy.model import FEATURE, NetworkPolicy, NetworkPolicyRule
-from cloudless.resources.service.networks import app_of
+from cloudless.resources.service.networks import app_of, has_compose_network, static_addresses_of
 
 KIND: Final = "networkpolicy"  # of a `Change`
 
@@ -61,29 +61,33 @@ def referenced_names(state: State) -> ReferencedNames | None:
 
 
 def members_of(state: State, node_id: str, referenced: ReferencedNames | None) -> tuple[CatalogueReplica, ...]:
-    """The replicas of a node, oldest first. Without policies, only those of Compose apps."""
+    """The replicas of a node, oldest first. Without policies, only those that are `_listed`."""
     replicas = sorted(state.replicas_on(node_id), key=lambda replica: (replica.created_at_ms, replica.id))
     newest = {replica.status.address: replica.id for replica in replicas}
     return tuple(
         _member(state, replica, referenced or _NOTHING, is_newest=newest[replica.status.address] == replica.id)
         for replica in replicas
-        if referenced is not None or _app(state, replica)
+        if referenced is not None or _listed(state, replica)
     )
 
 
 def runs_apps(state: State, node_id: str) -> bool:
-    return any(_app(state, replica) for replica in state.replicas_on(node_id))
+    return any(_listed(state, replica) for replica in state.replicas_on(node_id))
 
 
-def _app(state: State, replica: Replica | None) -> str:
-    record = None if replica is None else state.workloads.get((replica.namespace, replica.workload))
-    return "" if record is None else app_of(record.metadata)
+def _listed(state: State, replica: Replica) -> bool:
+    return has_compose_network(_metadata(state, replica))
+
+
+def _metadata(state: State, replica: Replica) -> Metadata:
+    record = state.workloads.get((replica.namespace, replica.workload))
+    return Metadata() if record is None else record.metadata
 
 
 def _member(state: State, replica: Replica, referenced: ReferencedNames, *, is_newest: bool) -> CatalogueReplica:
     """`is_newest`: no later replica reports the same address."""
-    app, labels = _app(state, replica), labels_of(state, replica)
-    service = state.workloads[replica.namespace, replica.workload].metadata.labels[COMPOSE_SERVICE] if app else ""
+    metadata = _metadata(state, replica)
+    app, labels = app_of(metadata), labels_of(state, replica)
     if app:  # adoption must not change a template's `replicaLabels`
         labels = {**labels, APP: app}
     return CatalogueReplica(
@@ -93,7 +97,8 @@ def _member(state: State, replica: Replica, referenced: ReferencedNames, *, is_n
         labels={key: value for key, value in labels.items() if key in referenced.labels},
         ports=tuple(port for port in _named_ports(state.spec_of(replica)) if port.name in referenced.ports),
         app=app,
-        compose_service=service,
+        compose_service=metadata.labels[COMPOSE_SERVICE] if app else "",
+        static_addresses=static_addresses_of(metadata),
     )
 
 
@@ -120,7 +125,7 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
 
 def _is_of_app(before: State, after: State, change: Change) -> bool:
     key = (change.namespace, change.key if change.kind == "workload" else change.workload)
-    return any(app_of(state.workloads[key].metadata) for state in (before, after) if key in state.workloads)
+    return any(has_compose_network(each.workloads[key].metadata) for each in (before, after) if key in each.workloads)
 
 
 def _place(state: State, replica_id: str) -> tuple[str, int]:
@@ -128,9 +133,9 @@ def _place(state: State, replica_id: str) -> tuple[str, int]:
     return ("", 0) if replica is None else (replica.node_id, replica.generation)
 
 
-def is_in_app(metadata: Metadata, spec: WorkloadSpec) -> bool:
-    """Whether a replica that runs `spec` needs a node that knows the names and networks of apps."""
-    return bool(app_of(metadata)) and _has_own_network(spec)
+def needs_app_networks(metadata: Metadata, spec: WorkloadSpec) -> bool:
+    """Whether a replica that runs `spec` needs a node that knows the names, networks and addresses of Compose."""
+    return has_compose_network(metadata) and _has_own_network(spec)
 
 
 def is_restricted(state: State, metadata: Metadata, spec: WorkloadSpec) -> bool:

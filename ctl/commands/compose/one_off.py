@@ -15,7 +15,7 @@ from typing import Final
 from cloudless.api.v1 import control_pb2, convert
 from cloudless.core import spec as s
 from cloudless.core.rules.exec_user import user_fields
-from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, NAME_LENGTH_MAX
+from cloudless.core.syntax.labels import APP, COMPOSE_ADDRESSES, COMPOSE_ONE_OFF, NAME_LENGTH_MAX
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError, NotFound
 
@@ -39,7 +39,8 @@ def metadata_of(service: s.Metadata, *, app: str, suffix: str) -> s.Metadata:
     """The service's labels give the job its networks. Services select by the workload's name, so it is no endpoint."""
     ending = f"-run-{suffix}"
     name = service.name[: NAME_LENGTH_MAX - len(ending)].rstrip("-") + ending
-    return s.Metadata(name, service.namespace, {**service.labels, APP: app, COMPOSE_ONE_OFF: "True"})
+    addresses = {key: value for key, value in service.annotations.items() if key == COMPOSE_ADDRESSES}
+    return s.Metadata(name, service.namespace, {**service.labels, APP: app, COMPOSE_ONE_OFF: "True"}, addresses)
 
 
 def spec_of(service: s.WorkloadSpec, given: Overrides, *, keep: bool) -> s.WorkloadSpec:

@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
-from cloudless.manifest.foreign.compose import app_names, fields, sharing
+from cloudless.manifest.foreign.compose import app_names, fields, sharing, static_addresses
 from cloudless.manifest.foreign.compose.binds import note_local_paths
 from cloudless.manifest.foreign.compose.build import built
 from cloudless.manifest.foreign.compose.configs import granted
@@ -38,7 +38,6 @@ from cloudless.manifest.foreign.compose.updates import declare_updates
 from cloudless.manifest.foreign.compose.values import (
     annotate,
     append,
-    as_list,
     as_mapping,
     document,
     native,
@@ -50,7 +49,7 @@ from cloudless.manifest.foreign.compose.values import (
 )
 from cloudless.manifest.foreign.compose.volumes import mounted
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
-from cloudless.yamlfile.loader import Mapping, Node, Scalar
+from cloudless.yamlfile.loader import Mapping, Node
 
 ROUTED_PORT: Final = "route-"  # name prefix of a port that only a Traefik label declares
 _SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
@@ -121,8 +120,8 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
             host = hosts[project.workloads[service.name]]
             sharing.join(project.translation, service.workload, host.workload, service.attachment.at)
     _order(project, services, hosts)
-    _check_addresses(project, services)
     members = {name: Member(each.name, each.workload, each.attachment, each.ports) for name, each in hosts.items()}
+    static_addresses.redirect(project, members)
     for name, numbers in _routes(project, services).items():
         services[name].routed = numbers
         members[project.workloads[name]].routed.update(numbers)
@@ -304,30 +303,3 @@ def _order(project: Project, services: dict[str, _Service], hosts: dict[str, _Se
         if restarts := " ".join(other for other, need in needs.items() if need.restart):
             host = hosts[name]
             set_entry(host.workload, "metadata.annotations", COMPOSE_RESTART_WITH, restarts, host.source.at)
-
-
-def _check_addresses(project: Project, services: dict[str, _Service]) -> None:
-    """A static address is harmless to ignore, unless the project relies on it."""
-    stated = {address: at for each in services.values() for address, at in each.attachment.addresses.items() if address}
-    if not stated:
-        return
-    used = {
-        address
-        for target in (*(each.workload for each in services.values()), *project.documents.values())
-        for text in _texts(written(target, "spec"))
-        for address in (*re.findall(r"[0-9.]{7,}", text), *re.findall(r"[0-9a-fA-F:]{3,}", text))
-    }
-    for address, at in stated.items():
-        if address in used:
-            what = "the fabric assigns the addresses, and other settings of the project rely on this one"
-            project.translation.report(at, "", what, "use the service's name in them, and remove the address")
-        else:
-            project.translation.warn(at, "", "ignored: the fabric assigns the address", "use the service's name")
-
-
-def _texts(node: Node | None) -> Iterator[str]:
-    if isinstance(node, Scalar):
-        yield node.text
-        return
-    for each in node.items.values() if isinstance(node, Mapping) else as_list(node):
-        yield from _texts(each)

@@ -130,13 +130,12 @@ DEVICE: Final = _table("devices", {}, "source", "target", "permissions")
 HEALTHCHECK: Final = _table(
     "healthcheck", {}, "disable", "interval", "retries", "test", "timeout", "start_period", "start_interval"
 )
-_STATIC: Final = honoured("a warning that the address is not assigned; refused if another setting uses the address")
 ATTACHMENT: Final = _table(
     "service networks",
     {
         "aliases": honoured("they resolve in the whole namespace"),
-        "ipv4_address": _STATIC,
-        "ipv6_address": _STATIC,
+        "ipv4_address": honoured("the project's services on the network reach it there; a program cannot bind it"),
+        "ipv6_address": honoured("a warning that it is not assigned; refused if another setting uses the address"),
         "interface_name": ignored("a replica has one interface, eth0", unless=("eth0",)),
         "link_local_ips": ignored("the replica does not get these addresses"),
         "mac_address": _MAC,

@@ -57,7 +57,7 @@ class Attachment:
     networks: dict[str, At] = field(default_factory=dict)
     aliases: dict[str, At] = field(default_factory=dict)
     aliases_on: dict[str, dict[str, At]] = field(default_factory=dict)  # by network
-    addresses: dict[str, At] = field(default_factory=dict)  # static ones, which are not assigned
+    addresses: dict[tuple[str, str], At] = field(default_factory=dict)  # static ones, as (network, address)
     guest_of: str = ""
     is_cut_off: bool = False
 
@@ -140,7 +140,7 @@ def _attachment(source: Reader, networks: Networks) -> Attachment:
         found.aliases_on[name] = strings(terms, "aliases")
         found.aliases |= found.aliases_on[name]
         for key in ("ipv4_address", "ipv6_address"):
-            found.addresses |= strings(terms, key)
+            found.addresses |= {(name, address): at for address, at in strings(terms, key).items() if address}
         terms.close()
     return found
 

@@ -77,7 +77,8 @@ def static_filters(
 def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
     """The features that other resources require of the workload's nodes."""
     restricted = (NETWORK_POLICY_FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
-    return (*restricted, APP_NETWORKS_FEATURE) if policies.is_in_app(record.metadata, record.spec) else restricted
+    of_compose = policies.needs_app_networks(record.metadata, record.spec)
+    return (*restricted, APP_NETWORKS_FEATURE) if of_compose else restricted
 
 
 def condition_filters(namespace: str | None) -> tuple[Filter, ...]:

@@ -289,7 +289,7 @@ def test_a_tmpfs_is_in_memory():
         ({"volumes": ["/srv/media:/media"]}, "services.web.volumes[0]: /srv/media is a path on the node"),
         ({"logging": {"driver": "syslog"}}, "services.web.logging: ignored: the node keeps and rotates the logs"),
         ({"command": "a && b"}, "services.web.command: no shell runs this, so as in Compose the command ends"),
-        ({"networks": {"default": {"ipv4_address": "10.5.0.2"}}}, "default.ipv4_address: ignored: the fabric assigns"),
+        ({"networks": {"default": {"ipv4_address": "10.5.0.2"}}}, "ipv4_address: the address leads to the service"),
         ({"network_mode": "host", "ports": ["80:80"]}, "services.web.ports: ignored: on the host's network"),
         ({"build": "."}, "services.web.build: ignored: nothing is built here"),
         ({"deploy": {"placement": {"constraints": ["node.role == manager"]}}}, "[0]: ignored: nodes have no roles"),
@@ -314,7 +314,7 @@ def test_a_harmless_difference_is_a_warning(fields, wanted):
         ({"ports": ["1-65535"]}, "services.web.ports[0]: the service publishes more than"),
         ({"ports": ["80:80", "80:81"]}, "services.web.ports[1]: "),
         ({"networks": ["front"]}, "services.web.networks[0]: 'front' is not defined"),
-        ({"networks": {"default": {"ipv4_address": "10.5.0.2"}}, "command": "dig @10.5.0.2"}, "rely on this one"),
+        ({"networks": {"default": {"ipv6_address": "fd00::2"}}, "command": "dig @fd00::2"}, "rely on this one"),
         ({"deploy": {"resources": {"limits": {"memory": "much"}}}}, "limits.memory: 'much' is not a size"),
         ({"mem_limit": "8m", "mem_reservation": "9m"}, "services.web.mem_reservation: the request 9Mi is above"),
         ({"depends_on": ["web"]}, "services.web.depends_on[0]: the services wait for each other: web -> web"),
@@ -370,3 +370,26 @@ def test_the_released_functions_work_without_a_project():
     compose_volumes.mounted(source, target, container)
     deploying.deployed(source, target, container)
     assert (source.names(), translation.problems) == (["image"], [])
+
+
+def test_a_static_address_changes_no_spec():
+    plain, static = (spec_of(networks={"default": terms}) for terms in ({}, {"ipv4_address": "10.5.0.2"}))
+    assert plain == static
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "problem", "warning"),
+    [
+        ({}, {"command": "dig @10.5.0.2"}, "", "is not the source of connections"),
+        ({"command": "serve --bind 10.5.0.2:53"}, {}, "", "own settings name this address"),
+        ({}, {"command": "dig @10.5.0.2", "network_mode": "host"}, "on the host's network uses this address", ""),
+        ({}, {"networks": {"default": {"ipv4_address": "10.5.0.2"}}}, "", "ignored: dns has this address"),
+        ({}, {"networks": {"default": {"ipv4_address": "127.0.0.2"}}}, "", "ignored: only a unicast IPv4 address"),
+    ],
+)
+def test_the_limits_of_a_static_address_are_named(own, other, problem, warning):
+    dns = {"image": "a", "networks": {"default": {"ipv4_address": "10.5.0.2"}}, **own}
+    parsed = read({"services": {"dns": dns, "web": {"image": "a", **other}}})
+    assert bool(parsed.problems) == bool(problem)
+    assert problem in texts(parsed.problems)
+    assert warning in texts(parsed.warnings)

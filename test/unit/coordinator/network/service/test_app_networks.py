@@ -21,7 +21,7 @@ from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.core.model import Feature
 from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadType
-from cloudless.core.syntax.labels import APP
+from cloudless.core.syntax.labels import APP, COMPOSE_ADDRESSES
 from cloudless.manifest import Source, parse
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.service.networks import FEATURE
@@ -252,3 +252,59 @@ def test_an_agent_that_does_not_know_apps_gets_none_of_their_replicas(world):
     assert world.fabric.apply(PutWorkload(Metadata("shop-global", "default", labels), everywhere)).result.accepted
     world.fabric.settle()
     assert [each.workload for each in world.fabric.state.replicas_on("released")] == ["mail"]
+
+
+STATIC = """
+services:
+  dns: {image: a, networks: {front: {ipv4_address: 172.20.0.2}}}
+  web: {image: a, networks: [front], dns: [172.20.0.2]}
+  db: {image: a}
+networks: {front: {}}
+"""
+
+
+def redirects(world):
+    """By workload, the Service at each address."""
+    world.node()
+    world.copy._node_id, state = "n1", world.fabric.state
+    names = {each.virtual_ip: key[1] for key, each in state.table(Service).items()}
+    return {
+        state.replicas[id_].workload: {address: names.get(to) for address, to in found.items()}
+        for id_, found in world.copy.redirects().items()
+    }
+
+
+def test_a_static_address_holds_only_on_its_own_network_of_its_project(world):
+    world.up("old", STATIC, app=False)
+    world.up("shop", STATIC)
+    world.native("tool")
+    old, shop = {"172.20.0.2": "dns"}, {"172.20.0.2": "shop-dns"}
+    assert redirects(world) == {"dns": old, "web": old, "shop-dns": shop, "shop-web": shop}
+    world.fabric.apply(DeleteService("default", "dns"))
+    assert redirects(world)["web"] == {"172.20.0.2": None}
+
+
+def test_a_static_address_reaches_the_node_of_a_running_replica(world):
+    world.native("tool")
+    for text, wanted in (("10.5.0.2=tool 127.0.0.1=tool 10.5.0.3;x=tool 10.5.0.4=", {"10.5.0.2": "tool"}), ("", None)):
+        before, metadata = (
+            world.fabric.state,
+            Metadata("tool", "default", {}, {COMPOSE_ADDRESSES: text} if text else {}),
+        )
+        applied = world.fabric.apply(PutWorkload(metadata, service(replicas=1)))
+        assert members_touched(before, applied.state, applied.changes) == {"n1"}
+        world.fabric.settle()
+        assert set(world.fabric.state.replicas) == set(before.replicas)
+        if wanted:
+            assert redirects(world) == {"tool": wanted}
+
+
+def test_an_agent_that_does_not_know_static_addresses_gets_none_of_their_clients(world):
+    world.fabric = Fabric()
+    world.fabric.join("released")
+    world.up("old", "services: {mail: {image: a}}", app=False)
+    world.up("old", STATIC, app=False)
+    assert {each.workload for each in world.fabric.state.replicas_on("released")} == {"mail", "db"}
+    running = list(world.fabric.state.replicas_on("released"))
+    world.up("old", "services: {mail: {image: a, networks: {default: {ipv4_address: 10.5.0.2}}}}", app=False)
+    assert list(world.fabric.state.replicas_on("released")) == running

@@ -1,0 +1,88 @@
+"""Leads a replica's connections to a Compose service's `ipv4_address` to that service's virtual IP.
+
+The translation is in the client's own network namespace. Projects can therefore use the same addresses, and the host
+sees an ordinary connection to a service, to which isolation, policies and egress rules apply.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeAlias
+
+import structlog
+
+from cloudless.agent.network import conntrack, namespaces, netfilter, nft
+from cloudless.aio.waiting import run_to_completion
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+Redirects: TypeAlias = Mapping[str, str]  # the destination of each address; empty: none at present
+
+_TABLE: Final = "ip cloudless_addresses"
+
+
+class StaticAddresses:
+    """Event loop only, and one `write` at a time."""
+
+    def __init__(self) -> None:
+        self._written: dict[str, Redirects | None] = {}  # by replica; None or missing: the kernel's state is unknown
+
+    def forget(self, replica_id: str) -> None:
+        """Call when the replica's network namespace is removed or created."""
+        self._written.pop(replica_id, None)
+
+    async def write(self, networks: Mapping[str, Path], wanted: Mapping[str, Redirects]) -> None:
+        """Both are by replica. The next call retries a failure. It is not raised, because a replica with NET_ADMIN can
+        cause it, and must not block the others."""
+        due = [id_ for id_ in networks if self._written.get(id_) != wanted.get(id_, {})]
+        self._written |= dict.fromkeys(due)
+        for replica_id in due:
+            path, redirects = networks[replica_id], wanted.get(replica_id, {})
+            try:
+                await run_to_completion(asyncio.to_thread(namespaces.inside, path, partial(_replace, redirects)))
+            except (OSError, CloudlessError) as error:
+                if namespaces.exists(path):  # otherwise it is being removed, or did not survive a reboot
+                    log.warning("network.addresses_not_redirected", replica=replica_id, cause=str(error))
+                    continue
+            if replica_id in self._written:  # not forgotten meanwhile
+                self._written[replica_id] = redirects
+
+
+def _replace(redirects: Redirects) -> None:
+    if not redirects:
+        if _TABLE in netfilter.tables():
+            nft.run(f"delete table {_TABLE}\n")
+        return
+    nft.run(_ruleset(redirects))
+
+    def is_stale(flow: conntrack.Flow) -> bool:
+        answering = str(flow.answered_from)
+        return redirects.get(str(flow.sent_to[0]), answering) != answering
+
+    conntrack.forget_datagrams(is_stale)
+
+
+def _ruleset(redirects: Redirects) -> str:
+    """Without a destination, packets are dropped: a retry can succeed, and none reaches a machine with that address.
+    The chain `routed` serves the clients of a replica that is a VPN server."""
+    rules = "; ".join(f"ip daddr {address} {f'dnat to {to}' if to else 'drop'}" for address, to in redirects.items())
+    return f"""add table {_TABLE}
+delete table {_TABLE}
+table {_TABLE} {{
+  chain addresses {{
+    {rules}
+  }}
+  chain own {{
+    type nat hook output priority -100;
+    jump addresses
+  }}
+  chain routed {{
+    type nat hook prerouting priority dstnat;
+    iifname != "eth0" fib daddr type != local jump addresses
+  }}
+}}
+"""
