@@ -110,6 +110,19 @@ def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: 
     return names
 
 
+def with_same_services(deployed: Deployed, namespace: str, model: ComposeModel) -> list[Any]:
+    """The Compose apps all of whose workloads are services of this project; none if it already has an app."""
+    apps, services = _listed(deployed, "App", namespace, COMPOSE_PROJECT), short_names(list(model.services)).values()
+
+    def matches(app: Any) -> bool:
+        workloads = {each.name for each in app.history[-1].members if each.kind == "Workload"}
+        names = {*services, *(dns_label(f"{app.metadata.name}-{each}") for each in services)}
+        return bool(workloads) and workloads <= names
+
+    is_new = not any(is_app_of(each, model.name) for each in apps)
+    return [each for each in apps if is_new and each.history and matches(each)]
+
+
 def is_one_off(workload: Any) -> bool:
     return bool(workload.metadata.labels.get(COMPOSE_ONE_OFF) == "True")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -244,3 +245,35 @@ async def test_an_app_of_another_source_is_not_replaced(shop: Shop) -> None:
     await shop.ctl("app apply shop -f v.yaml")
     for line in ("compose up -d", "compose down -v"):
         assert "comes from a source of type manifests" in (await shop.ctl(line, 1)).err
+
+
+async def test_a_renamed_service_is_told_where_its_anonymous_data_is(shop: Shop) -> None:
+    Path("../other").mkdir()
+    for file in (shop.file, Path("../other/compose.yaml")):
+        file.write_text("services: {cache: {image: redis, volumes: [/data, 'named:/named']}}\nvolumes: {named: }")
+        await shop.ctl(f"compose -f {file} up -d")
+    shop.edit("cache:", "redis:")
+    (warning,) = [e for e in (await shop.ctl("compose up --dry-run --remove-orphans")).err.splitlines() if "kept" in e]
+    assert "-shop-cache-0 has the data of /data of the orphan workload/shop-cache" in warning
+
+
+async def test_deleting_an_app_that_is_down_names_its_anonymous_volumes(shop: Shop) -> None:
+    await shop.ctl("compose up -d")
+    await shop.ctl("compose down")
+    await shop.ctl("volume create cache-12ab34-shop-db-0")
+    deleted = await shop.ctl("app delete shop --volumes")
+    assert {"volume/shop-data deleted", "volume/cache-12ab34-shop-db-0 kept"} <= set(deleted.out.splitlines())
+    assert deleted.err.endswith("delete volume cache-12ab34-shop-db-0\n")
+
+
+async def test_a_renamed_directory_is_told_of_its_earlier_project(shop: Shop) -> None:
+    await shop.ctl("compose up -d")
+    shutil.copytree(".", "../copy")
+    assert "new project" not in (await shop.ctl("compose --project-directory ../copy up -d", 1)).err
+    shop.file.parent.rename("../store")
+    refused = await shop.ctl("compose up -d", 1)
+    assert "if you renamed it, add `name: shop`" in refused.err
+    assert refused.err.endswith("another published port\n")
+    Path("compose.yaml").write_text("name: shop" + SHOP)
+    await shop.ctl("compose up -d")
+    assert shop.generations() == {"shop-db": 1, "shop-web": 1}

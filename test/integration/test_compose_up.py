@@ -34,6 +34,13 @@ services:
     ports: ["PORT:8000"]
     depends_on: [store]
   check: {{<<: *box, profiles: [test], command: [sh, -c, "echo checked; exit 3"]}}
+  typo: {{<<: *box, profiles: [broken], restart: always, entrypoint: [no-such-program]}}
+  crash: {{<<: *box, profiles: [broken], restart: always, command: [sh, -c, "exit 3"]}}
+  sick:
+    <<: *box
+    profiles: [broken]
+    command: sleep 100000
+    healthcheck: {{test: [CMD, "false"], interval: 1s, retries: 1}}
   missing: {{image: "cloudless.local/missing:1", profiles: [broken], pull_policy: never}}
 volumes: {{data: }}
 """
@@ -48,6 +55,7 @@ def test_a_project_through_its_life(
     (tmp_path / "page").write_text("dear diary")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("cloudless.ctl.commands.compose.started.BLOCKED_MS", 0)
+    monkeypatch.setattr("cloudless.ctl.commands.compose.started.RESTARTS_MAX", 1)
 
     def states() -> dict[str, str]:
         rows = map(json.loads, compose("ps", "-a", "--format", "json").stdout.splitlines())
@@ -60,6 +68,8 @@ def test_a_project_through_its_life(
         compose("cp", "page", "store:/anonymous/page")
         assert "is published at" in compose("up", "-d").stdout
         assert compose("ps", "-q").stdout == replicas
+        ports = json.loads(compose("ps", "--format", "json", "web").stdout)["Ports"].split(", ")
+        assert ports == list(dict.fromkeys(ports)) != [""]
         assert compose("logs", "--tail", "1", "store").stdout == "store-1  | store started\n"
 
         file.write_text(file.read_text().replace("  web:", "  front:"))
@@ -68,8 +78,16 @@ def test_a_project_through_its_life(
 
         done = compose("up", "--exit-code-from", "check", "check", check=False)
         assert (done.returncode, "check-1  | checked\n" in done.stdout) == (3, True), done.stderr
-        failed = compose("up", "-d", "missing", check=False)
-        assert (failed.returncode, "the service missing cannot start" in failed.stderr) == (1, True), failed.stderr
+        compose("up", "-d", "crash", "sick")
+        monkeypatch.setenv("CLOUDLESS_WAIT_STABLE", "30s")  # `crash` is ready for a moment at each start
+        for flag, name, why in (
+            ("-d", "missing", "cannot start"),
+            ("-d", "typo", "cannot start"),
+            ("--wait", "sick", "is unhealthy"),
+            ("--wait", "crash", "keeps exiting"),
+        ):
+            failed = compose("up", flag, "--wait-timeout", "90", name, check=False)
+            assert (failed.returncode, f"the service {name} {why}" in failed.stderr) == (1, True), failed
 
         compose("--profile", "*", "down")
         assert states() == {}

@@ -18,7 +18,10 @@ from cloudless.ctl.commands.app import charts
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.app import changes
+from cloudless.ctl.resources.app.resource import STUB
 from cloudless.ctl.resources.schema_check import check_coordinators
+from cloudless.ctl.resources.workload.deployed import DeployedResources
+from cloudless.deployed import compose_apps
 from cloudless.request_size import check_request_size
 
 if TYPE_CHECKING:
@@ -132,6 +135,14 @@ def delete(
     cloudlessctl app delete shop --volumes --dry-run
     """
     request = app_pb2.DeleteAppRequest(namespace=app.namespace, name=name, volumes=volumes, dry_run=dry_run)
+    deployed = DeployedResources(app)
+    present = [each.metadata.name for each in deployed.listed("Volume", [(app.namespace, "")], "") if not each.deleting]
+    anonymous = compose_apps.anonymous_volumes_of(STUB.get(app, app.namespace, name), present)
     answer = app.client.call("App", "DeleteApp", request, write=True)
+    # Once a workload is gone, only their names tie its anonymous volumes to the app: too little to destroy them.
+    left = sorted(anonymous - {each.name for each in answer.changes if each.kind == "Volume"})
+    answer.changes.extend(app_pb2.AppChange(kind="Volume", name=each, changed="kept") for each in left)
     said = [*(f"{each.kind.lower()}/{each.name} {each.changed}" for each in answer.changes), f"app/{name} deleted"]
     formats.print_result(app, format, formats.plain(answer), *(each + " (dry run)" * dry_run for each in said))
+    if volumes and left:
+        app.note(f"hint: to destroy the data: cloudlessctl -n {app.namespace} delete volume {' '.join(left)}")

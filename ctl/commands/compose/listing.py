@@ -142,7 +142,7 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
             "Health": ("healthy" if container.ready else "starting") if is_probed else "",
             "ExitCode": container.exit_code,
             "Status": status,
-            "Ports": ", ".join(map(_port, published[:_PORTS_SHOWN])),
+            "Ports": ", ".join(list(dict.fromkeys(map(_port, published)))[:_PORTS_SHOWN]),
             "Publishers": [
                 {"URL": p.address, "TargetPort": _number(p), "PublishedPort": p.port, "Protocol": p.protocol.lower()}
                 for p in published
@@ -167,7 +167,8 @@ def _state(replica: Any, container: Any) -> str:
 
 
 def _port(port: PublishedPort) -> str:
-    return f"{host_port(port.address, port.port)}->{port.target_port}/{port.protocol.lower()}"
+    where = host_port(port.address, port.port) if port.address else port.port  # not every user may list nodes
+    return f"{where}->{port.target_port}/{port.protocol.lower()}"
 
 
 def _number(port: PublishedPort) -> int:

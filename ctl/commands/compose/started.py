@@ -8,7 +8,9 @@ from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project
+from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.deployed.compose_apps import service_of
@@ -17,6 +19,7 @@ from cloudless.wording import span
 
 POLL_S: Final = 0.2
 BLOCKED_MS: Final = 10_000  # an obstacle may pass, such as a replica that still has the memory of its successor
+RESTARTS_MAX: Final = 4  # a service may exit a few times until its database answers
 _BLOCKING: Final = ("Unplaceable", "QuotaExceeded", "ImagePullBackOff", "ImageNotFound", "ImageMissing")
 _GOES_ON: Final = "the app is applied, and the fabric keeps trying"
 
@@ -68,6 +71,24 @@ def wait(app: App, project: Project, names: Collection[str], *, timeout_ms: int,
             app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
 
 
+def check_health(app: App, workload: Any) -> None:
+    """Ends `up --wait`. Raises FailedPrecondition if a current replica is unhealthy or keeps exiting."""
+    if workload.status.reason not in ("Unhealthy", "CrashLoopBackOff"):
+        return
+    for replica in list_replicas(app, namespace=workload.metadata.namespace, workload=workload.metadata.name):
+        if replica.stopping or replica.generation != workload.generation:
+            continue
+        down = [each for each in replica.status.containers if each.state != "running"]
+        is_looping = any(each.reason == "CrashLoopBackOff" and each.restart_count >= RESTARTS_MAX for each in down)
+        if is_looping or replica.status.reason == "Unhealthy":
+            what = "keeps exiting" if is_looping else "is unhealthy"
+            raise FailedPrecondition(
+                f"the service {service_of(workload)} {what}: {workload.status.message}",
+                reason="NotAvailable",
+                remedy=f"{_see_logs(workload)}; {_GOES_ON}",
+            )
+
+
 def has_started(workload: Any, replicas: Sequence[Any]) -> bool:
     if verdicts.is_available(workload) or verdicts.pending_command(workload):
         return True
@@ -93,7 +114,9 @@ def _obstacle(workload: Any, waiting: Sequence[Any], workloads: Mapping[str, Any
     cannot, name = f"the service {service_of(workload)} cannot start", workload.metadata.name
     for replica in waiting:
         reasons = {replica.status.reason, *(each.reason for each in replica.status.containers)}
-        if workload.status.reason or not reasons.isdisjoint(_BLOCKING):
+        # A replica whose command cannot be executed is Failed, and its workload has no reason.
+        has_failed = replica.generation == workload.generation and field_word(replica.status, "phase") == "Failed"
+        if has_failed or workload.status.reason or not reasons.isdisjoint(_BLOCKING):
             cls = Unplaceable if "Unplaceable" in reasons else FailedPrecondition
             remedy = f"`cloudlessctl describe workload {name}` shows details; {_GOES_ON}"
             return cls(f"{cannot}: {_state(replica)}", reason="NotStarted", remedy=remedy)

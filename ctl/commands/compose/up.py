@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import threading
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -20,6 +22,7 @@ from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, depl
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.ctl.terminal import terminal
 from cloudless.deployed import compose_apps
 from cloudless.deployed.compose_requests import only
@@ -95,6 +98,8 @@ def up(
     if not chosen:
         raise usage("no service is selected", "enable a profile with --profile, or name a service")
     before = {each.metadata.name: each for each in project.listed("Workload")}
+    if not before:
+        _warn_if_renamed(app, project)
     if names or no_recreate:
         read = restricted(read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys())
     wanted = deploying.Options(
@@ -135,10 +140,24 @@ def up(
         return _attach(app, project, following, earlier, abort=abort, exit_code_from=exit_code_from)
     started.wait(app, project, chosen, timeout_ms=wanted.timeout_ms)
     if wait:
-        waiting.available(app, keys, timeout_ms=wanted.timeout_ms, done=partial(waiting.print_available, app))
+        done, check = partial(waiting.print_available, app), partial(started.check_health, app)
+        waiting.available(app, keys, timeout_ms=wanted.timeout_ms, done=done, check=check)
     image_volumes.warn_of_ephemeral(app, keys)
     _report_addresses(app, project, chosen, wait_ms=wanted.timeout_ms if wait else 0)
     return 0
+
+
+def _warn_if_renamed(app: App, project: Project) -> None:
+    """A renamed directory is a new project, whose empty volumes look like a loss of data."""
+    if project.model.is_named:
+        return
+    for other in compose_apps.with_same_services(DeployedResources(app), app.namespace, project.model):
+        origin, name = other.history[-1].origin, other.metadata.labels[COMPOSE_PROJECT]
+        if origin.startswith("/") and not os.path.exists(origin):
+            app.note(
+                f"warning: {project.name!r} is a new project, with new volumes. The project {name!r} has the same "
+                f"services, and its directory {origin} is gone; if you renamed it, add `name: {name}` to the file"
+            )
 
 
 def _is_set(app: App, variable: str) -> bool:

@@ -21,6 +21,7 @@ from cloudless.ctl.commands.volume.target import Target
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
+from cloudless.wording import counted
 
 _NOTE_EVERY_MS = 10_000
 
@@ -154,5 +155,6 @@ class Import:
 
     def summary(self, last: Segment) -> str:
         resumed = f"; {rough_bytes(self.resumed_bytes)} had arrived before" if self.resumed_bytes else ""
-        totals = f"{last.files:,} file{'s' * (last.files != 1)}, {rough_bytes(last.size_bytes)}"
+        size = rough_bytes(last.size_bytes) if last.size_bytes >= 1024 else counted(last.size_bytes, "byte")
+        totals = f"{last.files:,} file{'s' * (last.files != 1)}, {size}"
         return f"volume/{self.target.name} imported from {self.source.name} ({totals}{resumed})"

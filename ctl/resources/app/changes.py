@@ -14,6 +14,7 @@ _WORDS: Final = {"updated": "configured", "kept": "kept: it is no longer in the 
 
 def report(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
     """`answer` is the response of ApplyApp or RollbackApp."""
+    app.flush_lines()  # a wait may follow
     for warning in answer.warnings:
         app.note(f"warning: {warning}")
     suffix, number = " (dry run)" if dry_run else "", current(answer.app).number

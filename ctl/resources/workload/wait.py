@@ -25,15 +25,27 @@ EXPLAINED_MAX: Final = 5
 _LAST_LOOK_MS: Final = 2_000  # the time allowed for the last stability check, even past the timeout
 
 
-def available(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[Any], None]) -> None:
+def available(
+    app: App,
+    keys: Collection[Key],
+    *,
+    timeout_ms: int,
+    done: Callable[[Any], None],
+    check: Callable[[Any], None] = lambda workload: None,
+) -> None:
     """Waits until each workload is available (`verdicts.is_available`) and its containers have stayed up (`stability`),
-    calling `done` for each.
+    calling `done` for each. `check` sees each change of the others, and may raise to end the wait.
 
     Raises FailedPrecondition (RolloutFailed, RolledBack, RunFailed) as soon as one cannot become available without
     intervention. On timeout, raises Unplaceable if a replica fits nowhere, else DeadlineExceeded. Each names the cause.
     Raises NotFound if a workload is deleted meanwhile.
     """
-    _until_stable(app, keys, verdicts.is_available, timeout_ms=timeout_ms, done=done)
+
+    def is_available(workload: Any) -> bool:
+        check(workload)
+        return verdicts.is_available(workload)
+
+    _until_stable(app, keys, is_available, timeout_ms=timeout_ms, done=done)
 
 
 def print_available(app: App, workload: Any) -> None:
@@ -64,6 +76,7 @@ def stopped(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[
     """Waits until no replica of these stopped workloads may still run. Raises DeadlineExceeded, and FailedPrecondition
     if one is started meanwhile."""
     left = dict.fromkeys(keys, "not seen")
+    noted: set[Key] = set()
     with Progress(app) as progress:
         try:
             for message in _workloads(app, keys, timeout_ms, on_relist=lambda: None):
@@ -77,6 +90,10 @@ def stopped(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[
                         del left[key]
                         progress.clear()
                         done(workload)
+                    elif "unreachable" in left[key] and key not in noted:
+                        noted.add(key)
+                        progress.clear()
+                        app.note(f"note: workload/{key[1]} is {left[key]}; the stop continues if you interrupt this")
                 if not left:
                     return
                 progress.show(f"stopping {', '.join(name for _, name in list(left)[:EXPLAINED_MAX])}")

@@ -10,6 +10,7 @@ import pytest
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl.resources.node import wait
+from cloudless.ctl.resources.workload import wait as workload_wait
 from cloudless.errors import CloudlessError, Compacted, DeadlineExceeded, Unavailable
 
 Message = control_pb2.WatchReplicasResponse
@@ -101,3 +102,18 @@ def test_wait_fails_immediately_when_no_coordinator_responds() -> None:
     with pytest.raises(Unavailable):
         wait.node_empty(app, "n1", timeout_ms=300_000)
     assert client.asked == [0]
+
+
+def test_a_stop_says_once_that_it_waits_for_a_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    def seen(message: str, phase: int) -> Any:
+        status = {"message": message, "phase": phase}
+        workload = {"metadata": {"namespace": "default", "name": "db"}, "stopped_by": ["user"], "status": status}
+        return control_pb2.WatchWorkloadsResponse(workload=workload)
+
+    away = seen("being stopped by user; waits for unreachable vps", types_pb2.WORKLOAD_PHASE_PROGRESSING)
+    messages = [away, away, seen("stopped by user", types_pb2.WORKLOAD_PHASE_STOPPED)]
+    monkeypatch.setattr(workload_wait, "_workloads", lambda *_, **__: messages)
+    notes: list[str] = []
+    app = SimpleNamespace(note=notes.append, environment={})
+    workload_wait.stopped(app, [("default", "db")], timeout_ms=1, done=lambda _: None)
+    assert ["waits for unreachable vps" in each for each in notes] == [True]
