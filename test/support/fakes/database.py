@@ -16,11 +16,30 @@ _JOURNAL_MODE = slice(18, 20)  # in the file's header; SQLite cannot load a file
 _NO_WAL = b"\x01\x01"
 
 
+class _Connection(sqlite3.Connection):
+    """`close` returns a reader to `idle`, because parsing the schema again takes longer than most queries."""
+
+    idle: list[_Connection] | None = None
+
+    def close(self) -> None:
+        idle, self.idle = self.idle, None
+        if idle is None or self.in_transaction or self.total_changes:
+            super().close()
+        else:
+            self.set_progress_handler(None, 0)
+            idle.append(self)
+
+    def __del__(self) -> None:
+        super().close()
+
+
 class SimDatabase:
     def __init__(self, filesystem: Filesystem, path: Path) -> None:
         self._filesystem = filesystem
         self._path = path
         self._unsaved = False
+        self._read = b""  # the image that the idle readers hold
+        self._idle: list[_Connection] = []
         try:
             image = filesystem.read(path)
         except FileNotFoundError:
@@ -39,7 +58,12 @@ class SimDatabase:
             self._save()
 
     def reader(self) -> sqlite3.Connection:
-        return _load(self.connection.serialize())
+        image = self.connection.serialize()
+        if image != self._read:
+            self._read, self._idle = image, []
+        reader = self._idle.pop() if self._idle else _load(image)
+        reader.idle = self._idle
+        return reader
 
     def copy(self, reader: sqlite3.Connection, target: Path) -> None:
         with closing(self._filesystem.open_append(target)) as file:
@@ -61,8 +85,8 @@ class SimDatabase:
         self._unsaved = False
 
 
-def _load(image: bytes) -> sqlite3.Connection:
-    connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+def _load(image: bytes) -> _Connection:
+    connection = _Connection(":memory:", isolation_level=None, check_same_thread=False)
     if image:
         loaded = bytearray(image)
         loaded[_JOURNAL_MODE] = _NO_WAL
