@@ -18,12 +18,16 @@ import msgspec
 import uvloop
 from prometheus_client import REGISTRY, Metric, ProcessCollector, disable_created_metrics, generate_latest
 
-from cloudless.agent.storage import orders
-from cloudless.agent.storage.node import StorageNode
-from cloudless.agent.storage.orders import Orders, Setup
-from cloudless.config import LogConfig
-from cloudless.errors import CloudlessError
-from cloudless.observe import log as logging_setup
+from cloudless.host import extras
+
+# structlog imports rich if it can, for tracebacks that we render ourselves.
+with extras.hidden("rich"):
+    from cloudless.agent.storage import orders
+    from cloudless.agent.storage.node import StorageNode
+    from cloudless.agent.storage.orders import Orders, Setup
+    from cloudless.config import LogConfig
+    from cloudless.errors import CloudlessError
+    from cloudless.observe import log as logging_setup
 
 _PR_SET_PDEATHSIG: Final = 1
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
