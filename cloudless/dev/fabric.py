@@ -32,7 +32,7 @@ from cloudless.identity.channel import error_from_rpc, open_sync_channel
 FIRST = "c1"
 
 _POLL_S = 0.02
-_POLL_S_MAX = 0.1
+_POLL_S_MAX = 0.5  # a poll through cloudlessctl costs 10 to 200 ms of CPU, which the awaited work then lacks
 _CALL_S = 20.0
 _PROBE_S = 5.0  # timeout of a call that is retried, and may go to a frozen coordinator
 _LOOPBACK_INGRESS = {"ingress-listen": "127.0.0.1:0", "ingress-https-listen": "127.0.0.1:0"}
