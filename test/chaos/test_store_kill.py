@@ -16,6 +16,7 @@ import pytest
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.inspect import main as inspect_main
 from cloudless.coordinator.wal.segment import read_segment
+from cloudless.testing import fork_server
 from cloudless.testing.durability.kill import Output, check_store, run_until_killed
 from cloudless.testing.durability.store_writer import TRUST_DOMAIN
 
@@ -61,7 +62,7 @@ def test_no_acknowledged_write_is_lost_to_kill_9(tmp_path):
 
 def test_a_second_process_is_refused_while_the_first_lives(tmp_path):
     data = tmp_path / "data"
-    first = subprocess.Popen(writer(data), stdout=subprocess.PIPE)
+    first = fork_server.popen(writer(data), stdout=subprocess.PIPE)
     try:
         assert first.stdout.readline().startswith(b"ready")
         second = run_to_its_end(data)
@@ -160,7 +161,7 @@ def test_a_full_disk_refuses_writes_clearly_and_recovers_when_space_returns(tmp_
     with tmpfs(small, 512):
         ballast = small / "ballast"
         ballast.write_bytes(b"x" * 256 * 1024)
-        process = subprocess.Popen(
+        process = fork_server.popen(
             writer(small / "data", "--in-flight", 4, "--snapshot-entries", 10**6), stdout=subprocess.PIPE, text=True
         )
         acknowledged: dict[str, int] = {}

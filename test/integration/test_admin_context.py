@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import stat
 import sys
-from asyncio.subprocess import PIPE
 from pathlib import Path
 
 from cloudless import admin_context, contexts
@@ -13,6 +12,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.cluster import join
 from cloudless.core.model import Role
+from cloudless.testing import fork_server
 from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import RunningCoordinator, coordinator_config, running_coordinator
 from cloudless.testing.ctl import Outcome
@@ -29,16 +29,13 @@ class LongAway(SystemClock):
 
 async def ctl(folder: Path, *arguments: str, stdin: str = "") -> Outcome:
     """Runs cloudlessctl on a machine that has no context yet."""
-    program = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "cloudless.ctl.main", *arguments),
+    done = await asyncio.to_thread(
+        fork_server.run,
+        [str(Path(sys.executable).with_name("cloudlessctl")), *arguments],
+        stdin.encode(),
         env={"CLOUDLESS_CONFIG": str(folder / "config.yaml"), "PATH": "/bin"},
-        stdin=PIPE,
-        stdout=PIPE,
-        stderr=PIPE,
     )
-    out, err = await program.communicate(stdin.encode())
-    assert program.returncode is not None
-    return Outcome(program.returncode, out.decode(), err.decode())
+    return Outcome(done.returncode, done.stdout.decode(), done.stderr.decode())
 
 
 async def revoke(c: RunningCoordinator, name: str) -> None:

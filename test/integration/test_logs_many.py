@@ -18,6 +18,7 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.identity.channel import open_sync_channel
+from cloudless.testing import fork_server
 from cloudless.testing.ctl import here, items
 
 pytestmark = [pytest.mark.xdist_group("inside"), pytest.mark.timeout(240)]
@@ -68,7 +69,7 @@ class Running:
     """A long-running `cloudlessctl`, and its output lines."""
 
     def __init__(self, fabric: LocalFabric, *arguments: str) -> None:
-        self.process = subprocess.Popen(
+        self.process = fork_server.popen(
             [str(Path(sys.executable).parent / "cloudlessctl"), *arguments],
             env={**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file), "NO_COLOR": "1"},
             stdout=subprocess.PIPE,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import subprocess
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -16,6 +15,7 @@ import pytest
 from cloudless.api.v1 import types_pb2
 from cloudless.core.model import NodeState
 from cloudless.errors import FailedPrecondition
+from cloudless.testing import fork_server
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
 from cloudless.testing.load.agents import LoadAgent
 
@@ -69,17 +69,14 @@ class Fabric:
 
     async def ctl(self, *arguments: str, stdin: str = "", code: int = 0) -> str:
         """Returns stdout, or stderr if the command is expected to fail."""
-        process = await asyncio.create_subprocess_exec(
-            str(Path(sys.executable).parent / "cloudlessctl"),
-            *arguments,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
+        done = await asyncio.to_thread(
+            fork_server.run,
+            [str(Path(sys.executable).parent / "cloudlessctl"), *arguments],
+            stdin.encode(),
             env={**os.environ, "CLOUDLESS_CONFIG": str(self.directory / "config.yaml"), "COLUMNS": "200"},
         )
-        out, errors = await process.communicate(stdin.encode())
-        assert process.returncode == code, errors.decode()
-        return (errors if code else out).decode()
+        assert done.returncode == code, done.stderr.decode()
+        return (done.stderr if code else done.stdout).decode()
 
     async def apply(self, name: str, *, replicas: int = 1, more: str = "", cpu: str = "100m") -> None:
         await self.ctl("apply", "-f", "-", stdin=WORKLOAD % (name, replicas, more, cpu))

@@ -13,7 +13,7 @@ from typing import Any
 from cloudless.api.v1 import secret_pb2, secret_pb2_grpc, session_pb2, session_pb2_grpc
 from cloudless.core.model import Role
 from cloudless.core.secret import REGISTRY
-from cloudless.testing import leaks
+from cloudless.testing import fork_server, leaks
 from cloudless.testing.coordinator import failure_of, running_coordinator, running_coordinators
 
 PASSWORD = "correct-horse-battery"
@@ -85,16 +85,15 @@ async def test_secret_cli_commands(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as running:
 
         async def ctl(*arguments: str, stdin: str = "", code: int = 0) -> str:
-            process = await asyncio.create_subprocess_exec(
-                str(Path(sys.executable).parent / "cloudlessctl"),
-                *arguments,
-                stdin=asyncio.subprocess.PIPE,
-                stdout=asyncio.subprocess.PIPE,
+            done = await asyncio.to_thread(
+                fork_server.run,
+                [str(Path(sys.executable).parent / "cloudlessctl"), *arguments],
+                stdin.encode(),
                 stderr=asyncio.subprocess.STDOUT,
                 env={**os.environ, "CLOUDLESS_CONFIG": str(running.admin_context), "COLUMNS": "200", "NO_COLOR": "1"},
             )
-            out, _ = await process.communicate(stdin.encode())
-            assert process.returncode == code, out.decode()
+            out = done.stdout
+            assert done.returncode == code, out.decode()
             assert PASSWORD not in out.decode()
             return out.decode()
 

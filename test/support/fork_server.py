@@ -28,10 +28,17 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 _PROGRAMS: Final = Path(sys.executable).parent
-# By command: the module with `main`, then the packages whose modules it imports on demand.
+# By command: the module with `main`, then the modules and packages that it imports on demand.
 _MODULES: Final = {
-    (str(_PROGRAMS / "cloudless-coordinator"),): ("cloudless.coordinator.main",),
-    (str(_PROGRAMS / "cloudless-agent"),): ("cloudless.agent.main",),
+    (str(_PROGRAMS / "cloudless-coordinator"),): (
+        "cloudless.coordinator.main",
+        "cloudless.testing.preloaded.coordinator",
+    ),
+    (str(_PROGRAMS / "cloudless-agent"),): ("cloudless.agent.main", "cloudless.testing.preloaded.agent"),
+    (sys.executable, "-m", "cloudless.testing.durability.store_writer"): (
+        "cloudless.testing.durability.store_writer",
+        "cloudless.testing.preloaded.store",
+    ),
     (sys.executable, "-m", "cloudless.agent.purge"): ("cloudless.agent.purge",),
     (str(_PROGRAMS / "cloudlessctl"),): ("cloudless.ctl.main", "cloudless.ctl.commands", "cloudless.ctl.resources"),
 }
@@ -63,6 +70,18 @@ def popen(argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
         if _enabled and tuple(words[: len(command)]) == command:
             return _Forked(words[len(command) - 1 :], modules, network, **options)
     return subprocess.Popen(argv, **options)
+
+
+def run(argv: Sequence[str], stdin: bytes = b"", **options: Any) -> subprocess.CompletedProcess[bytes]:
+    """Runs `popen` to its end, and captures its output."""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with popen(argv, **pipes | options) as process:
+        try:
+            out, errors = process.communicate(stdin)
+        except BaseException:
+            process.kill()
+            raise
+    return subprocess.CompletedProcess(argv, process.returncode, out, errors)
 
 
 class _Forked(subprocess.Popen[Any]):
@@ -133,7 +152,7 @@ def _serve(modules: list[str]) -> None:
     gc.disable()
     program, *packages = [importlib.import_module(name) for name in modules]
     for package in packages:
-        for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
+        for module in pkgutil.walk_packages(getattr(package, "__path__", []), f"{package.__name__}."):
             importlib.import_module(module.name)
     gc.collect()
     gc.freeze()

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.wal.inspect import Report, fabric_inspector
+from cloudless.testing import fork_server
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +48,7 @@ def run_until_killed(
 ) -> Output:
     """Starts the program and sends SIGKILL `after_s` seconds after it prints a line that starts with `once`. If `once`
     is empty, the time counts from the start. A program that exits earlier is not killed."""
-    with subprocess.Popen(
+    with fork_server.popen(
         argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env={**os.environ, **(environment or {})}
     ) as process:
         assert process.stdout is not None

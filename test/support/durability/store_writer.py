@@ -47,7 +47,7 @@ async def write(store: Store[State], run: str, numbers: itertools.count[int], li
             say(f"ack {store.snapshot.state.results[request_id].index} {request_id}")
 
 
-async def main() -> None:
+async def _run() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("directory", type=Path)
     parser.add_argument("--run", default="r", help="prefix of the request ids")
@@ -73,5 +73,10 @@ async def main() -> None:
     say("done")
 
 
+def main() -> int:
+    asyncio.run(_run())
+    return 0
+
+
 if __name__ == "__main__":
-    asyncio.run(main())
+    sys.exit(main())
