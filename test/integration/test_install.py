@@ -227,6 +227,7 @@ def coordinators(machine: Machine) -> dict[str, str]:
     return {view["coordinator"]["id"]: view["role"] for view in status["coordinators"]}
 
 
+@pytest.mark.soak
 def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) -> None:
     """Follows docs/cluster.md, as the service's own user."""
     machine.environment |= RESOLVED
