@@ -101,7 +101,7 @@ class Shop:
             )
             return [each for each in found if each in phases[phases.index(phase) : phases.index("SUCCEEDED")]]
 
-        self.fabric.wait_for(reached, what=f"the phase {phase}", timeout_s=300)
+        self.fabric.wait_for(reached, what=f"the phase {phase}", timeout_s=300, poll_s=0.1)
         self.fabric.kill_coordinator(leader)
         return leader
 
