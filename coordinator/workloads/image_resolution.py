@@ -51,12 +51,14 @@ async def resolve_images(
     fresh: bool,
     only: Collection[str] | None = None,
     timeout_s: float | None = None,
+    on_missing: Callable[[str], None] = lambda _: None,
 ) -> tuple[dict[str, str], dict[str, str]]:
     """The digest of each tag of the specs, and the problem of each tag that could not be resolved, both by reference.
 
     Without `fresh`, a digest that a node has cached wins, and the registry is asked only for other tags. With `fresh`,
     only the registry counts. An imported image has neither a digest nor a problem. `only` selects tags.
-    Returns within `timeout_s`, by default 15 s with `fresh` and 8 s without.
+    Returns within `timeout_s`, by default 15 s with `fresh` and 8 s without. `on_missing` gets each tag that its
+    registry does not have.
     """
     wanted = {tag: spec for spec in specs for tag in pinnable_tags(spec) if tag != builtin.IMAGE}
     if only is not None:
@@ -72,6 +74,9 @@ async def resolve_images(
                 digest = await _resolve(backend, namespace, spec, tag, fresh=fresh)
         except CloudlessError as error:
             problems[tag] = error.message
+            # Some registries hide a private image from a node that has not got the pull secrets yet.
+            if error.reason == "ImageNotFound" and not spec.image_pull_secrets:
+                on_missing(tag)
             return
         del problems[tag]
         if is_digest(digest):

@@ -12,8 +12,13 @@ from pathlib import Path
 import pytest
 
 from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
 from cloudless.core.secret import SecretRecord
+from cloudless.ctl.resources.app.resource import STUB
+from cloudless.errors import Unavailable
 from cloudless.manifest.foreign.compose.files.dotenv import parse_dotenv
+from cloudless.resources.app.git import AppGitState, troubles
+from cloudless.resources.app.updates import AppUpdate, AppUpdatePhase, AppUpdateState, AppUpdateWorkload, in_progress
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.missing import missing
@@ -189,6 +194,8 @@ async def test_update_settings_change_one_at_a_time_and_an_unchecked_image_is_no
     assert all(
         each in said for each in ("reports new images at '0 4 * * *' UTC", "for 5m", "and the data", "excludes data")
     )
+    assert "volume/dta does not exist" in await fabric.ctl(*policy, "--exclude-volume", "dta")
+    assert "warning" not in await fabric.ctl(*policy, "--include-volume", "dta", "--exclude-volume", "data")
     assert "spec.updates.schedule" in await fabric.ctl(*policy, "--schedule", "nightly", code=2)
     left = await fabric.ctl(*policy, "--schedule", "off", "--include-volume", "data", "-o", "json")
     assert sorted(key for key, value in json.loads(left).items() if value not in ("", "0", 0, [])) == [
@@ -198,3 +205,48 @@ async def test_update_settings_change_one_at_a_time_and_an_unchecked_image_is_no
     assert "cannot check web:1" in await fabric.ctl("app", "update", "shop", code=1)
     assert "no update in progress" in await fabric.ctl("app", "update", "shop", "--cancel", code=1)
     assert "web:1: no ready node" in await fabric.ctl("describe", "app", "shop")
+
+
+async def updating(fabric, tmp_path, phase):
+    """Stores an update of a Compose project, whose replica finds no node. Returns the words for `compose`."""
+    (tmp_path / "compose.yaml").write_text("{name: shop, services: {web: {image: 'web:1'}}}")
+    compose = ("compose", "-f", tmp_path / "compose.yaml")
+    await fabric.ctl(*compose, "up", "-d", "--wait-timeout", "1", code=6)
+    store, watched = fabric.running.store, (AppUpdateWorkload("shop-web", "Running"),)
+    update = AppUpdate(1, store.snapshot.index, phase, revision=1, workloads=watched, phase_since_ms=store.now_ms())
+    await store.propose(AdvanceAppUpdate("default", "shop", 2**40, AppUpdateState((update,))), actor="test")
+    return compose
+
+
+async def test_compose_down_is_refused_during_an_update_before_it_stops_anything(fabric, tmp_path):
+    compose = await updating(fabric, tmp_path, AppUpdatePhase.VERIFYING)
+    assert "cannot be changed now: update 1 runs the new images" in await fabric.ctl(*compose, "down", code=1)
+    assert not fabric.workloads["shop-web"].stopped_by
+
+
+async def test_the_dry_run_of_an_undo_succeeds_and_changes_nothing(fabric, tmp_path):
+    await updating(fabric, tmp_path, AppUpdatePhase.SUCCEEDED)
+    for flags in ((), ("--yes",)):
+        said = await fabric.ctl("app", "rollback", "shop", "--restore-data", "--dry-run", *flags)
+        assert ("would return to before update 1" in said, "--yes" in said) == (True, False)
+    assert "update 2" not in await fabric.ctl("describe", "app", "shop")
+
+
+async def test_the_wait_for_an_update_outlasts_an_outage_of_the_coordinators(fabric, tmp_path, monkeypatch):
+    await updating(fabric, tmp_path, AppUpdatePhase.VERIFYING)
+    await fabric.ctl("app", "update", "shop", "--cancel", "--no-wait")  # the second one ends its rollback too
+    get, outages = type(STUB).get, [Unavailable("no coordinator answers")] * 2
+
+    def unreliable(*arguments):
+        if outages:
+            raise outages.pop()
+        return get(*arguments)
+
+    monkeypatch.setattr(type(STUB), "get", unreliable)
+    said = await fabric.ctl("app", "update", "shop", "--cancel", code=1)
+    assert (said.count("still waiting for app/shop"), "cancelled it" in said) == (1, True)
+
+
+def test_a_commit_that_waits_for_an_update_is_not_blamed_on_the_credentials():
+    git = AppGitState(fetch_error=str(in_progress("default", "shop", "update 1 stops the app")))
+    assert [step for _, _, step in troubles(git, "shop")] == ["the commit is applied after the update"]

@@ -21,12 +21,13 @@ from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.apps.git import controller, plan, workloads
 from cloudless.coordinator.core.commands import PutWorkload, ReportNode
 from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.coordinator.workloads import image_resolution
 from cloudless.core.model import DeviceInfo, Feature, NodeState, Role, RuntimeInfo
 from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_spec
 from cloudless.core.secret import SecretRecord
 from cloudless.core.spec import Metadata, ResourceAmounts
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, NotFound
 from cloudless.git_follower import deploy, follower, names
 from cloudless.git_follower.api import Api
 from cloudless.resources.app.model import App
@@ -398,3 +399,31 @@ async def test_a_bad_source_is_refused(fabric: Fabric, arguments: list[str], cau
     said = await fabric.ctl("app", "follow", "shop", *arguments, code=2)
     assert (cause in said, "hunter2" in said) == (True, False), said
     assert not fabric.c.state.table(App)
+
+
+async def test_a_commit_waits_for_its_image_to_be_pushed(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+    registry = {"web:1": "sha256:" + "1" * 64}
+
+    async def resolve(backend: Any, namespace: str, spec: Any, tag: str, *, fresh: bool) -> str:
+        if tag not in registry:
+            raise NotFound("manifest unknown", reason="ImageNotFound")
+        return registry[tag]
+
+    monkeypatch.setattr(image_resolution, "_resolve", resolve)
+    await fabric.follow()
+    await fabric.deploy(WEB)
+    await fabric.deploy(WEB.replace("web:1", "web:2"))
+    assert fabric.images() == {"shop-web": "web:1"}
+    said = await fabric.ctl("describe", "app", "shop")
+    assert ("web:2 is not in its registry" in said, "credentials" in said) == (True, False), said
+    registry["web:2"] = "sha256:" + "2" * 64
+    assert ((await fabric.poll()).phase, fabric.images()) == ("Applied", {"shop-web": "web:2"})
+
+
+async def test_describe_says_that_a_rollback_has_replaced_the_commit(fabric: Fabric) -> None:
+    await fabric.follow()
+    await fabric.deploy(WEB)
+    await fabric.deploy(WEB.replace("web:1", "web:2"))
+    assert "has replaced" not in await fabric.ctl("describe", "app", "shop")
+    await fabric.ctl("app", "rollback", "shop", "--no-wait")
+    assert "revision 3 (rollback to 1) has replaced this commit" in await fabric.ctl("describe", "app", "shop")

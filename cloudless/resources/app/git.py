@@ -14,6 +14,7 @@ from cloudless.core.rules.image import is_image_reference
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.errors import InvalidArgument
+from cloudless.resources.app.updates import BUSY
 
 # The phases of a commit.
 FETCHING: Final = "Fetching"
@@ -83,6 +84,9 @@ class AppGitState:
     images: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
 
+NOT_PUSHED: Final = "is not in its registry, so the commit waits"
+_DELAYS: Final = {BUSY: "the commit is applied after the update", NOT_PUSHED: "push the image, or a fix"}
+
 SPEC_DOCS: Final = {
     "url": "The repository: https://HOST/PATH, git@HOST:PATH, or a URL with ssh, http or git.",
     "branch": "The branch to follow. Default: the repository's default branch.",
@@ -130,7 +134,7 @@ def troubles(git: Any, app: str) -> Iterator[tuple[str, str, str]]:
         yield "NotFollowing", git.blocked, f"see `cloudlessctl describe app {app}`"
     elif git.fetch_error:
         step = f"it is tried again; to change the URL or credentials, use `cloudlessctl app follow {app}`"
-        yield "SyncFailing", git.fetch_error, step
+        yield "SyncFailing", git.fetch_error, next((v for k, v in _DELAYS.items() if k in git.fetch_error), step)
     if git.phase == FAILED:
         step = f"push a fix, or try again with `cloudlessctl app sync {app}`"
         yield "CommitFailed", f"commit {commit} was not applied: {git.message}", step

@@ -11,10 +11,12 @@ from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
+from cloudless.errors import FailedPrecondition
 
 TIMEOUT_MS: Final = 900_000  # the defaults
 SETTLE_MS: Final = 60_000
 KEEP: Final = 3
+BUSY: Final = "cannot be changed now"
 _KEEP_MAX: Final = 50
 _DURATION_MS_MAX: Final = 86_400_000
 _EXCLUDED_MAX: Final = 100
@@ -171,6 +173,14 @@ def activity(update: Any) -> str:
 
 def describe_step(number: int, phase: AppUpdatePhase | None, message: str) -> str:
     return f"update {number} {_ACTIVITIES.get(phase, 'is in progress')}" + (f": {message}" if message else "")
+
+
+def in_progress(namespace: str, name: str, step: str) -> FailedPrecondition:
+    return FailedPrecondition(
+        f"app {name} {BUSY}: {step}",
+        reason="UpdateInProgress",
+        remedy=f"wait for it, or end it: cloudlessctl app update {name} -n {namespace} --cancel",
+    )
 
 
 def _phase_of(update: Any) -> AppUpdatePhase | None:

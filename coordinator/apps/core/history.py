@@ -10,11 +10,12 @@ from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
-from cloudless.errors import Conflict, FailedPrecondition, NotFound
+from cloudless.errors import Conflict, NotFound
 from cloudless.resources.app.model import REVISIONS_MAX, App, AppRevision
-from cloudless.resources.app.updates import describe_step
+from cloudless.resources.app.updates import describe_step, in_progress
 
 TABLE: Final = Table(kind="app", record=App, field="apps", since=11)
+ROLLBACK: Final = "rollback to "  # how the cause of a revision from `app rollback` begins
 
 
 def find_app(state: State, namespace: str, name: str) -> App:
@@ -54,12 +55,8 @@ def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
 def require_no_update(app: App) -> None:
     """Raises FailedPrecondition (UpdateInProgress). An update's rollback relies on the app staying as it is."""
     if app.update is not None and (running := app.update.running) is not None:
-        name, namespace = app.metadata.name, app.metadata.namespace
-        raise FailedPrecondition(
-            f"app {name} cannot be changed now: {describe_step(running.number, running.phase, running.message)}",
-            reason="UpdateInProgress",
-            remedy=f"wait for it, or end it: cloudlessctl app update {name} -n {namespace} --cancel",
-        )
+        step = describe_step(running.number, running.phase, running.message)
+        raise in_progress(app.metadata.namespace, app.metadata.name, step)
 
 
 def emit(t: Transition, app: App, change: str, description: str, severity: Severity = Severity.INFO) -> None:

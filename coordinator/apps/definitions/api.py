@@ -13,7 +13,7 @@ from cloudless.api.v1 import app_git_pb2
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import fill, to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.apps.core.history import TABLE, find_app, find_revision
+from cloudless.coordinator.apps.core.history import ROLLBACK, TABLE, find_app, find_revision
 from cloudless.coordinator.apps.core.members import resources_in
 from cloudless.coordinator.apps.core.status import app_status, apps_touched
 from cloudless.coordinator.apps.definitions import contents
@@ -79,7 +79,7 @@ class Apps(KindHandlers[App, AppSpec]):
                 metadata={"namespace": key[0], "name": key[1]},
                 content=contents.opened(stage.state, Envelope.of(self._backend.keyring), app, earlier),
                 erase_data=request.erase_data,
-                cause=f"rollback to {earlier.number}",
+                cause=f"{ROLLBACK}{earlier.number}",
                 commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
             )
             return await Applying(stage, apply, earlier=earlier).run()

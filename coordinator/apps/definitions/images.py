@@ -26,6 +26,7 @@ from cloudless.core.rules.image import pinnable_tags, pull_policy
 from cloudless.core.spec import ImagePullPolicy, Metadata, WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.resources.app.git import NOT_PUSHED
 from cloudless.resources.app.model import App, AppRevision
 
 _POLICY_S: Final = 5.0  # an unreachable registry delays an apply for this long if a pull policy is Always
@@ -37,7 +38,8 @@ async def with_digests(
     """The commands with their digests, and warnings. `earlier` is the revision that a rollback returns to.
 
     A tag that cannot be resolved is pinned when its first replica starts. Raises FailedPrecondition (ImageNotResolved)
-    if the request asks for the newest images, and a workload would keep its old one.
+    if the request asks for the newest images, and a workload would keep its old one. Raises FailedPrecondition
+    (ImageNotFound) if a commit names a new tag that does not exist, because nobody watches it replace a running image.
     """
     state, namespace = stage.state, app.metadata.namespace
     if earlier is not None:
@@ -58,13 +60,18 @@ async def with_digests(
     newest: Mapping[str, str] = {}
     problems: Mapping[str, str] = {}
     cached: Mapping[str, str] = {}
+    missing = set[str]()
     if (fresh or new) and await _are_admitted(stage.backend, puts):
         backend, specs = stage.backend, [each.spec for each in puts]
         timeout_s = None if request.pull == "always" else _POLICY_S
         (newest, problems), (cached, _) = await asyncio.gather(
-            resolve_images(backend, namespace, specs, fresh=True, only=fresh, timeout_s=timeout_s),
-            resolve_images(backend, namespace, specs, fresh=False, only=new - fresh - guarded),
+            resolve_images(
+                backend, namespace, specs, fresh=True, only=fresh, timeout_s=timeout_s, on_missing=missing.add
+            ),
+            resolve_images(backend, namespace, specs, fresh=False, only=new - fresh - guarded, on_missing=missing.add),
         )
+    if (absent := sorted(missing & new)) and request.HasField("commit") and earlier is None:
+        raise FailedPrecondition(f"image {absent[0]} {NOT_PUSHED}", reason="ImageNotFound")
     stale = sorted(tag for tag in problems if any(tag in each for each in digests.values()))
     if stale and request.pull == "always":
         raise FailedPrecondition(

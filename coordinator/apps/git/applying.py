@@ -31,7 +31,7 @@ _TRANSIENT: Final = ("unavailable", "deadline_exceeded", "disk_full")
 # Reasons that are not the commit's fault, and end without a new one.
 _PASSING: Final = (
     *("GitWorkOutdated", "DecidedBefore", "RevisionMismatch", "UpgradeNotFinished", "UpdateInProgress"),
-    *("TransferInProgress", "VolumeDeleting", "WorkloadDeleting"),
+    *("TransferInProgress", "VolumeDeleting", "WorkloadDeleting", "ImageNotFound"),
 )
 _ALONE: Final = (PutBucket, PutWorkflow)
 

@@ -186,7 +186,10 @@ def _verify(draft: Draft, leading_since_ms: int) -> None:
     for each in update.workloads:
         if each.name in draft.records and _deviates(draft, each.name, {tag: new[tag] for tag in each.images}):
             failure = Finding(each.name, "no longer has its new image, as after a rollback of its own")
-    if failure is not None:
+    if failure is not None and failure.final and not failure.own:
+        # A stop says nothing about the images, so it must not cost the data that they have written.
+        reverting.abandon(draft, f"workload {failure.workload} {failure.message}")
+    elif failure is not None:
         own = next((each.images for each in update.workloads if each.name == failure.workload), {})
         draft.blame(new[tag] for tag in (own or new if failure.own else ()))
         placed = (each for each in draft.state.replicas_of(draft.namespace, failure.workload) if each.node_id)

@@ -38,7 +38,7 @@ from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnaps
 STOP_REASON: Final = "update"
 TEXT_MAX: Final = 700  # of a cause; part of it comes from a node
 _UPDATES_KEPT: Final = 5
-_FAILED_KEPT: Final = 50
+FAILED_KEPT: Final = 50
 _SEVERITIES: Final = {AppUpdatePhase.SUCCEEDED: Severity.INFO, AppUpdatePhase.FAILED: Severity.ERROR}
 
 
@@ -110,7 +110,7 @@ class Draft:
 
     def blame(self, digests: Iterable[str]) -> None:
         failed = tuple(dict.fromkeys((*self.stored.failed_digests, *digests)))
-        self.stored = replace(self.stored, failed_digests=failed[-_FAILED_KEPT:])
+        self.stored = replace(self.stored, failed_digests=failed[-FAILED_KEPT:])
 
     def phase_began_ms(self) -> int:
         """Corrects a time from a wrong clock in the stored update too, or its deadlines would never pass."""

@@ -48,6 +48,8 @@ def question_of(draft: Draft) -> Question | None:
 
 def plan(draft: Draft, answer: Answer | None, *, leading_since_ms: int) -> None:
     """`answer` is that to `question_of`; None while there is none."""
+    if draft.stored.running is None:
+        starting.blame_rolled_back(draft)
     if draft.stored.running is not None:
         problems = None if answer is None else answer.problems
         advancing.advance(draft, pull_problems=problems, leading_since_ms=leading_since_ms)
@@ -95,7 +97,7 @@ def _begin(draft: Draft, answer: Answer) -> str:
     """Returns why it does not. An app's images are released together, so the schedule takes all or none."""
     for each in draft.stored.available:
         if each.after in draft.stored.failed_digests:
-            return f"the new {each.reference} has failed before"
+            return f"the new {each.reference} has failed or was rolled back before"
     if problems := [each for each in answer.problems.items() if each[0] in draft.app.current.images]:
         return "cannot check {}: {}".format(*min(problems))
     try:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from cloudless.coordinator.apps.core.history import require_no_update
+from cloudless.coordinator.apps.core.history import ROLLBACK, require_no_update
 from cloudless.coordinator.apps.updates import health, reverting, volumes
-from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
+from cloudless.coordinator.apps.updates.draft import FAILED_KEPT, TEXT_MAX, Draft
 from cloudless.coordinator.volumes.core.snapshots import is_usable
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
@@ -60,6 +60,16 @@ def forget_outdated(draft: Draft) -> None:
     available = tuple(each for each in draft.stored.available if (each.reference, each.before) in used)
     if available != draft.stored.available:
         draft.stored = replace(draft.stored, available=available, obstacle="")
+
+
+def blame_rolled_back(draft: Draft) -> None:
+    """The schedule must not bring back the images that a user has just left with `app rollback`."""
+    *earlier, current = draft.app.history or (draft.app.current,)
+    if earlier and current.cause.startswith(ROLLBACK):
+        left = [
+            digest for tag, digest in sorted(earlier[-1].images.items()) if current.images.get(tag, digest) != digest
+        ]
+        draft.blame(left[:FAILED_KEPT])  # more would displace each other at every step
 
 
 def interrupted(draft: Draft, found: Found) -> list[WorkloadRecord]:

@@ -118,7 +118,7 @@ def rollback(
         raise usage("--restore-data undoes the latest update, and takes no revision")
     if restore_data:
         waits_ms = timeout_ms if wait else 0
-        undo(app, name, confirmed=yes and not dry_run, erase_data=erase_data, timeout_ms=waits_ms, format=format)
+        undo(app, name, yes=yes, dry_run=dry_run, erase_data=erase_data, timeout_ms=waits_ms, format=format)
         return
     request = app_pb2.RollbackAppRequest(
         namespace=app.namespace, name=name, number=revision, dry_run=dry_run, erase_data=erase_data

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Annotated, Final
 
 import typer
@@ -13,6 +14,7 @@ from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.app.revisions import Name
+from cloudless.ctl.commands.volume.following import read_again
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.app.resource import STUB, current
 from cloudless.errors import DeadlineExceeded, FailedPrecondition
@@ -71,13 +73,14 @@ def approve(
 
 def settle(app: App, name: str, format: str, *, timeout_ms: int) -> None:
     """Waits for the outcome of the app's commit, unless `timeout_ms` is 0. Raises unless it was applied."""
-    deadline_s, shown = time.monotonic() + timeout_ms / 1000, ""
-    while (item := STUB.get(app, app.namespace, name)).git.phase != git.APPLIED and timeout_ms:
+    end_ms, shown = app.clock.monotonic_ms() + timeout_ms, ""
+    read = partial(STUB.get, app, app.namespace, name)
+    while (item := read_again(app, f"app/{name}", read, end_ms=end_ms)).git.phase != git.APPLIED and timeout_ms:
         if not item.HasField("git"):
             raise FailedPrecondition(f"app {name} no longer follows a repository", reason="NotFollowing")
         for reason, cause, step in git.troubles(item.git, f"{name} -n {app.namespace}"):
             raise FailedPrecondition(cause, reason=reason, remedy=step)
-        if time.monotonic() >= deadline_s:
+        if app.clock.monotonic_ms() >= end_ms:
             remedy = f"it continues; see `cloudlessctl describe app {name}`"
             raise DeadlineExceeded(f"app {name} is still {item.git.phase.lower()}", remedy=remedy)
         if item.git.phase != shown:

@@ -17,6 +17,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.app import updates
 from cloudless.ctl.resources.app.resource import STUB
+from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.updates import activity, is_running
 
@@ -91,8 +92,9 @@ def _report_check(app: App, name: str, state: Any, format: str) -> None:
         raise FailedPrecondition(f"cannot check {what}", reason="ImageNotResolved", remedy="try again later")
 
 
-def undo(app: App, name: str, *, confirmed: bool, erase_data: bool, timeout_ms: int, format: str) -> None:
+def undo(app: App, name: str, *, yes: bool, dry_run: bool, erase_data: bool, timeout_ms: int, format: str) -> None:
     """Returns to the images and data from before the latest update. `timeout_ms` 0: does not wait."""
+    confirmed = yes and not dry_run
     request = pb.UndoAppUpdateRequest(namespace=app.namespace, name=name, dry_run=not confirmed, erase_data=erase_data)
     begun = app.client.call("AppUpdate", "UndoAppUpdate", request, write=confirmed, timeout_ms=_CHECK_MS).update
     if confirmed:
@@ -102,9 +104,13 @@ def undo(app: App, name: str, *, confirmed: bool, erase_data: bool, timeout_ms: 
     when = f"before update {undone.number}, {span(app.clock.now_ms() - undone.started_at_ms)} ago"
     data = ", ".join(f"volume/{each.name}" for each in begun.volumes)
     what = f"the images and {data} would return to {when}; later writes remain only in snapshots"
-    raise usage(
-        f"nothing was changed: {what if data else f'the images would return to {when}'}", "add --yes to confirm"
-    )
+    what = what if data else f"the images would return to {when}"
+    if not dry_run:
+        raise usage(f"nothing was changed: {what}", "add --yes to confirm")
+    if format != "table":
+        formats.print_data(app, format, formats.plain(begun))
+    else:
+        app.print(f"app/{name}: {what} (dry run)")
 
 
 def _conclude(app: App, name: str, update: Any, wanted: tuple[int, ...], *, timeout_ms: int, format: str) -> None:
@@ -197,6 +203,9 @@ def update_policy(
         policy.exclude_volumes[:] = sorted({*policy.exclude_volumes, *exclude} - set(include))
     if policy != item.spec.updates:
         app.client.call("App", "PutApp", request, write=True)
+    present = DeployedResources(app).listed("Volume", [(app.namespace, name)], "") if exclude else ()
+    for each in sorted({*exclude} - {*include} - {volume.metadata.name for volume in present}):
+        app.note(f"warning: volume/{each} does not exist, so updates are refused; undo with --include-volume {each}")
     if format != "table":
         formats.print_data(app, format, formats.plain(policy))
     else:

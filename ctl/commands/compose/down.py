@@ -25,6 +25,7 @@ from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.deployed import compose_apps
 from cloudless.deployed.compose_apps import Name, service_of
+from cloudless.resources.app import updates
 
 _TIMEOUT_MS: Final = 600_000
 _NOTHING: Final = "; nothing was deleted"
@@ -58,6 +59,9 @@ def down(
     namespace, name = project.key
     record = compose_apps.find_app(deployed, namespace, project.name)
     compose_apps.check_app(record, project.name)
+    # The coordinator would refuse the deletion too, but only after the services have stopped.
+    if record is not None and record.update.updates and (step := updates.activity(record.update.updates[-1])):
+        raise updates.in_progress(namespace, name, step)
     stored = compose_apps.stored_resources(deployed, namespace, project.name)
     workloads = {key[1]: each for key, each in stored.items() if key[0] == "Workload"}
     services = project.services(names)

@@ -11,7 +11,7 @@ import typer
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.output.progress import Progress
-from cloudless.errors import DeadlineExceeded
+from cloudless.errors import DeadlineExceeded, Unavailable
 
 TIMEOUT: Final = "1h"
 _POLL_S: Final = 0.25
@@ -24,7 +24,7 @@ def follow(app: App, name: str, *, read: Callable[[], Any], doing: Callable[[Any
     """Reads the record `name` (KIND/NAME) until `doing` is empty for it, and returns it. Raises DeadlineExceeded."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as line:
-        while activity := doing(record := read()):
+        while activity := doing(record := read_again(app, name, read, end_ms=end_ms)):
             if app.clock.monotonic_ms() >= end_ms:
                 raise DeadlineExceeded(
                     f"{name} is not finished: {activity}", remedy=f"it continues; see `cloudlessctl describe {name}`"
@@ -32,3 +32,19 @@ def follow(app: App, name: str, *, read: Callable[[], Any], doing: Callable[[Any
             line.show(f"{name}: {activity}")
             time.sleep(_POLL_S)
     return record
+
+
+def read_again(app: App, name: str, read: Callable[[], Any], *, end_ms: int) -> Any:
+    """Outlasts a restart of the coordinators, as the awaited work does. Raises Unavailable at `end_ms`."""
+    is_noted = False
+    while True:
+        try:
+            return read()
+        except Unavailable as error:
+            if app.clock.monotonic_ms() >= end_ms:
+                error.remedy = f"it continues when the coordinators return; see `cloudlessctl describe {name}`"
+                raise
+            if not is_noted:
+                app.note(f"warning: {error.message}; still waiting for {name}")
+            is_noted = True
+        time.sleep(_POLL_S)

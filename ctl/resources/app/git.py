@@ -7,7 +7,7 @@ from typing import Any
 
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, pair
-from cloudless.resources.app.git import troubles
+from cloudless.resources.app.git import APPLIED, troubles
 
 
 def git_lines(item: Any, now_ms: int) -> Iterator[str]:
@@ -22,5 +22,9 @@ def git_lines(item: Any, now_ms: int) -> Iterator[str]:
     yield pair("Commit", f"{commit}: {git.phase.lower()}, {age(git.changed_at_ms, now_ms)} ago")
     found = list(troubles(git, f"{metadata.name} -n {metadata.namespace}"))
     lines = [line for _, cause, step in found for line in (*cause.splitlines(), step)] or git.message.splitlines()
+    later = (each for each in item.history if git.phase == APPLIED and each.created_at_ms > git.changed_at_ms)
+    if by_hand := [each for each in later if not each.cause.startswith(("commit ", "update ", "rollback of update "))]:
+        lines.append(f"revision {by_hand[-1].number} ({by_hand[-1].cause}) has replaced this commit")
+        lines.append("the next commit, or `cloudlessctl app sync`, applies the repository again")
     if lines:
         yield from block("Git", lines)

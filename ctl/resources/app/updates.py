@@ -51,7 +51,7 @@ def next_steps(update: Any, name: str, namespace: str) -> Iterator[str]:
         if each.restored and each.kept:
             yield f"to read the replaced data: cloudlessctl volume clone {each.kept} {each.name}-kept{scope}"
             yield f"to return to it: cloudlessctl volume restore {each.name} {each.kept}{scope}"
-    if update.revision:
+    if update.revision and update.cause:  # without a cause, it was not rolled back
         yield f"to run the new images anyway: cloudlessctl app rollback {name} {update.revision}{scope}"
     if update.phase == pb.APP_UPDATE_PHASE_FAILED:
         yield f"to see its workloads: cloudlessctl describe app {name}{scope}"

@@ -404,7 +404,8 @@ def test_the_schedule_updates_and_does_not_try_a_failed_digest_again():
     shop.fail()
     shop.advance(2 * HOUR_MS)
     assert (shop.last.number, shop.running()) == (1, [OLD])
-    assert shop.told("app.update_skipped") == ["the scheduled update was skipped: the new web:1 has failed before"]
+    why = "the new web:1 has failed or was rolled back before"
+    assert shop.told("app.update_skipped") == [f"the scheduled update was skipped: {why}"]
     shop.registry["web:1"] = NEWER
     shop.advance(HOUR_MS)
     assert (shop.last.phase, shop.running(), shop.reasons()) == (Phase.SUCCEEDED, [NEWER], [])
@@ -447,3 +448,29 @@ def test_an_undo_returns_to_the_old_images_and_data_while_their_snapshots_exist(
     shop.do(DeleteVolumeSnapshot(NAMESPACE, "rows.update-1-before"))
     with pytest.raises(FailedPrecondition, match="was deleted"):
         undo()
+
+
+@pytest.mark.parametrize("command", [c.StopWorkloads(NAMESPACE, ("web",), "user"), c.DeleteWorkload(NAMESPACE, "web")])
+def test_a_user_who_stops_a_service_during_its_update_keeps_the_new_data(command):
+    shop = Shop(restore_data=True)
+    shop.migrate()
+    shop.do(command)
+    shop.advance(2 * SETTLE_MS)
+    assert (shop.last.phase, shop.data(), shop.app.current.images["web:1"]) == (Phase.FAILED, ["migrated"] * 2, NEW)
+    assert "was not verified, and the app keeps its new images: workload web was" in shop.last.message
+    steps = "\n".join(next_steps(to_proto(shop.app, app_pb2.App).update.updates[-1], "shop", "default"))
+    assert ("rollback shop --restore-data" in steps, "anyway" in steps) == (True, False)
+
+
+def test_the_schedule_does_not_bring_back_an_image_that_a_user_has_rolled_back():
+    shop = Shop(schedule="@hourly")
+    shop.advance(HOUR_MS + SETTLE_MS)
+    assert (shop.last.phase, shop.running()) == (Phase.SUCCEEDED, [NEW])
+    record = shop.state.workloads[NAMESPACE, "web"]
+    shop.apply(c.PutWorkload(record.metadata, record.spec, image_digests={"web:1": OLD}))
+    shop.do(AddAppRevision(*KEY, replace(shop.app.history[0], number=3, cause="rollback to 1")))
+    shop.advance(2 * HOUR_MS)
+    assert shop.running() == [OLD]
+    shop.registry["web:1"] = NEWER
+    shop.advance(HOUR_MS + SETTLE_MS)
+    assert shop.running() == [NEWER]
