@@ -47,7 +47,7 @@ def allocate(state: State, metadata: Metadata, spec: ServiceSpec, before: Servic
         raise Conflict(
             f"port {number}/{protocol} of the nodes belongs to {holder}",
             reason="NodePortInUse",
-            remedy="choose another nodePort, or in a Compose file another published port",
+            remedy="choose another nodePort",
         )
     if not any(port.auto_node_port for port in spec.ports):
         return ()

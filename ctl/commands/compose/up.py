@@ -26,6 +26,7 @@ from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.ctl.terminal import terminal
 from cloudless.deployed import compose_apps
 from cloudless.deployed.compose_requests import only
+from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed, Source
@@ -120,7 +121,12 @@ def up(
         for each in applying.orphans:
             app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
     earlier = {each.id for each in project.all_replicas()}
-    answer = applying.send(start=() if force_recreate else sorted(chosen))
+    try:
+        answer = applying.send(start=() if force_recreate else sorted(chosen))
+    except CloudlessError as error:
+        if error.reason == "NodePortInUse":  # the coordinator's remedy names the field of a manifest
+            error.remedy = "choose another published port"
+        raise
     _print_changes(app, answer.changes, dry_run=dry_run)
     if dry_run:
         return 0
