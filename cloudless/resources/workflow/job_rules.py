@@ -52,6 +52,7 @@ def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
         "schedule": (job.schedule, "use the workflow's schedule"),
         "ordinals": (job.ordinals, "use the step's forEach"),
         "dependsOn": (job.depends_on, "use the step's needs"),
+        "shareProcessNamespace": (job.share_process_namespace, "start the processes in one container"),
     }
     for key, (stated, instead) in refused.items():
         if stated:

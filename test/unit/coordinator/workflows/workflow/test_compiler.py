@@ -252,6 +252,7 @@ def job(container: str, more: str = "") -> str:
          ".job.containers[0].env", "set twice"),
         (job("workingDir: '/${{ input }}'"), ".job.containers[0].workingDir", "cannot contain an expression"),
         (job("args: [x]", ", restartPolicy: {policy: Never}"), ".job.restartPolicy", "the step's retry"),
+        (job("args: [x]", ", shareProcessNamespace: true"), ".job.shareProcessNamespace", "in one container"),
         (job("env: [{name: '='}]"), ".job.containers[0].env[0].name", "name"),
     ],
 )  # fmt: skip
