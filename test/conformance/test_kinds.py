@@ -36,12 +36,13 @@ from cloudless.testing.coordinator import RunningCoordinator, eventually, failur
 from cloudless.testing.ctl import here
 
 SAMPLES = Path(__file__).parents[1] / "unit" / "coordinator"
-# Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
 MORE_GOLDEN_LOGS = {
+    "App": ("image_digests",),
     "Secret": ("secret_versions", "master_keys"),
     "Service": ("node_ports",),
     "Volume": ("thin_volumes",),
 }
+# Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
 WITHOUT_WATCH_RPC = {"Policy", "Secret"}
 
 
@@ -50,8 +51,9 @@ class Subject:
 
     def __init__(self, kind: Kind) -> None:
         self.kind = kind
-        kinds = {module.TABLE.kind: module for module in subsystems.load("state") if hasattr(module, "TABLE")}
-        self.declared = kinds[kind.singular]
+        with_tables = (module for module in subsystems.load("state") if hasattr(module, "TABLE"))
+        # The first declares the table; later ones import it.
+        self.declared = next(module for module in with_tables if module.TABLE.kind == kind.singular)
         self.table = self.declared.TABLE
         servicers = importlib.import_module(f"{self.declared.__package__}.api").SERVICERS
         self.methods = {method.name: (each.service, method) for each in servicers for method in each.methods}

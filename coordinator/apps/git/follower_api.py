@@ -27,6 +27,7 @@ from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.channels import start_message
 from cloudless.coordinator.rpc.services.images import import_image
+from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import BUILT_REGISTRY
@@ -38,6 +39,8 @@ from cloudless.git_follower.names import NAME
 from cloudless.resources.app import git as model
 from cloudless.resources.app.git import AppCommit, AppGitState
 from cloudless.resources.app.model import App
+
+BuiltImageStream = GrpcMessageStream[pb.ImportBuiltImageResponse, pb.ImportBuiltImageRequest]
 
 WAIT_S: Final = 50.0
 NODES_MAX: Final = 16  # that get a built image at once; others fetch it from these
@@ -141,7 +144,7 @@ class Followers(BaseHandlers):
         await CommitApplying(self._backend, self._app(self._backend.state, request.app), request).run()
         return pb.ApplyGitCommitResponse()
 
-    async def ImportBuiltImage(self, stream: Any, context: Any) -> None:
+    async def ImportBuiltImage(self, stream: BuiltImageStream, context: Any) -> None:
         start, state = await start_message(stream, "ImportBuiltImage"), self._backend.state
         name, _, tag = start.reference.partition(":")
         app, node = self._app(state, name), state.nodes[current().caller.claims.node_id]

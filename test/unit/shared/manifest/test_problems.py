@@ -45,7 +45,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
         "it has type, replicas, priority, containers, placement, restartPolicy, rollout, disruption, termination, "
         "securityContext, schedule, completion, volumes, imagePullSecrets, egress, shmSize, initContainers, "
         "ordinals, dependsOn, replicaLabels, replicaAnnotations, hostname, subdomain, domainname, hostAliases, dns, "
-        "serviceAccount or bucket",
+        "serviceAccount, bucket or shareProcessNamespace",
     ),
     "unknown field of Kubernetes": (
         "", "      livenessProbe: {tcpSocket: {port: 80}}\n", 9, "spec.containers[0].livenessProbe.tcpSocket",
