@@ -104,13 +104,13 @@ class _Supervisor(Supervisor):
         accepted = await super().assign(revision, assignments, granted)
         if accepted:
             self.agent.world.ledger.assigned(self.agent, revision, assignments)
-            self.agent.world.tenures.heard(self.agent, granted.lease if granted else None)
+            self.agent.world.lease_checker.heard(self.agent, granted.lease if granted else None)
         return accepted
 
     async def renew(self, renewal: Renewal) -> bool:
         accepted = await super().renew(renewal)
         if accepted:
-            self.agent.world.tenures.heard(self.agent, renewal.lease)
+            self.agent.world.lease_checker.heard(self.agent, renewal.lease)
         return accepted
 
 
@@ -164,7 +164,7 @@ class SimAgent(Host):
         if self.process is not None:
             return
         self.begin()
-        self.world.tenures.began(self)
+        self.world.lease_checker.began(self)
         self.spawn(self._run())
 
     async def _run(self) -> None:

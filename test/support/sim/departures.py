@@ -1,7 +1,7 @@
 """Simulates nodes that leave the fabric and return under the same name.
 
 `Departures` acts as the operator: it removes a node and later enrols either the same device or another one under that
-name. `Farewells` checks what happens to the device's replicas. `ledger` checks that a removed device receives no
+name. `RemovalChecker` checks what happens to the device's replicas. `ledger` checks that a removed device receives no
 further messages.
 """
 
@@ -80,7 +80,7 @@ class _Removed:
     held: frozenset[str]
 
 
-class Farewells:
+class RemovalChecker:
     """Checks that a device stops its replicas if it is connected when its node is removed, because they restart
     elsewhere. An unreachable device keeps them until their leases expire; see `leases`."""
 

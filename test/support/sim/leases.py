@@ -26,7 +26,7 @@ class _Word:
     uncertain_ms: int = 0  # the error that agent restarts may have added
 
 
-class Tenures:
+class LeaseChecker:
     """Checks that a replica stops within its lease plus `SLACK_S` after its agent's last signed assignment.
 
     Agents that are dead, stalled or just started are exempt, because they cannot stop anything. Clocks can extend the

@@ -146,7 +146,7 @@ class Ledger:
             assert term is not None, f"entry {entry.index} ({kind}) was proposed without a term"
             assert term == entry.term, f"entry {entry.index} ({kind}) was planned in term {term}, not {entry.term}"
         if isinstance(command, commands.RemoveNode) and state is not before:
-            self._world.farewells.removed(command.node_id)
+            self._world.removal_checker.removed(command.node_id)
         if isinstance(command, commands.ReportNode) and judged and state is not before:
             self.counts[f"judged {command.state}"] += 1
             self._judged(command)

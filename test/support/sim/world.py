@@ -23,8 +23,8 @@ from cloudless.testing.fakes.simnet import SimNetwork, SimStream
 from cloudless.testing.sim import networks
 from cloudless.testing.sim.agents import SimAgent
 from cloudless.testing.sim.coordinators import SimCoordinator
-from cloudless.testing.sim.departures import Farewells
-from cloudless.testing.sim.leases import Tenures
+from cloudless.testing.sim.departures import RemovalChecker
+from cloudless.testing.sim.leases import LeaseChecker
 from cloudless.testing.sim.ledger import Ledger
 from cloudless.testing.sim.persistent.transfers import TransferChecks
 from cloudless.testing.sim.persistent.updates import UpdateChecks
@@ -75,8 +75,8 @@ class World:
             loop=_Timers(loop),  # type: ignore[arg-type]
         )
         self.ledger = Ledger(self)
-        self.tenures = Tenures(self)
-        self.farewells = Farewells(self)
+        self.lease_checker = LeaseChecker(self)
+        self.removal_checker = RemovalChecker(self)
         self.volumes = (UpdateChecks if profile.apps else TransferChecks if profile.transfers else VolumeChecks)(self)
         self._scratch = scratch
         names = [f"c{i + 1}" for i in range(profile.coordinators)]
@@ -147,8 +147,8 @@ class World:
             await asyncio.sleep(_LOOK_S)
             self.ledger.look()
             with self.checking():
-                self.tenures.look()
-                self.farewells.look()
+                self.lease_checker.look()
+                self.removal_checker.look()
                 if self.profile.volumes:
                     self.volumes.look()
 

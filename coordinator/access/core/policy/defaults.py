@@ -68,7 +68,7 @@ def accepts_unlimited(policy: Policy, rule: PolicyRule) -> bool:
 
 def is_lifted_by_grants(policy: Policy, rule: PolicyRule) -> bool:
     """Whether this is an unchanged default rule against host access. Once an admin changes the rule or removes the
-    label, the denial is the admin's own."""
+    label, host grants no longer override it."""
     return LABEL in policy.metadata.labels and any(
         (each.metadata.name, "", each.spec.rules) == (policy.metadata.name, policy.metadata.namespace, (rule,))
         for each in default_policies()

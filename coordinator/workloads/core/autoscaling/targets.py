@@ -45,8 +45,8 @@ def why_inactive(state: State, autoscaler: Autoscaler) -> str:
 
 
 def with_autoscaled_count(state: State, stored: WorkloadRecord, spec: WorkloadSpec) -> WorkloadSpec:
-    """A manifest's spec with the count that an autoscaler has set. A count of 0, on either side, is a user's decision
-    to stop the workload or to start it again, and the manifest's count then applies."""
+    """`spec` with the replica count that an autoscaler has set. If the stored count or the manifest's count is 0, the
+    user is starting or stopping the workload, so the manifest's count applies."""
     if not autoscalers_of(state, (stored.metadata.namespace, stored.metadata.name)):
         return spec
     if spec.type is not WorkloadType.SERVICE or spec.replicas <= 0 or not stored.spec.replicas or stored.deleting:

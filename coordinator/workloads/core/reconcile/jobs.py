@@ -80,9 +80,9 @@ class _Runs:
         self._builder.note_runs(changed, scheduled_until_ms=self._until_ms, expired=not changed and self._expired())
 
     def _restamped(self, run: JobRun) -> JobRun:
-        """The run with corrected start and end times, if a wrong clock wrote them and a deadline depends on them. As
-        for a cron, the correction waits until the current clock is trusted. That clock may itself be wrong, and the
-        next leader would rely on its times."""
+        """The run with corrected start and end times, if a wrong clock wrote them and a deadline depends on them.
+        The correction waits until this leader's clock has been stable for a while, because that clock may be wrong
+        too."""
         of_interest = of_runs.is_unfinished(run) or self._ends_with_its_time
         if not of_interest or not versions.correct_times(self._state):
             return run

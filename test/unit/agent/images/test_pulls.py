@@ -163,7 +163,7 @@ def test_manual_pull_ends_the_backoff_of_waiters():
     story(tell)
 
 
-class Shelf:
+class FakeImages:
     """The node's local images, and the registry's answers about them."""
 
     def __init__(self, *present):
@@ -203,7 +203,7 @@ class Shelf:
 )
 def test_pull_policy_decides_whether_to_pull(image, policy, here, answer, pulls, note):
     async def tell(world):
-        shelf = Shelf(*([image] if here else []))
+        shelf = FakeImages(*([image] if here else []))
         shelf.answer = answer
         manager = ImageManager(shelf, shelf, world.pulls, SignatureVerifier(shelf, shelf), now_s=world.loop.time)
         said = await manager.prepare(Container(image=image, image_pull_policy=policy), tell=world.tell)
@@ -216,7 +216,7 @@ def test_pull_policy_decides_whether_to_pull(image, policy, here, answer, pulls,
 
 def test_unreachable_registry_delays_only_the_first_start():
     async def tell(world):
-        shelf = Shelf("r.lan/a", "r.lan/b")
+        shelf = FakeImages("r.lan/a", "r.lan/b")
         shelf.answer = None
         manager = ImageManager(shelf, shelf, world.pulls, SignatureVerifier(shelf, shelf), now_s=world.loop.time)
         for image in ("r.lan/a", "r.lan/b", "r.lan/a"):
@@ -231,7 +231,7 @@ def test_unreachable_registry_delays_only_the_first_start():
 
 def test_prepare_and_pull_errors_keep_their_cause():
     async def tell(world):
-        shelf = Shelf()
+        shelf = FakeImages()
         manager = ImageManager(shelf, shelf, world.pulls, SignatureVerifier(shelf, shelf), now_s=world.loop.time)
         never = Container(image="r.lan/a", image_pull_policy=ImagePullPolicy.NEVER)
         assert (await failure(manager.prepare(never, tell=world.tell))).reason == keeping.MISSING

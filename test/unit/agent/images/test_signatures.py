@@ -140,7 +140,7 @@ def test_a_bad_rule_is_refused_when_it_is_written(effect, keys, match, path):
     assert [violation.path for violation in found] == ([] if path is None else [path])
 
 
-class Shelf:
+class FakeSignatures:
     """The signatures of one image. `here` tells whether the image is on the node."""
 
     def __init__(self, *, here=True):
@@ -195,7 +195,7 @@ GOOD, FOREIGN = by(OURS, payload(NAME, DIGEST)), by(THEIRS, payload(NAME, DIGEST
 
 
 def test_verified_signature_is_cached():
-    shelf, remote = Shelf(here=False), Remote(registry=[FOREIGN, GOOD])
+    shelf, remote = FakeSignatures(here=False), Remote(registry=[FOREIGN, GOOD])
     trust = SignatureVerifier(shelf, remote)
     assert verify(trust, demand(OURS), ask=False) == "SignatureMissing"
     assert verify(trust, demand(OURS)) == ""
@@ -211,7 +211,7 @@ def test_verified_signature_is_cached():
 
 
 def test_cache_keeps_signatures_for_each_required_key():
-    shelf = Shelf()
+    shelf = FakeSignatures()
     for signer in (OURS, THEIRS):
         assert verify(SignatureVerifier(shelf, Remote(registry=[FOREIGN, GOOD])), demand(signer)) == ""
     restarted = SignatureVerifier(shelf, Remote(registry=Unavailable("away", reason="RegistryUnavailable", remedy="x")))
@@ -232,7 +232,7 @@ def test_cache_keeps_signatures_for_each_required_key():
     ],
 )
 def test_signatures_come_from_the_first_host_that_meets_the_requirement(places, reason):
-    assert verify(SignatureVerifier(Shelf(), Remote(**places)), demand(OURS)) == reason
+    assert verify(SignatureVerifier(FakeSignatures(), Remote(**places)), demand(OURS)) == reason
 
 
 def test_sigstore_bundle_format_is_reported():
@@ -243,5 +243,7 @@ def test_sigstore_bundle_format_is_reported():
             return await super().read(host, reference, what, limit=limit, accept=accept)
 
     with pytest.raises(FailedPrecondition, match=r"bundle format.*--new-bundle-format=false") as refused:
-        asyncio.run(SignatureVerifier(Shelf(), Bundled(registry=[])).verify(f"{NAME}:1", DIGEST, [demand(OURS)]))
+        asyncio.run(
+            SignatureVerifier(FakeSignatures(), Bundled(registry=[])).verify(f"{NAME}:1", DIGEST, [demand(OURS)])
+        )
     assert refused.value.reason == "SignatureMissing"

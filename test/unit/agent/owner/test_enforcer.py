@@ -21,7 +21,7 @@ Story = Callable[[Node], Awaitable[None]]
 
 
 @dataclass
-class Word:
+class FakeOwner:
     """The owner's current terms."""
 
     terms: Terms = Terms()
@@ -44,15 +44,15 @@ def test_a_paused_device_that_boots_without_a_coordinator_starts_nothing_until_i
             await supervisor.assign(1, [assignment()])
             await node.until_phase("web-1", ReplicaPhase.READY)
         node.device.power_cycle()
-        word = Word(verdict=PAUSED)
+        owner = FakeOwner(verdict=PAUSED)
         async with node.agent(ready=False) as supervisor:
-            rules = OwnerRules(word, supervisor)
+            rules = OwnerRules(owner, supervisor)
             rules.apply()
             await supervisor.ready.wait()
             await asyncio.sleep(3_600)
             assert node.starts()["web-1"] == 1
             assert reason(node) == "Paused"
-            word.verdict = Verdict()
+            owner.verdict = Verdict()
             rules.apply()
             await node.until_phase("web-1", ReplicaPhase.READY)
             assert node.starts()["web-1"] == 2
@@ -66,7 +66,7 @@ def test_an_agent_that_starts_while_paused_stops_what_it_finds(on_node) -> None:
             await supervisor.assign(1, [assignment()])
             await node.until_phase("web-1", ReplicaPhase.READY)
         async with node.agent(ready=False) as supervisor:
-            OwnerRules(Word(verdict=PAUSED), supervisor).apply()
+            OwnerRules(FakeOwner(verdict=PAUSED), supervisor).apply()
             await node.until(lambda: reason(node) == "Paused")
             await node.until(lambda: node.supervisor.reports.get("web-1").status.containers[0].state == "waiting")
             assert node.starts()["web-1"] == 1
@@ -77,7 +77,7 @@ def test_an_agent_that_starts_while_paused_stops_what_it_finds(on_node) -> None:
 def test_a_foreign_namespace_is_never_started_and_fails_with_the_owners_reason(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
-            rules = OwnerRules(Word(terms=Terms(namespaces=("home",))), supervisor)
+            rules = OwnerRules(FakeOwner(terms=Terms(namespaces=("home",))), supervisor)
             rules.apply()
             running = asyncio.ensure_future(rules.run())
             home = replace(assignment("home-1"), namespace="home")
@@ -100,12 +100,12 @@ def test_lowering_the_share_evicts_the_excess_replicas(on_node) -> None:
 
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
-            word = Word()
-            rules = OwnerRules(word, supervisor)
+            owner = FakeOwner()
+            rules = OwnerRules(owner, supervisor)
             await supervisor.assign(1, [wanting("high", 90), wanting("low", 10)])
             await node.until_phase("high", ReplicaPhase.READY)
             await node.until_phase("low", ReplicaPhase.READY)
-            word.terms = Terms(share=0.5)
+            owner.terms = Terms(share=0.5)
             rules.apply()
             rules.fit(ResourceAmounts(cpu_millis=600, memory_bytes=100))
             await node.until_phase("low", ReplicaPhase.FAILED)

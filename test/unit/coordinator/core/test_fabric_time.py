@@ -154,7 +154,7 @@ def test_only_leader_events_supply_timestamps() -> None:
     assert not has_leader_time(Event(actor="system/bootstrap", type="user.put"))
 
 
-class TellingLedger(LedgerMachine):
+class EventLedger(LedgerMachine):
     """Each entry is an event. The state stores the newest one, so that snapshots include it."""
 
     def apply(self, state: Any, data: bytes, *, index: int, term: int) -> Any:
@@ -178,7 +178,7 @@ RAFT = next(kind for kind in KINDS if kind.name == "raft-3")
 @pytest.mark.parametrize("skew_ms", [-4 * MINUTE, -20_000, 0, 20_000, 4 * MINUTE])
 def test_new_leader_continues_the_time_of_the_previous_one(tmp_path, skew_ms: int) -> None:
     async def scenario(cluster: Cluster) -> None:
-        cluster.machine = TellingLedger
+        cluster.machine = EventLedger
         cluster.clocks["c1"].skew_ms = skew_ms  # type: ignore[attr-defined]
         leader = await cluster.start()
         assert leader is cluster.stores["c1"]
@@ -205,7 +205,7 @@ def test_time_does_not_go_back_across_a_restart_within_the_bound(tmp_path, snaps
     kind = next(kind for kind in KINDS if kind.name == "single")
 
     async def scenario(cluster: Cluster) -> None:
-        cluster.machine = TellingLedger
+        cluster.machine = EventLedger
         clock: Any = cluster.clocks["c1"]
         clock.skew_ms = 5 * MINUTE
         store = await cluster.start(snapshot_entries=snapshot_entries)

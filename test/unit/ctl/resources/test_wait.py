@@ -72,14 +72,14 @@ def cut_within_the_listing(from_revision: int, stream: int) -> list[Any]:
     return [there(1), synced(7), gone(1, 8)]
 
 
-def told_anew(from_revision: int, stream: int) -> list[Any]:
+def relisted(from_revision: int, stream: int) -> list[Any]:
     """The new listing omits replicas that were deleted meanwhile, instead of reporting their deletion."""
     if stream == 1:
         return [there(0), there(1), synced(5), FELL]
     return [Compacted("changes are kept from 9 on")] if from_revision else [synced(9)]
 
 
-def told_anew_by_half(from_revision: int, stream: int) -> list[Any]:
+def partly_relisted(from_revision: int, stream: int) -> list[Any]:
     """The end of the first listing does not mean that the second one is complete."""
     if stream == 1:
         return [there(0), synced(5), Compacted("too slow")]
@@ -88,12 +88,12 @@ def told_anew_by_half(from_revision: int, stream: int) -> list[Any]:
     return [ended, there(0), synced(9), gone(0, 10)]
 
 
-@pytest.mark.parametrize("script", [cut_within_an_entry, cut_within_the_listing, told_anew, told_anew_by_half])
+@pytest.mark.parametrize("script", [cut_within_an_entry, cut_within_the_listing, relisted, partly_relisted])
 def test_node_empty_survives_a_disconnect_at_any_point(script: Script) -> None:
     client = Watched(script)
     app: Any = SimpleNamespace(client=client, clock=client, environment={})
     left = wait.node_empty(app, "n1", timeout_ms=300_000)
-    assert set(left) == {"web-0", "web-1"} or script is told_anew_by_half
+    assert set(left) == {"web-0", "web-1"} or script is partly_relisted
 
 
 def test_wait_fails_immediately_when_no_coordinator_responds() -> None:
