@@ -32,6 +32,16 @@ def report(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
 def await_workloads(app: App, item: Any, *, timeout_ms: int) -> None:
     """Raises CloudlessError if a workload of the current revision fails, or is not available in time."""
     keys = [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Workload"]
+    reported: set[tuple[str, str]] = set()
+
+    def report_obstacle(workload: Any) -> None:
+        # No error: a workload may crash until the database that it needs has started.
+        name, status = workload.metadata.name, workload.status
+        if status.reason and (name, status.reason) not in reported:
+            reported.add((name, status.reason))
+            describe = f"cloudlessctl describe workload {name} -n {workload.metadata.namespace}"
+            app.note(f"waiting for workload/{name}: {status.message}; see `{describe}`")
+
     if keys:
-        waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda _: None)
+        waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda _: None, check=report_obstacle)
     app.note(f"app/{item.metadata.name} is ready")
