@@ -54,6 +54,7 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Ch
     for each in parsed.uploads:
         if each.holds is not Holds.DATA:
             work.mirror(each)
+    work.place_linked()
 
 
 class _Uploads:
@@ -64,6 +65,7 @@ class _Uploads:
             fill_spec(manifest, self._volumes[manifest.key])
         self._docker = Docker(app, choice.read_with)
         self._unfinished: set[str] = set()  # volumes with an import that was begun
+        self._placed: dict[tuple[str, str], str] = {}  # the node of each volume that this command has created
 
     def _target(self, each: VolumeUpload) -> Target:
         return Target(self._app, each.namespace, each.volume, self._timeout_ms)
@@ -262,7 +264,26 @@ class _Uploads:
             volumes = list((self._volumes | {key: planned}).values())
             node = wanted.spec.node or planned_node(self._app, request.workloads, volumes, key)
             target.create(wanted, node=node, room_bytes=room_bytes, holds=holds)
+            self._placed[key] = node
         return target.ready()
+
+    def place_linked(self) -> None:
+        """Puts the volumes that share a workload with the new ones on the same node. `apply` writes one workload at a
+        time, so the scheduler could place such a volume before it knows of the workload that needs both."""
+        groups = [
+            {(manifest.metadata.namespace, each.persistent.name) for each in manifest.spec.volumes if each.persistent}
+            for manifest in self._parsed.manifests
+        ]
+        pending = list(self._placed)
+        while pending:
+            placed = pending.pop()
+            for key in sorted({key for group in groups if placed in group for key in group} - self._placed.keys()):
+                target, wanted = Target(self._app, *key, self._timeout_ms), self._volumes.get(key)
+                if wanted is not None and not (wanted.spec.node or wanted.spec.HasField("source") or target.get()):
+                    target.create(wanted, node=self._placed[placed], room_bytes=0, holds=False)
+                    target.ready()
+                    self._placed[key] = self._placed[placed]
+                    pending.append(key)
 
 
 def _was_used(volume: Any | None) -> bool:
