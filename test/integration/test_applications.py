@@ -119,10 +119,10 @@ def test_a_large_directory_is_copied_into_its_volume_once(fabric, tmp_path):
     project = tmp_path / "compose.yaml"
     service = f"image: {BOX}, command: [sleep, '3000'], stop_grace_period: 1s, volumes: ['./data:/data']"
     project.write_text(f"name: files\nservices: {{keeper: {{{service}}}}}\n")
-    assert "copying" in fabric.ctl("apply", "-f", str(project), *WAIT).stderr
+    assert "importing" in fabric.ctl("apply", "-f", str(project), *WAIT).stderr
     assert answer(fabric, "keeper", "stat", "-c", "%s", "/data/large") == str(40 * 2**20)
     fabric.ctl("exec", "workload/keeper", "--", "sh", "-c", "echo changed >/data/note")
-    assert "copying" not in fabric.ctl("apply", "-f", str(project), *WAIT).stderr
+    assert "importing" not in fabric.ctl("apply", "-f", str(project), *WAIT).stderr
     assert answer(fabric, "keeper", "cat", "/data/note") == "changed"
     fabric.ctl("delete", "-f", str(project), "--volumes", *WAIT)
 

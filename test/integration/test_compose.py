@@ -18,7 +18,9 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose"), pytest
 
 BASE = "cloudless.local/base:test"
 WEB = "cloudless.local/web:test"
-PACKAGES = tuple("containerd runc mount nftables iproute2 tini e2fsprogs xfsprogs libnghttp2-14 haproxy".split())  # noqa: SIM905
+PACKAGES = tuple(
+    "containerd runc mount nftables iproute2 tini catatonit e2fsprogs xfsprogs libnghttp2-14 haproxy".split()  # noqa: SIM905
+)
 COMPILER = ("gcc", "libc6-dev", "libpython3-dev")
 SINGLE = ("-f", "docker-compose.yml")
 THREE = (*SINGLE, "-f", "docker-compose.ha.yml")

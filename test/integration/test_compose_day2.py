@@ -146,8 +146,9 @@ def ours(fabric: LocalFabric, tmp_path: Path) -> Iterator[Tool]:
 
 
 @pytest.fixture
-def theirs(ours: Tool, registry: images.DebianRegistry, tmp_path: Path) -> Iterator[Tool]:
-    with running_docker(tmp_path, daemons=3) as docker, ExitStack() as stack:
+def theirs(ours: Tool, registry: images.DebianRegistry, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tool]:
+    directory = tmp_path_factory.mktemp("docker")  # short, for the engine's sockets
+    with running_docker(directory, daemons=3) as docker, ExitStack() as stack:
         # The engine has its own loopback, where a second process serves the same repository.
         enter = ["nsenter", f"--net=/proc/{docker.process.pid}/ns/net", "--"]
         serve = ["docker-registry", "serve", str(registry.directory / "config.yml")]

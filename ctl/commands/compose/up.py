@@ -124,7 +124,7 @@ def up(
     try:
         answer = applying.send(start=() if force_recreate else sorted(chosen))
     except CloudlessError as error:
-        if error.reason == "NodePortInUse":  # the coordinator's remedy names the field of a manifest
+        if error.reason == "NodePortInUse" and "nodePort" in error.remedy:  # a Compose file has no such field
             error.remedy = "choose another published port"
         raise
     _print_changes(app, answer.changes, dry_run=dry_run)
