@@ -22,6 +22,7 @@ from cloudless.console.api_calls import json_of
 from cloudless.console.exchange import Exchange, answer, read_form
 from cloudless.console.host import Api
 from cloudless.console.pasted import USE_THE_CLI, Pasted, problem, read
+from cloudless.console.pasted import NoFiles as NoFiles  # the released name
 from cloudless.deployed import compose_apps, compose_projects, compose_updates, kubernetes_kinds
 from cloudless.deployed.compose_requests import project_request, split_apps
 from cloudless.deployed.compose_routes import former_routes

@@ -16,6 +16,7 @@ from typing import Final
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT
 from cloudless.manifest.foreign.compose import contents, uploads
 from cloudless.manifest.foreign.compose.contents import Content
+from cloudless.manifest.foreign.compose.contents import content_of as content_of  # the released name
 from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, clean, mounts_of
 from cloudless.manifest.foreign.compose.origins import scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
