@@ -150,6 +150,32 @@ class NodeGrant:
 
 
 @quick_frozen
+class UpgradeResult:
+    """`outcome` is Installed, Refused (nothing was changed) or RolledBack."""
+
+    request_id: str = ""
+    version: str = ""  # of the requested release; empty: its metadata was not authentic
+    outcome: str = ""
+    reason: str = ""
+    message: str = ""
+    retryable: bool = False  # the release is not known to be at fault
+
+
+@quick_frozen
+class ReleaseStatus:
+    """The release that a machine runs, and whether the fabric can upgrade it."""
+
+    version: str = ""  # of the last confirmed release; empty: it was not installed from a signed release
+    serial: int = 0
+    arch: str = ""
+    root_id: str = ""  # identifies the pinned signing key
+    unable_reason: str = ""  # empty: it accepts upgrades
+    unable_message: str = ""
+    installing: str = ""  # id of the request that is pending or on trial
+    result: UpgradeResult | None = None
+
+
+@quick_frozen
 class DeviceInfo:
     device_class: DeviceClass | None = None
     arch: str = ""
@@ -168,6 +194,7 @@ class DeviceInfo:
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # stated by the device; `Node.labels` win
     owner: OwnerTerms | None = None  # None: the agent does not support terms, and accepts all work
     spec_schema: int = 0  # log schema of the newest workload spec that the agent understands; 0: 13 or older
+    release: Annotated[ReleaseStatus | None, Since(17)] = None  # None: the agent cannot be upgraded through the fabric
 
     def has_feature(self, name: str) -> bool:
         return any(feature.name == name and feature.available for feature in self.features)

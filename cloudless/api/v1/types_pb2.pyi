@@ -195,7 +195,7 @@ class RuntimeInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., available: bool = ..., detail: _Optional[str] = ...) -> None: ...
 
 class DeviceInfo(_message.Message):
-    __slots__ = ("device_class", "arch", "os", "kernel", "hostname", "agent_version", "capacity", "iops_class", "gpus", "power_source", "metered", "runtimes", "features", "addresses", "labels", "owner", "spec_schema")
+    __slots__ = ("device_class", "arch", "os", "kernel", "hostname", "agent_version", "capacity", "iops_class", "gpus", "power_source", "metered", "runtimes", "features", "addresses", "labels", "owner", "spec_schema", "release")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -220,6 +220,7 @@ class DeviceInfo(_message.Message):
     LABELS_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     SPEC_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
     device_class: DeviceClass
     arch: str
     os: str
@@ -237,7 +238,44 @@ class DeviceInfo(_message.Message):
     labels: _containers.ScalarMap[str, str]
     owner: OwnerTerms
     spec_schema: int
-    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ..., spec_schema: _Optional[int] = ...) -> None: ...
+    release: ReleaseStatus
+    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ..., spec_schema: _Optional[int] = ..., release: _Optional[_Union[ReleaseStatus, _Mapping]] = ...) -> None: ...
+
+class ReleaseStatus(_message.Message):
+    __slots__ = ("version", "serial", "arch", "root_id", "unable_reason", "unable_message", "installing", "result")
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    SERIAL_FIELD_NUMBER: _ClassVar[int]
+    ARCH_FIELD_NUMBER: _ClassVar[int]
+    ROOT_ID_FIELD_NUMBER: _ClassVar[int]
+    UNABLE_REASON_FIELD_NUMBER: _ClassVar[int]
+    UNABLE_MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    INSTALLING_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    version: str
+    serial: int
+    arch: str
+    root_id: str
+    unable_reason: str
+    unable_message: str
+    installing: str
+    result: UpgradeResult
+    def __init__(self, version: _Optional[str] = ..., serial: _Optional[int] = ..., arch: _Optional[str] = ..., root_id: _Optional[str] = ..., unable_reason: _Optional[str] = ..., unable_message: _Optional[str] = ..., installing: _Optional[str] = ..., result: _Optional[_Union[UpgradeResult, _Mapping]] = ...) -> None: ...
+
+class UpgradeResult(_message.Message):
+    __slots__ = ("request_id", "version", "outcome", "reason", "message", "retryable")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    RETRYABLE_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    version: str
+    outcome: str
+    reason: str
+    message: str
+    retryable: bool
+    def __init__(self, request_id: _Optional[str] = ..., version: _Optional[str] = ..., outcome: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., retryable: bool = ...) -> None: ...
 
 class OwnerTerms(_message.Message):
     __slots__ = ("share_percent", "hours", "battery_floor_percent", "battery_resume_percent", "allow_metered", "namespaces", "accepting", "not_accepting_reason", "evicting", "volume_bytes", "host_paths", "devices")

@@ -13,7 +13,12 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health.liveness import LEFT
-from cloudless.coordinator.core.schemas import AUTO_GRACE_SCHEMA, DEVICE_SHARE_SCHEMA, device_for_schema_13
+from cloudless.coordinator.core.schemas import (
+    AUTO_GRACE_SCHEMA,
+    DEVICE_RELEASE_SCHEMA,
+    DEVICE_SHARE_SCHEMA,
+    device_for_schema_13,
+)
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import DeviceInfo, Node, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
@@ -36,6 +41,8 @@ def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
     if any(key.startswith(RESTRICTED) for key in device.labels):
         own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
         device = replace(device, labels=own)
+    if device.release is not None and versions.schema_of_all(state) < DEVICE_RELEASE_SCHEMA:
+        device = replace(device, release=None)
     if versions.schema_of_all(state) < DEVICE_SHARE_SCHEMA:
         device = device_for_schema_13(device)  # the session records the other fields after the last upgrade
     return device if device.owner is None or is_supported(state) else replace(device, owner=None)
