@@ -6,6 +6,7 @@ import dataclasses
 from pathlib import Path
 
 from cloudless.config import kinds
+from cloudless.config.discovery import DiscoveryConfig
 from cloudless.config.fields import setting
 from cloudless.config.observe import LogConfig, MetricsConfig, TracingConfig
 
@@ -331,6 +332,7 @@ class AgentConfig:
     pressure: PressureConfig = PressureConfig()
     runtime: RuntimeConfig = RuntimeConfig()
     mesh: MeshConfig = MeshConfig()
+    discovery: DiscoveryConfig = DiscoveryConfig()
     storage: StorageConfig = StorageConfig()
     registries: RegistriesConfig = RegistriesConfig()
     log: LogConfig = LogConfig()

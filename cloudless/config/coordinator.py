@@ -7,6 +7,7 @@ from pathlib import Path
 
 from cloudless.config import kinds
 from cloudless.config.acme import AcmeConfig
+from cloudless.config.discovery import DiscoveryConfig
 from cloudless.config.fields import setting
 from cloudless.config.observe import LogConfig, MetricsConfig, TracingConfig
 from cloudless.config.oidc import OidcConfig
@@ -260,6 +261,7 @@ class CoordinatorConfig:
     session: SessionConfig = SessionConfig()
     scheduler: SchedulerConfig = SchedulerConfig()
     network: NetworkConfig = NetworkConfig()
+    discovery: DiscoveryConfig = DiscoveryConfig()
     log: LogConfig = LogConfig()
     metrics: CoordinatorMetricsConfig = CoordinatorMetricsConfig()
     tracing: TracingConfig = TracingConfig()

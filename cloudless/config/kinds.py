@@ -18,6 +18,7 @@ from cloudless.core.model import DeviceClass
 from cloudless.core.rules.validation import validate_labels
 from cloudless.core.syntax import hours
 from cloudless.core.syntax.labels import RESTRICTED, is_dns_label
+from cloudless.discovery.choice import METHODS
 from cloudless.identity.spiffe import COORDINATOR, is_name, is_trust_domain
 
 _PORT_MAX: Final = 65535
@@ -203,6 +204,7 @@ INSECURE_HOSTS: Final = _each(
     lambda text: _is_registry(re.sub("^https?://", "", text)), "host:port or http://host:port"
 )
 RUNTIMES: Final = _each(lambda name: name in _RUNTIMES, f"a runtime: {', '.join(_RUNTIMES)}")
+DISCOVERY_METHODS: Final = _each(lambda name: name in METHODS, f"a method: {', '.join(METHODS)}")
 LINK_NAME: Final = _rule(
     "NAME",
     lambda text: _is_link(text) and len(text) <= _LINK_NAME_MAX,

@@ -1,0 +1,83 @@
+"""Chooses the coordinator addresses to dial, the hints to verify, and when to search. Pure.
+
+An address is host:port.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable, Sequence
+from ipaddress import IPv4Network, ip_address
+from typing import Final
+
+NAME, LOCALHOST, MDNS, PEERS, CALLS = METHODS = ("name", "localhost", "mdns", "peers", "calls")
+
+HINTS_MAX: Final = 16  # verified per method and search, so that one method's hints cannot crowd out another's
+FOUND_MAX: Final = 3
+SEARCH_DELAY_S_FIRST: Final = 2.0  # an ordinary reconnect is faster
+SEARCH_DELAY_S_MAX: Final = 30.0
+
+_LANS: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))  # RFC 1918
+_ROOTS_MAX: Final = 8
+
+
+def host_of(address: str) -> str:
+    return address.rpartition(":")[0].strip("[]")
+
+
+def at_host(address: str, host: str) -> str:
+    """The address with another host."""
+    port = address.rpartition(":")[2]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def is_on_lan(host: str) -> bool:
+    """Whether this is a private IPv4 address. Only those are announced, searched for and accepted over mDNS."""
+    try:
+        return any(ip_address(host) in lan for lan in _LANS)
+    except ValueError:
+        return False
+
+
+def any_on_lan(addresses: Iterable[str]) -> bool:
+    return any(is_on_lan(host_of(address)) for address in addresses)
+
+
+def to_dial(*, configured: Iterable[str], learnt: Iterable[str], found: Iterable[str] = ()) -> tuple[str, ...]:
+    """`learnt`: what a coordinator last advertised. `found`: verified hints, which only add to the others."""
+    return tuple(dict.fromkeys([*configured, *learnt, *found]))
+
+
+def to_verify(hints: Iterable[str], *, known: Sequence[str], jitter: Callable[[], float]) -> list[str]:
+    """The hints that are new. Of too many, a random sample, so that forged ones cannot hide the true one for long."""
+    return sorted((hint for hint in dict.fromkeys(hints) if hint not in known), key=lambda _: jitter())[:HINTS_MAX]
+
+
+def with_found(found: Sequence[str], address: str) -> tuple[str, ...]:
+    """The latest verified hints, newest first."""
+    return tuple(dict.fromkeys([address, *found]))[:FOUND_MAX]
+
+
+def on_localhost(known: Iterable[str]) -> list[str]:
+    """Hints for a coordinator on this machine, which a changed address does not move."""
+    return list(dict.fromkeys(at_host(address, "127.0.0.1") for address in known))
+
+
+def entrances(stored: Sequence[str], *, coordinators: Iterable[str]) -> tuple[str, ...]:
+    """The enrolment addresses to try. A coordinator that moves keeps its ports, so the `stored` ports are tried first
+    on each host of `coordinators` that is new."""
+    old = {host_of(address) for address in stored}
+    hosts = [host for host in map(host_of, coordinators) if host not in old]
+    return tuple(dict.fromkeys([*(at_host(address, host) for host in hosts for address in stored), *stored]))
+
+
+def search_delay_s(searches: int) -> float:
+    """The delay before the next search, after this many without a session."""
+    return float(min(SEARCH_DELAY_S_FIRST * 2 ** min(searches, 8), SEARCH_DELAY_S_MAX))
+
+
+def fabric_tags(roots_pem: bytes) -> tuple[str, ...]:
+    """A short hash of each of the last root certificates. Members of one fabric share a tag, even if one has missed a
+    CA rotation. Roots are public: the enrolment listener presents them."""
+    bodies = (b"".join(part.partition(b"-----END")[0].split()) for part in roots_pem.split(b"-----BEGIN")[1:])
+    return tuple(dict.fromkeys(hashlib.sha256(b"mdns" + body).hexdigest()[:16] for body in bodies))[-_ROOTS_MAX:]
