@@ -20,6 +20,7 @@ from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.identity import enrollment, renewal
 from cloudless.agent.identity.trust import TrustFollower
+from cloudless.agent.identity.tunnel import SkewTunnel
 from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.ingress_role import IngressRole
@@ -323,10 +324,13 @@ class Agent:
             last_usage[0] = dataclasses.replace(sampler.sample(), pressure=pressure.active)
             return last_usage[0]
 
-        async def connect(address: str) -> Stream:
-            return Connection(address, renewer.credentials, clock).connect()
+        tunnel = SkewTunnel(config.data_dir / "tunnel", lambda: renewer.credentials, clock)
 
-        trust = TrustFollower()
+        async def connect(address: str) -> Stream:
+            target = await tunnel.route(address)
+            return Connection(address, renewer.credentials, clock, target=target, on_error=tunnel.notice).connect()
+
+        trust = TrustFollower(tunnel, on_removed=lease_tracker.shorten)
         link_services = LinkServices(
             node=supervisor,
             clock=clock,
@@ -432,6 +436,7 @@ class Agent:
             await session.goodbye("the agent is shutting down")
             await channels.close()
             await cancel_all([*tasks, stopping])
+            await tunnel.close()
             log.info("agent.stopped")
 
 

@@ -47,6 +47,7 @@ IN_MEMORY = {
     "integration/test_lost_answers.py",
     "integration/test_lost_coordinators.py",
     "integration/test_policies.py",
+    "integration/test_readmission.py",
     "integration/test_repeated_writes.py",
     "integration/test_rolling_upgrade.py",
     "integration/test_rpc_interactive.py",

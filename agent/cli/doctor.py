@@ -143,7 +143,8 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
     left_ms = known.expires_at_ms - int(time.time() * 1000)
     if left_ms <= 0:
         remedy = (
-            "check the clock; if it is correct, ask an administrator to run: cloudlessctl node approve "
+            "the agent replaces it once it reaches a coordinator; if its log shows ApprovalNeeded, ask an "
+            "administrator to run: cloudlessctl node approve "
             f"{known.spiffe_id.name}"
         )
         yield Finding(PROBLEM, "identity", f"the certificate of {known.spiffe_id.name} has expired", remedy)

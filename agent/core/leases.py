@@ -14,13 +14,14 @@ restart:
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from cloudless.core.leases import lease_ms, renewal_ms
 from cloudless.core.model import Assignment
 
 LEASE_EXPIRED: Final = "LeaseExpired"
+REMOVED_LEASE_MS: Final = 24 * 3_600_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +68,13 @@ def rebooted(saved: TimePoint | None, *, boot_id: str) -> bool:
 def ends_at_ms(lease: Lease, assignment: Assignment) -> int:
     """The trusted time at which the replica's lease expires."""
     return min(lease.expires_at_ms, lease.issued_at_ms + lease_ms(assignment.spec))
+
+
+def of_removed_node(lease: Lease) -> Lease:
+    """The lease of a node that was removed while it was away. A long lease is for an outage of the coordinators; the
+    replicas of a removed node run elsewhere. It does not end at once, because a restored fabric may just be too old to
+    know the node."""
+    return replace(lease, expires_at_ms=min(lease.expires_at_ms, lease.issued_at_ms + REMOVED_LEASE_MS))
 
 
 def expired(lease: Lease, assignment: Assignment, *, now_ms: int) -> bool:

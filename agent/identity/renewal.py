@@ -69,7 +69,7 @@ def _life_ms(renewer: Renewer) -> int:
 
 class Readmission:
     """Readmits a device whose certificate has expired. It uses the join token unless that is missing or was refused,
-    and otherwise needs an administrator's approval."""
+    and otherwise its key, with an administrator's approval after the readmission window."""
 
     def __init__(self, config: AgentConfig) -> None:
         self._config = config

@@ -1,7 +1,7 @@
-"""Replaces the node's trust bundle and certificate when the fabric's CA is rotated.
+"""Replaces the node's trust bundle and certificate when the fabric's CA is rotated, and after a long absence.
 
-A connected agent learns of each step from its heartbeats' acknowledgements. A disconnected one asks, because a missed
-rotation may be why coordinators refuse its certificate.
+A connected agent learns of each step from its heartbeats' acknowledgements. A disconnected one asks, because its
+certificate may have expired or missed a rotation. Only the coordinator's clock counts for that.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from cloudless.agent.identity.tunnel import SkewTunnel
 from cloudless.aio.backoff import Backoff
-from cloudless.errors import CloudlessError, DeadlineExceeded, Unavailable
+from cloudless.errors import CloudlessError, Unavailable
+from cloudless.identity.credentials import Credentials
 
 if TYPE_CHECKING:
     from cloudless.identity.renewal import Renewer
@@ -25,7 +27,10 @@ log = structlog.get_logger(__name__)
 
 
 class TrustFollower:
-    def __init__(self) -> None:
+    """`on_removed` is called each time a coordinator answers that the node is not a member."""
+
+    def __init__(self, tunnel: SkewTunnel, *, on_removed: Callable[[], None]) -> None:
+        self._tunnel, self._on_removed = tunnel, on_removed
         self._step = 0  # the highest rotation step that a coordinator announced
         self._followed = 0
         self._announced = asyncio.Event()
@@ -55,24 +60,42 @@ class TrustFollower:
             step = self._step
             if step != self._followed or not connected():
                 backoff.fail()
-                if await _follow(renewer, sorted(addresses(), key=lambda _: jitter())):
+                if await self._follow(renewer, sorted(addresses(), key=lambda _: jitter())):
                     self._followed = step
             else:
                 backoff.reset()
 
+    async def _follow(self, renewer: Renewer, addresses: Sequence[str]) -> bool:
+        from cloudless.identity.trust import REFUSALS
 
-async def _follow(renewer: Renewer, addresses: Sequence[str]) -> bool:
-    from cloudless.identity.trust import follow
-
-    try:
         for address in addresses:  # sequentially, so that a stopping agent waits for at most one call
+            used = renewer.credentials
             try:
-                fresh = await asyncio.to_thread(follow, renewer.credentials, [address], timeout_s=_CALL_TIMEOUT_S)
-            except (Unavailable, DeadlineExceeded):
-                continue
-            await renewer.adopt(fresh)
-            return True
-    except (CloudlessError, OSError) as error:
-        say = log.warning if isinstance(error, OSError) or error.reason == "NotReissuable" else log.debug
-        say("trust.not_updated", cause=str(error))
-    return False
+                fresh = await self._ask(used, address)
+                if renewer.credentials is not used:
+                    return False  # renewed meanwhile, so `fresh` may have the older certificate
+                await renewer.adopt(fresh)
+                return True
+            except (CloudlessError, OSError) as error:
+                if isinstance(error, CloudlessError) and error.reason not in REFUSALS:
+                    log.debug("trust.not_updated", coordinator=address, cause=str(error))
+                    continue
+                log.warning("trust.not_updated", cause=str(error))
+                if isinstance(error, CloudlessError) and error.reason == "NodeUnknown":
+                    self._on_removed()
+                break
+        return False
+
+    async def _ask(self, credentials: Credentials, address: str) -> Credentials:
+        from cloudless.identity.trust import follow
+
+        async def attempt() -> Credentials:
+            target = await self._tunnel.route(address, anonymous=True)
+            return await asyncio.to_thread(follow, credentials, [target], timeout_s=_CALL_TIMEOUT_S)
+
+        try:
+            return await attempt()
+        except Unavailable as error:
+            if not self._tunnel.notice(error):
+                raise
+        return await attempt()

@@ -9,8 +9,10 @@ change its address no matter which side opened the connection.
 
 from __future__ import annotations
 
+import ssl
+import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from aioquic import tls
 from aioquic.quic.configuration import QuicConfiguration
@@ -22,9 +24,11 @@ from aioquic.quic.packet_builder import QuicSentPacket
 from aioquic.quic.rangeset import RangeSet
 from aioquic.quic.recovery import MAX_ACK_RANGES, QuicPacketSpace
 from cryptography import x509
+from OpenSSL import crypto
 
 from cloudless.agent.overlay import metrics
 from cloudless.core.overlay.packets import CONNECTION_ID_BYTES
+from cloudless.identity.certificates import ends_at_ms
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.keys import load_key_pem
 
@@ -83,9 +87,13 @@ class _NoPacer:
         """No effect."""
 
 
-def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> QuicConfiguration:
+class MeshConfiguration(QuicConfiguration):
+    own: Credentials
+
+
+def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> MeshConfiguration:
     """For connections that carry packets of up to `mtu` bytes. Raises ValueError for invalid credentials."""
-    made = QuicConfiguration(
+    made = MeshConfiguration(
         alpn_protocols=[PROTOCOL],
         # AES-GCM has to change keys after 8 million packets (RFC 9001, 6.6), which takes only minutes here.
         cipher_suites=[CIPHER],
@@ -96,8 +104,9 @@ def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> Qui
         max_datagram_frame_size=65535,
         max_datagram_size=max(1200, mtu + OVERHEAD_BYTES),
         supported_versions=[QuicProtocolVersion.VERSION_1],
-        cadata=credentials.bundle_pem,
+        verify_mode=ssl.CERT_NONE,  # `_verifying` checks the peers of both ends
     )
+    made.own = credentials
     chain = x509.load_pem_x509_certificates(credentials.chain_pem)
     made.certificate, made.certificate_chain = chain[0], chain[1:]
     made.private_key = load_key_pem(credentials.key_pem)
@@ -106,14 +115,14 @@ def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> Qui
 
 def dial(made: QuicConfiguration, *, now: float) -> QuicConnection:
     """An outbound connection."""
-    connection = _unpaced(QuicConnection(configuration=made))
+    connection = _unpaced(_Mutual(configuration=made))
     connection.connect(PEER, now=now)
     return connection
 
 
 def accept(made: QuicConfiguration, *, original_id: bytes) -> QuicConnection:
     """An inbound connection, whose client must present a certificate of this fabric."""
-    return _unpaced(_Accepting(configuration=made, original_destination_connection_id=original_id))
+    return _unpaced(_Mutual(configuration=made, original_destination_connection_id=original_id))
 
 
 def _unpaced(connection: QuicConnection) -> QuicConnection:
@@ -121,15 +130,19 @@ def _unpaced(connection: QuicConnection) -> QuicConnection:
     return connection
 
 
-class _Accepting(QuicConnection):
+class _Mutual(QuicConnection):
     def _initialize(self, peer_cid: bytes) -> None:
         super()._initialize(peer_cid)  # type: ignore[no-untyped-call, unused-ignore]
         context: Any = self.tls
+        own = cast(MeshConfiguration, self.configuration).own
+        if self.configuration.is_client:
+            context._client_handle_certificate_verify = _verifying(
+                context, context._client_handle_certificate_verify, own
+            )
+            return
         context._request_client_certificate = True
         context._server_handle_certificate = _refusing_none(context, context._server_handle_certificate)
-        context._server_handle_certificate_verify = _verifying(
-            context, context._server_handle_certificate_verify, self.configuration.cadata
-        )
+        context._server_handle_certificate_verify = _verifying(context, context._server_handle_certificate_verify, own)
 
 
 def _refusing_none(context: Any, handle: Callable[[Any], None]) -> Callable[[Any], None]:
@@ -141,14 +154,31 @@ def _refusing_none(context: Any, handle: Callable[[Any], None]) -> Callable[[Any
     return handle_certificate
 
 
-def _verifying(context: Any, handle: Callable[[Any], None], bundle: bytes | None) -> Callable[[Any], None]:
+def _verifying(context: Any, handle: Callable[[Any], None], own: Credentials) -> Callable[[Any], None]:
     def handle_certificate_verify(message: Any) -> None:
-        tls.verify_certificate(
-            certificate=context._peer_certificate, chain=context._peer_certificate_chain, cadata=bundle
-        )
+        verify(context._peer_certificate, context._peer_certificate_chain, own, now_ms=int(time.time() * 1000))
         handle(message)  # verifies possession of the certificate's key
 
     return handle_certificate_verify
+
+
+def verify(leaf: x509.Certificate, chain: Sequence[x509.Certificate], own: Credentials, *, now_ms: int) -> None:
+    """Checks a peer's certificate against the fabric's roots. Raises a `tls.Alert`.
+
+    No node can renew while the coordinators are down, so an expired certificate is accepted if it was valid when this
+    node's own was issued. The member list, which pins each peer's key, decides who belongs to the overlay.
+    """
+    if now_ms >= ends_at_ms(leaf) and not own.predates(ends_at_ms(leaf)):
+        raise tls.AlertCertificateExpired("Certificate is no longer valid")
+    store = crypto.X509Store()
+    store.set_time(leaf.not_valid_before_utc)
+    try:
+        for root in x509.load_pem_x509_certificates(own.bundle_pem):
+            store.add_cert(crypto.X509.from_cryptography(root))
+        shown, *issuers = map(crypto.X509.from_cryptography, (leaf, *chain))
+        crypto.X509StoreContext(store, shown, issuers).verify_certificate()
+    except (crypto.Error, crypto.X509StoreContextError) as error:
+        raise tls.AlertBadCertificate(str(error)) from error
 
 
 def answer_in_batches(connection: QuicConnection) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Generic, TypeVar
 
 import grpc
@@ -31,13 +31,23 @@ _SECRETS_TIMEOUT_S = 4.0  # below the registry timeout that applies to a start f
 
 
 class Connection:
-    """One connection to one coordinator under one certificate; closed with its last stream."""
+    """One connection to one coordinator under one certificate; closed with its last stream. `target` is dialled in
+    place of the address, and `on_error` sees the error of every failed call."""
 
-    def __init__(self, address: str, credentials: Credentials, clock: Clock) -> None:
+    def __init__(
+        self,
+        address: str,
+        credentials: Credentials,
+        clock: Clock,
+        *,
+        target: str = "",
+        on_error: Callable[[CloudlessError], object] = lambda _: None,
+    ) -> None:
         self.address = address
+        self._on_error = on_error
         self._credentials = credentials
         self._clock = clock
-        self._channel = open_channel(address, credentials, options=SESSION_OPTIONS)
+        self._channel = open_channel(target or address, credentials, options=SESSION_OPTIONS)
         self._streams = 0
         self._closed = False
         self._stub = session_pb2_grpc.SessionServiceStub(self._channel)  # type: ignore[no-untyped-call]
@@ -127,7 +137,9 @@ class Connection:
             raise Unavailable(f"the connection to {self.address} was closed", reason="StreamClosed") from None
 
     def explain(self, error: grpc.aio.AioRpcError) -> CloudlessError:
-        return error_from_rpc(error, credentials=self._credentials, now_ms=self._clock.now_ms())
+        explained = error_from_rpc(error, credentials=self._credentials, now_ms=self._clock.now_ms())
+        self._on_error(explained)
+        return explained
 
     def _open(self, method: Any) -> GrpcStream[Any, Any]:
         if self._closed:

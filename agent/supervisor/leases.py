@@ -79,6 +79,12 @@ class LeaseTracker:
             self._time = TimePoint(lease.issued_at_ms, self._boottime(), self._boot_id)
         self._changed.set()
 
+    def shorten(self) -> None:
+        """Call when a coordinator answers that the node is not a member."""
+        if self.lease is not None:
+            self.lease = rules.of_removed_node(self.lease)
+            self._changed.set()
+
     def covers(self, granted: VerifiedAssignments | None) -> bool:
         """Whether the journal already has this set, signed or not, so that only its lease is new."""
         if granted is None:

@@ -55,7 +55,17 @@ class IdentityConfig:
     node_certificate_ttl_ms: int = setting(
         24 * 3_600_000, "Lifetime of a node's certificate; it is renewed after two thirds of it."
     )
+    node_readmission_window_ms: int = setting(
+        400 * 24 * 3_600_000,
+        "How long after its certificate has expired a node returns with its key, without approval; 0: never.",
+        kinds.DURATION_OR_NONE,
+    )
     user_certificate_ttl_ms: int = setting(30 * 24 * 3_600_000, "Lifetime of a user's certificate.")
+    user_readmission_window_ms: int = setting(
+        400 * 24 * 3_600_000,
+        "How long after its certificate has expired a user's context is renewed with its key; 0: never.",
+        kinds.DURATION_OR_NONE,
+    )
     token_ttl_ms: int = setting(24 * 3_600_000, "Default lifetime of a join token.")
     service_account_token_ttl_ms: int = setting(
         3_600_000, "Lifetime of a replica's service account token; the agent renews it after half of that."

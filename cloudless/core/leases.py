@@ -8,7 +8,8 @@ from typing import Final
 from cloudless.core.model import Assignment
 from cloudless.core.spec import WorkloadSpec
 
-LEASE_MS: Final = 24 * 3_600_000  # the default
+LEASE_MS: Final = 30 * 24 * 3_600_000  # the default, which outlasts an outage of the coordinators during a holiday
+EARLIER_LEASE_MS: Final = 24 * 3_600_000  # the default of earlier releases, which stored workloads keep
 LEASE_MS_MIN: Final = 10_000
 LEASE_MS_MAX: Final = 90 * 24 * 3_600_000
 
@@ -18,9 +19,9 @@ RENEWAL_MS_MAX: Final = 3_600_000
 
 def lease_ms(spec: WorkloadSpec) -> int:
     """The lease duration of a workload's replicas, clamped to the bounds. Workloads stored before leases existed get
-    the default."""
+    the earlier default."""
     stated = spec.disruption.lease_duration_ms
-    return min(max(stated, LEASE_MS_MIN), LEASE_MS_MAX) if stated > 0 else LEASE_MS
+    return min(max(stated, LEASE_MS_MIN), LEASE_MS_MAX) if stated > 0 else EARLIER_LEASE_MS
 
 
 def renewal_ms(assignments: Iterable[Assignment]) -> int | None:

@@ -3,6 +3,7 @@ manifest after an upgrade changes nothing."""
 
 from __future__ import annotations
 
+from cloudless.core.leases import EARLIER_LEASE_MS
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata, WorkloadSpec
@@ -25,6 +26,8 @@ def kept(
     had_fixed_grace = stored.disruption.offline_grace_ms == defaults.DISRUPTION.offline_grace_ms
     if had_fixed_grace and not asked.disruption.offline_grace_ms:
         filled = with_fixed_grace(filled)
+    if stored.disruption.lease_duration_ms == EARLIER_LEASE_MS and not asked.disruption.lease_duration_ms:
+        filled = replace(filled, disruption=replace(filled.disruption, lease_duration_ms=EARLIER_LEASE_MS))
     if KUBERNETES_KIND in filled.replica_annotations:
         earlier = kubernetes_upgrade.as_first_translated(metadata, filled, stored, stored_metadata or metadata)
         return earlier or kubernetes_upgrade.with_stored_digest(filled, stored)

@@ -145,6 +145,10 @@ class CertificateAuthority:
                 return root.sha256
         return ""
 
+    def has_signed(self, chain_pem: bytes) -> bool:
+        """Whether the current issuing key signed this untrusted certificate, at any time."""
+        return any(is_issued_by(leaf, self._issuing) for leaf in _certificates(chain_pem)[:1])
+
     def next_root(self, *, holder: str) -> AuthorityRoot:
         """Creates the next root, and stores its keys. `holder` is this coordinator's id. Blocks.
 

@@ -130,9 +130,17 @@ def _channel_credentials(credentials: Credentials) -> grpc.ChannelCredentials:
     )
 
 
+class Tunnelled(str):
+    """A local gRPC target behind which the caller itself does the TLS. No configured address is of this type."""
+
+    __slots__ = ()
+
+
 def open_channel(address: str, credentials: Credentials, *, options: Sequence[Option] = ()) -> grpc.aio.Channel:
     """A channel to a coordinator's mTLS listener, `host:port`. Connects with the first call; a renewed certificate
     needs a new channel. Call inside a running event loop."""
+    if isinstance(address, Tunnelled):
+        return grpc.aio.insecure_channel(address, options=channel_options(credentials.trust_domain, options))
     return grpc.aio.secure_channel(
         address, _channel_credentials(credentials), options=channel_options(credentials.trust_domain, options)
     )
@@ -140,6 +148,8 @@ def open_channel(address: str, credentials: Credentials, *, options: Sequence[Op
 
 def open_sync_channel(address: str, credentials: Credentials, *, options: Sequence[Option] = ()) -> grpc.Channel:
     """As `open_channel`, for programs without an event loop."""
+    if isinstance(address, Tunnelled):
+        return grpc.insecure_channel(address, options=channel_options(credentials.trust_domain, options))
     return grpc.secure_channel(
         address, _channel_credentials(credentials), options=channel_options(credentials.trust_domain, options)
     )
@@ -300,7 +310,7 @@ def _distrust(details: str, trust_domain: str) -> CloudlessError | None:
 
 _ONCE_EXPIRED = {
     USER: NEW_FOR_A_PERSON,
-    NODE: "ask an administrator to approve the node: cloudlessctl node approve NODE",
+    NODE: "a running agent replaces it automatically; see its log for why that failed",
     COORDINATOR: "a running coordinator renews it automatically; see its log for why that failed",
 }
 

@@ -65,6 +65,12 @@ class Credentials:
         """Every root that this member has trusted."""
         return b"".join((*self.former_bundles, self.bundle_pem))
 
+    def predates(self, expires_at_ms: int) -> bool:
+        """Whether a peer's certificate with this expiry was still valid when this one was issued. That is the latest
+        time which a device knows to have passed without a clock, and the last at which it knows that the peer could
+        have renewed."""
+        return self.not_before_ms <= expires_at_ms
+
     def trusting(self, bundle_pem: bytes) -> Credentials:
         """A copy with this trust bundle; the same object if the bundle is unchanged."""
         if bundle_pem.strip() == self.bundle_pem.strip():

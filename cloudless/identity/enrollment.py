@@ -95,7 +95,9 @@ async def readmit(entrances: Sequence[str], credentials: Credentials, csr_der: b
             reason="NoEndpoints",
             remedy="enrol it again with the command that `cloudlessctl join` prints",
         )
-    request = control_pb2.ReadmitRequest(node_name=credentials.spiffe_id.name, csr_der=csr_der)
+    request = control_pb2.ReadmitRequest(
+        node_name=credentials.spiffe_id.name, csr_der=csr_der, held_chain_pem=credentials.chain_pem.decode()
+    )
     failure: CloudlessError | None = None
     for address in entrances:
         try:

@@ -15,6 +15,7 @@ from cloudless.identity.credentials import Credentials
 
 # A client that asks for this server name (SNI) also gets the roots, to check them against a pinned hash.
 WITH_ROOTS: Final = "roots.cloudless.invalid"
+NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME
 
 
 @dataclass(frozen=True, slots=True)

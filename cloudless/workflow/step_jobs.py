@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.core.leases import LEASE_MS_MIN
+from cloudless.core.leases import EARLIER_LEASE_MS, LEASE_MS_MIN
 from cloudless.core.quick import replace
 from cloudless.core.rules import defaults
 from cloudless.core.spec import NO_RETRIES, RestartPolicy, RestartPolicyKind, StepAttempt, WorkloadSpec, WorkloadType
@@ -25,12 +25,13 @@ OUTPUT_TOO_LARGE: Final = "OutputTooLarge"
 
 def job_of(spec: WorkloadSpec, timeout_ms: int = 0) -> WorkloadSpec:
     """A step's `job` as it is submitted, with its defaults. It never restarts, because the step's retries would
-    multiply, and a node that is cut off stops it by the step's timeout."""
+    multiply, and a node that is cut off stops it by the step's timeout. Without one, it stops after a day by default,
+    because the step is retried elsewhere."""
     never = RestartPolicy(RestartPolicyKind.NEVER, NO_RETRIES)
     job = defaults.spec_of(replace(spec, type=WorkloadType.JOB, restart_policy=never, completion=None))
-    if not timeout_ms:
-        return job
-    lease_ms = min(job.disruption.lease_duration_ms, max(timeout_ms, LEASE_MS_MIN))
+    lease_ms = spec.disruption.lease_duration_ms or EARLIER_LEASE_MS
+    if timeout_ms:
+        lease_ms = min(lease_ms, max(timeout_ms, LEASE_MS_MIN))
     return replace(job, disruption=replace(job.disruption, lease_duration_ms=lease_ms))
 
 

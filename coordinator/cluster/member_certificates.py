@@ -33,7 +33,7 @@ _ACTOR: Final = "system/authority"
 log = structlog.get_logger(__name__)
 
 
-def _record(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate:
+def record_of(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate:
     who, ends_ms = certificate.spiffe_id, certificate.expires_at_ms
     ttl_ms = ends_ms - issued_at_ms(certificate)
     return MemberCertificate(f"{who.kind}/{who.name}", certificate.public_key_sha256, root_sha256, ends_ms, ttl_ms)
@@ -41,7 +41,7 @@ def _record(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate
 
 async def record_issued(store: Store[State], certificate: CertificateInfo, root_sha256: str) -> None:
     """Records a user's key. The certificate is issued even if this fails, because renewal works without a leader."""
-    state, record = store.snapshot.state, _record(certificate, root_sha256)
+    state, record = store.snapshot.state, record_of(certificate, root_sha256)
     if versions.schema_of_all(state) < SINCE or not changes_record(state, record):
         return
     try:
@@ -61,7 +61,7 @@ class CertificateRecorder:
     def saw(self, certificate: CertificateInfo, root_sha256: str) -> None:
         state = self._store.snapshot.state
         if authority_of(state).step and len(self._pending) < PENDING_MAX:
-            record = _record(certificate, root_sha256)
+            record = record_of(certificate, root_sha256)
             if changes_record(state, record):
                 self._pending[record] = None
 

@@ -20,10 +20,10 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.enrollment import split_address
 from cloudless.identity.spiffe import server_name
+from cloudless.identity.tls import NO_CHECK_TIME
 
 _ANSWER_S: Final = 3.0
 _ASKED_TOGETHER: Final = 16
-_NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME: clocks may be wrong after a power failure
 
 log = structlog.get_logger(__name__)
 
@@ -57,7 +57,7 @@ def who_listens(root: Path, trust_domain: str, address: str) -> str:
     # in TLS 1.3, the handshake completes here before the server checks for a client certificate
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.load_verify_locations(root)
-    context.verify_flags |= _NO_CHECK_TIME
+    context.verify_flags |= NO_CHECK_TIME  # clocks may be wrong after a power failure
     context.set_alpn_protocols(["h2"])
     try:
         with (

@@ -86,10 +86,10 @@ def approve(
     names: _Names,
     ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long the approval is valid.")] = "24h",
 ) -> None:
-    """Readmit a node whose certificate expired while it was offline.
+    """Readmit a node whose certificate expired too long ago.
 
-    The node requests a new certificate automatically once it reaches a coordinator: see `cloudlessctl events`. No
-    action is needed on the device.
+    A node returns without approval within the coordinators' identity.node_readmission_window, 400 days by default.
+    After that, `cloudlessctl events` shows its request. No action is needed on the device.
 
     \b
     cloudlessctl node approve laptop

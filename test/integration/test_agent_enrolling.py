@@ -32,7 +32,8 @@ from cloudless.testing.identity import Fabric
 
 @pytest.fixture
 async def fabric(tmp_path: Path) -> AsyncIterator[RunningCoordinator]:
-    async with running_coordinator(tmp_path, clock=SystemClock()) as c:
+    """Readmits no node without approval."""
+    async with running_coordinator(tmp_path, clock=SystemClock(), identity__node_readmission_window_ms=0) as c:
         yield c
 
 
@@ -128,9 +129,10 @@ async def running(config: AgentConfig) -> AsyncIterator[None]:
 
 
 async def test_device_offline_past_certificate_expiry_is_readmitted(tmp_path: Path) -> None:
-    """The device retries automatically, and an admin approves it with a token for exactly its name. Nothing is done on
-    the device."""
-    async with running_coordinator(tmp_path, identity__node_certificate_ttl_ms=4_000) as fabric:
+    """Without a readmission window, an admin approves the device with a token for exactly its name. It retries
+    automatically, so nothing is done on the device."""
+    settings = {"identity__node_certificate_ttl_ms": 4_000, "identity__node_readmission_window_ms": 0}
+    async with running_coordinator(tmp_path, **settings) as fabric:
         token = tmp_path / "join.jwt"
         token.write_text(await fabric.token(node_pattern="n*"))
         config = AgentConfig(

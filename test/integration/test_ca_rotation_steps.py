@@ -276,11 +276,14 @@ class Ahead(SystemClock):
         return super().now_ms() + self.ahead_ms
 
 
-async def test_a_member_returns_after_its_certificate_expired_unless_that_was_before_the_rotation(cluster):
+async def test_members_return_across_a_rotation_except_a_temporary_user_who_expired_before_it(cluster):
     await cluster.stop("c1")
     c1 = await cluster.start("c1", identity__node_certificate_ttl_ms=280_000)
     absent, lapsed = await c1.user("absent", VIEWER, ttl_ms=280_000), await c1.user("lapsed", VIEWER, ttl_ms=60_000)
     node = (await enroll(await join_token(c1, "away"), "away")).credentials
+    await cluster.stop("c1")
+    c1 = await cluster.start("c1", identity__node_certificate_ttl_ms=60_000)
+    long_gone = (await enroll(await join_token(c1, "gone"), "gone")).credentials  # expires before the rotation
     await cluster.stop("c1")
     cluster.clock = clock = Ahead()
     c1 = await cluster.start("c1")
@@ -294,6 +297,8 @@ async def test_a_member_returns_after_its_certificate_expired_unless_that_was_be
     csr_der = make_csr(load_key_pem(node.key_pem), node.spiffe_id)
     assert (await readmit([c1.enroll_address], node, csr_der))[1] > clock.now_ms()  # as an older agent returns
     assert (await refusal(follow(c1, lapsed))).reason == "NotReissuable"
+    back = await follow(c1, long_gone)
+    assert (back.expires_at_ms > clock.now_ms(), back.bundle_pem) == (True, c1.admin.bundle_pem)
 
 
 async def test_a_backup_from_the_middle_of_a_rotation_is_restored_and_finished(cluster, tmp_path):

@@ -28,7 +28,7 @@ apiVersion: cloudless.dev/v1
 kind: Workload
 metadata: {name: db, labels: {com.docker.compose.service: db}}
 spec:
-  disruption: {offlineGrace: 30s}
+  disruption: {offlineGrace: 30s, leaseDuration: 24h}
   securityContext: {readOnlyRootFilesystem: false}
   volumes: [{name: volume-0, ephemeral: {}}, {name: volume-1, ephemeral: {sizeLimit: 8Mi}}]
   containers:
@@ -73,6 +73,7 @@ async def test_a_stored_workload_keeps_the_earlier_defaults(tmp_path, edit, chan
         record = coordinator.state.workloads["default", "db"]
     assert (first.error_message, second.changed) == ("", "unchanged")
     assert record.spec.disruption.offline_grace_ms == grace_ms
+    assert record.spec.disruption.lease_duration_ms == 24 * 3_600_000
     assert (record.spec.volumes[0].persistent is not None) is is_replaced
     assert record.generation == 1 + is_replaced
     assert record.spec.replicas == 1 + ("scale" in edit[1])

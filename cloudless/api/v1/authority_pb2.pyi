@@ -177,20 +177,24 @@ class GetTrustBundleRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetTrustBundleResponse(_message.Message):
-    __slots__ = ("trust_bundle_pem", "issuing_pem", "history_pem")
+    __slots__ = ("trust_bundle_pem", "issuing_pem", "history_pem", "wall_clock_ms")
     TRUST_BUNDLE_PEM_FIELD_NUMBER: _ClassVar[int]
     ISSUING_PEM_FIELD_NUMBER: _ClassVar[int]
     HISTORY_PEM_FIELD_NUMBER: _ClassVar[int]
+    WALL_CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
     trust_bundle_pem: str
     issuing_pem: str
     history_pem: str
-    def __init__(self, trust_bundle_pem: _Optional[str] = ..., issuing_pem: _Optional[str] = ..., history_pem: _Optional[str] = ...) -> None: ...
+    wall_clock_ms: int
+    def __init__(self, trust_bundle_pem: _Optional[str] = ..., issuing_pem: _Optional[str] = ..., history_pem: _Optional[str] = ..., wall_clock_ms: _Optional[int] = ...) -> None: ...
 
 class ReissueCertificateRequest(_message.Message):
-    __slots__ = ("csr_der",)
+    __slots__ = ("csr_der", "held_chain_pem")
     CSR_DER_FIELD_NUMBER: _ClassVar[int]
+    HELD_CHAIN_PEM_FIELD_NUMBER: _ClassVar[int]
     csr_der: bytes
-    def __init__(self, csr_der: _Optional[bytes] = ...) -> None: ...
+    held_chain_pem: str
+    def __init__(self, csr_der: _Optional[bytes] = ..., held_chain_pem: _Optional[str] = ...) -> None: ...
 
 class ReissueCertificateResponse(_message.Message):
     __slots__ = ("certificate_chain_pem", "expires_at_ms")

@@ -106,8 +106,8 @@ class AuthorityServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ReissueCertificate(self, request, context):
-        """Issues a certificate to a node or user that missed a rotation. Needs no credential: the request must be signed with
-        a key that the fabric recorded for that member.
+        """Issues a certificate to a node or user that missed a rotation, or whose certificate expired within the readmission
+        window. Needs no credential: the request must be signed with a key that the fabric certified for that member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

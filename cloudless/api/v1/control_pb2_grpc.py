@@ -63,8 +63,9 @@ class EnrollmentServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Readmit(self, request, context):
-        """Issues a new certificate, for the same key, to a known node whose certificate has expired. Requires an
-        administrator's approval in the form of a join token for exactly this node name, which the call consumes.
+        """Issues a new certificate, for the same key, to a known node whose certificate has expired. After the
+        readmission window, it requires an administrator's approval: a join token for exactly this node name, which the
+        call consumes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

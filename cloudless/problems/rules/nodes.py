@@ -22,8 +22,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
     elif not any(is_ready(view.node) for view in facts.nodes):
         cause, step = f"0 of {len(facts.nodes)} are ready", "check the network between the nodes and the coordinators"
         yield Problem(Severity.CRITICAL, "nodes", "", "NoneReady", cause, step)
+    window_ms = max((status.node_readmission_window_ms for status in facts.coordinators), default=0)
     for view in facts.nodes:
-        yield from _of_node(view, facts.now_ms)
+        yield from _of_node(view, now_ms=facts.now_ms, window_ms=window_ms)
 
 
 def is_ready(node: Any) -> bool:
@@ -34,9 +35,9 @@ def state_of(node: Any) -> str:
     return str(types_pb2.NodeState.Name(node.state)).removeprefix("NODE_STATE_").title().replace("_", "")
 
 
-def _of_node(view: Any, now_ms: int) -> Iterator[Problem]:
+def _of_node(view: Any, *, now_ms: int, window_ms: int) -> Iterator[Problem]:
     node, name = view.node, view.node.id
-    if node.certificate_expires_at_ms and node.certificate_expires_at_ms <= now_ms:
+    if node.certificate_expires_at_ms and node.certificate_expires_at_ms + window_ms <= now_ms:
         step = f"if you trust the node and it is running: cloudlessctl node approve {name}"
         yield Problem(Severity.CRITICAL, "node", name, "CertificateExpired", "its certificate has expired", step)
     elif not is_ready(node):

@@ -11,6 +11,7 @@ from typing import Final
 
 from cloudless.coordinator.apps.git.state import followed
 from cloudless.core import spec as s
+from cloudless.core.leases import EARLIER_LEASE_MS
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.git_follower.names import IMAGE, NAME, PRIVATE, SCRIPT, WORK
@@ -53,7 +54,8 @@ FOLLOWER: Final = defaults.spec_of(
         replicas=1,
         containers=(_own("follower", "follow", mounts=(WORK,)),),
         volumes=_volumes(WORK),
-        disruption=s.Disruption(offline_grace_ms=30_000),  # it has no state, and a second one is harmless
+        # It has no state, and a second one is harmless. `is_follower` must recognise the lease of a stored one.
+        disruption=s.Disruption(offline_grace_ms=30_000, lease_duration_ms=EARLIER_LEASE_MS),
         termination=s.Termination(grace_period_ms=2000),
         service_account=NAME,
     )

@@ -1,4 +1,4 @@
-"""AuthorityService: rotates the CA, and serves the members that follow or missed a rotation."""
+"""AuthorityService: rotates the CA, and serves the members that follow a rotation or return after an absence."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import asyncio
 import dataclasses
 from typing import Any, Final
 
-import structlog
 from cryptography import x509
 
 from cloudless.api.v1 import authority_pb2 as pb
@@ -16,30 +15,20 @@ from cloudless.coordinator.core.authority import (
     StartAuthorityRotation,
     authority_of,
     dependents,
-    is_certified,
-    recorded,
-    reissuable,
     stuck_agents,
 )
-from cloudless.coordinator.core.commands import RenewCertificate
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, LOGIN
-from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
-from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.backend import BaseHandlers, required
+from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
-from cloudless.coordinator.rpc.services.users import ISSUED
+from cloudless.coordinator.rpc.services.reissue import check_in_current_phase, reissue
 from cloudless.core.access.authority import PREPARING, REVERTING, STABLE, Authority
-from cloudless.errors import Conflict, FailedPrecondition, Unauthenticated, Unavailable
-from cloudless.identity import ca_files
-from cloudless.identity.ca import IssuedCertificate
+from cloudless.errors import Conflict, FailedPrecondition, Unauthenticated
 from cloudless.identity.certificates import ends_at_ms
 from cloudless.identity.credentials import NEW_FOR_A_PERSON
-from cloudless.identity.csr import read_csr
-from cloudless.identity.spiffe import NODE
 
 _NAMED_MAX: Final = 10
 _STATUS: Final = "`cloudlessctl cluster ca status`"
-
-log = structlog.get_logger(__name__)
 
 
 class Authorities(BaseHandlers):
@@ -59,7 +48,7 @@ class Authorities(BaseHandlers):
                     remedy="run `cloudlessctl cluster ca finish` first",
                 )
             if authority.phase == STABLE and not backend.remembers():
-                _check_in_current_phase(backend)
+                check_in_current_phase(backend)
                 if expected != authority.signing:
                     raise Conflict("this is not the signing root", reason="RotationChanged", remedy=f"see {_STATUS}")
                 if (stuck := stuck_agents(backend.state)) and not request.force:
@@ -83,7 +72,7 @@ class Authorities(BaseHandlers):
                 remedy=f"start the coordinators that {_STATUS} names, or run `cloudlessctl cluster ca abort`",
             )
         if authority.phase != STABLE and not backend.remembers():
-            _check_in_current_phase(backend)
+            check_in_current_phase(backend)
             self._check_no_member_is_cut_off(authority, force=request.force)
             await backend.write(FinishAuthorityRotation(authority.step))
         return pb.FinishAuthorityRotationResponse(status=self._status())
@@ -128,17 +117,16 @@ class Authorities(BaseHandlers):
             trust_bundle_pem=authority.bundle_pem,
             issuing_pem=authority.root(authority.signing).issuing_pem,
             history_pem=authority.history_pem,
+            wall_clock_ms=self._backend.clock.now_ms(),
         )
 
     async def ReissueCertificate(
         self, request: pb.ReissueCertificateRequest, context: Any
     ) -> pb.ReissueCertificateResponse:
-        read_csr(request.csr_der)  # validates the CSR before any work is done for an anonymous caller
-        await self._backend.store.read_barrier()
-        issued = await reissue(self._backend, request.csr_der)
+        issued = await reissue(self._backend, request.csr_der, request.held_chain_pem)
         if issued is None:
             raise Unauthenticated(
-                "the CA was rotated, and this key is not entitled to a new certificate",
+                "this key is not entitled to a new certificate",
                 reason="NotReissuable",
                 remedy=f"for a node, run `cloudlessctl node approve NODE`; for a user, {NEW_FOR_A_PERSON}",
             )
@@ -175,44 +163,6 @@ class Authorities(BaseHandlers):
 
 def _joined(names: list[str]) -> str:
     return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else "")
-
-
-def _check_in_current_phase(backend: Backend) -> None:
-    if ca_files.as_stored(authority_of(backend.state)) != backend.authority.rotation:
-        raise Unavailable(
-            f"coordinator {backend.config.id} has not reached the current phase of the CA rotation yet",
-            reason="AuthorityBehind",
-            remedy="repeat in a moment; if this persists, see authority.rotation_delayed in its log",
-        )
-
-
-async def reissue(backend: Backend, csr_der: bytes) -> IssuedCertificate | None:
-    """Issues a certificate to a member whose certificate was valid when its root was replaced, or to a copy of a user's
-    context; returns None for anyone else. The request's signature proves possession of the recorded key."""
-    request = read_csr(csr_der)
-    who = request.spiffe_id
-    member = f"{who.kind}/{who.name}"
-    state, key = backend.state, request.public_key_sha256
-    record = reissuable(state, member, key)
-    if is_certified(state, member, key, now_ms=backend.clock.now_ms()):
-        record = recorded(state, member, key)
-    if record is None or who.trust_domain != backend.trust_domain:
-        return None
-    note_for_audit(actor=member)
-    _check_in_current_phase(backend)
-    ttl_ms = backend.config.identity.node_certificate_ttl_ms if who.kind == NODE else record.ttl_ms
-    issued = backend.authority.sign_csr(csr_der, who, ttl_ms)
-    if who.kind == NODE:
-        renewal = RenewCertificate(
-            node_id=who.name,
-            public_key_sha256=issued.public_key_sha256,
-            certificate_serial=issued.serial,
-            certificate_expires_at_ms=issued.expires_at_ms,
-        )
-        await backend.store.propose(renewal, actor=member)
-    ISSUED.labels(who.kind).inc()
-    log.info("security.cert_reissued", member=member, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
-    return issued
 
 
 SERVICER: Final = Servicer(

@@ -138,6 +138,7 @@ class Cluster:
             master_key_problem=backend.keyring.problem,
             master_key_notice=backend.keyring.notice,
             authority_expires_at_ms=backend.authority.issuing_expires_at_ms,
+            node_readmission_window_ms=backend.config.identity.node_readmission_window_ms,
         )
 
     async def ListCoordinators(self, request: pb.ListCoordinatorsRequest, context: Any) -> pb.ListCoordinatorsResponse:

@@ -23,10 +23,10 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.interceptors.authentication import REFUSED
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
-from cloudless.coordinator.rpc.services.authority import reissue
+from cloudless.coordinator.rpc.services.reissue import enrolled_node, reissue
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.core.model import JoinToken, Node, NodeState, Severity
-from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied, TokenRefused, Unauthenticated
+from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied, TokenRefused
 from cloudless.identity.ca import IssuedCertificate
 from cloudless.identity.csr import read_csr
 from cloudless.identity.spiffe import COORDINATOR, NODE, SpiffeId, server_name
@@ -93,20 +93,16 @@ class Enrollment:
         """Requires the node's key, so that other clients learn nothing, not even which nodes exist."""
         backend, name = self._backend, request.node_name
         key = read_csr(request.csr_der).public_key_sha256
-        node = backend.state.nodes.get(name)
-        if node is None or node.public_key_sha256 != key:
-            raise Unauthenticated(
-                "no node has this name and key",
-                reason="NodeUnknown",
-                remedy="enrol the device with a new join token",
-            )
-        if read_csr(request.csr_der).spiffe_id.kind == NODE and (again := await reissue(backend, request.csr_der)):
+        node = enrolled_node(backend, name, key)
+        is_node = read_csr(request.csr_der).spiffe_id.kind == NODE
+        if is_node and (again := await reissue(backend, request.csr_der, request.held_chain_pem)):
             return pb.ReadmitResponse(certificate_chain_pem=again.chain_pem.decode(), expires_at_ms=again.expires_at_ms)
         token = self._approval(node)
         if token is None:
             await self._report_approval_needed(node)
             raise PermissionDenied(
-                f"the certificate of {name} has expired, and its readmission is not approved yet",
+                f"the certificate of {name} has been expired for longer than identity.node_readmission_window, and its "
+                "readmission is not approved yet",
                 reason="ApprovalNeeded",
                 remedy=f"ask an administrator to run: cloudlessctl node approve {name}",
             )

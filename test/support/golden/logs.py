@@ -14,7 +14,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
@@ -66,12 +66,12 @@ from cloudless.core.spec import (
     SpreadConstraint,
     TaintEffect,
     Volume,
+    WorkloadSpec,
     WorkloadType,
 )
 from cloudless.resources import KINDS, Kind
-from cloudless.testing.fakes import fabric_model
+from cloudless.testing.fakes import fabric_model, job_fabric
 from cloudless.testing.fakes.fabric_model import service
-from cloudless.testing.fakes.job_fabric import job
 from cloudless.testing.golden import app_git as golden_app_git
 from cloudless.testing.golden import app_networks as golden_app_networks
 from cloudless.testing.golden import app_updates as golden_app_updates
@@ -417,6 +417,12 @@ def _port_commands() -> Iterator[tuple[str, c.Command]]:
     yield loop, c.ApplyPlan("default", "front", replicas=(shared[1], planned[2]))
     theirs = dataclasses.replace(_planned("other-aaaaa", 1, "node-b"), shares_host_ports=True)
     yield loop, c.ApplyPlan("default", "other", replicas=(theirs,))  # of another workload
+
+
+def job(**settings: Any) -> WorkloadSpec:
+    """With the default lease of the release that wrote these logs."""
+    spec = job_fabric.job(**settings)
+    return replace(spec, disruption=replace(spec.disruption, lease_duration_ms=24 * 3_600_000))
 
 
 def _run_commands() -> Iterator[tuple[str, c.Command]]:

@@ -866,7 +866,7 @@ def test_timestamp_duration_and_age_formats() -> None:
 def test_explain_shows_defaults(ctl: Ctl) -> None:
     for path, field, default in (
         ("spec.rollout", "progressDeadline", "10m"),
-        ("spec.disruption", "leaseDuration", "24h"),
+        ("spec.disruption", "leaseDuration", "720h"),
         ("spec.disruption", "offlineGrace", "auto"),
     ):
         shown = ctl("explain", path).out.splitlines()

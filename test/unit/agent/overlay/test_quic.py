@@ -1,6 +1,7 @@
 """The QUIC mesh on loopback: authentication and packet delivery. One event loop, real sockets and certificates."""
 
 import asyncio
+import dataclasses
 import random
 import socket
 import struct
@@ -12,6 +13,7 @@ import pytest
 from cloudless.agent.channels import diagnostics
 from cloudless.agent.overlay import diagnostics as survey
 from cloudless.agent.overlay import quic
+from cloudless.aio.clock import SystemClock
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.api.v1.session_pb2 import PingOpen
 from cloudless.core.overlay import paths
@@ -35,9 +37,19 @@ class MemoryStream:
         await asyncio.get_running_loop().create_future()
 
 
+class LastMonth(SystemClock):
+    def now_ms(self):
+        return super().now_ms() - 30 * 24 * 3_600_000
+
+
+def old_fabric(directory):
+    Fabric(directory, clock=LastMonth())
+    return Fabric(directory)
+
+
 @pytest.fixture(scope="module")
 def fabric(tmp_path_factory):
-    return Fabric(tmp_path_factory.mktemp("ca"))
+    return old_fabric(tmp_path_factory.mktemp("ca"))
 
 
 @pytest.fixture(params=["", "ab", "a", "b"], ids=["python", "fast", "fast-to-python", "python-to-fast"])
@@ -114,7 +126,6 @@ async def test_a_peer_may_send_only_from_its_own_subnet(pair):
     ("what", "made"),
     [
         ("a stranger's", lambda fabric, other: other.member("node", "a")),
-        ("an expired one", lambda fabric, other: fabric.member("node", "a", ttl_ms=1_000, issued_ago_ms=30_000)),
         ("a person's", lambda fabric, other: fabric.member("user", "a")),
         ("of another node", lambda fabric, other: fabric.member("node", "c")),
         ("of another key", lambda fabric, other: fabric.member("node", "a")),
@@ -123,7 +134,7 @@ async def test_a_peer_may_send_only_from_its_own_subnet(pair):
 async def test_peer_with_an_invalid_certificate_is_refused(fabric, tmp_path, what, made):
     two, honest = MeshNode("b", fabric.member("node", "b")), fabric.member("node", "a")
     intruder = MeshNode("a", made(fabric, Fabric(tmp_path / "other")))
-    intruder.mesh._dialler.configuration.verify_mode = 0  # it does not verify its peer
+    intruder.mesh._dialler.configuration.own = honest  # it accepts its peer
     right = Peer("a", read_certificate(honest.chain_pem).public_key_sha256, ("10.160.0.0/24",))
     two.mesh.update([two.peer(), right])
     intruder.mesh._roster.who = honest.spiffe_id
@@ -133,6 +144,31 @@ async def test_peer_with_an_invalid_certificate_is_refused(fabric, tmp_path, wha
     assert two.mesh.sessions() == {}
     intruder.close()
     two.close()
+
+
+@pytest.mark.parametrize("dials", ["a", "b"])
+@pytest.mark.parametrize(
+    ("days_ago", "other_ca", "carried"),
+    [
+        pytest.param((7, 7.6), False, True, id="both expired in an outage"),
+        pytest.param((-7, -7.6), False, True, id="the clocks are behind"),
+        pytest.param((0, 3), False, False, id="one could have renewed"),
+        pytest.param((7, 7), True, False, id="another fabric signed the member's key"),
+    ],
+)
+async def test_new_sessions_with_certificates_that_are_not_valid_now(tmp_path, dials, days_ago, other_ca, carried):
+    day_ms = 24 * 3_600_000
+    fabric, other = old_fabric(tmp_path / "ca"), old_fabric(tmp_path / "other")
+    own, peer = (
+        signer.member("node", name, ttl_ms=day_ms, issued_ago_ms=int(days * day_ms))
+        for signer, name, days in zip((fabric, other if other_ca else fabric), "ab", days_ago, strict=True)
+    )
+    nodes = [MeshNode("a", own), MeshNode("b", dataclasses.replace(peer, bundle_pem=own.bundle_pem))]
+    know(*nodes)
+    first, second = nodes if dials == "a" else reversed(nodes)
+    assert await first.sends(second) is carried
+    for node in nodes:
+        node.close()
 
 
 async def test_peer_without_a_certificate_is_refused(fabric):
@@ -271,7 +307,7 @@ async def test_full_size_echo_returns_and_oversized_one_does_not_block(pair):
 
 
 async def test_peer_refusal_reason_is_reported(fabric):
-    one = MeshNode("a", fabric.member("node", "a", ttl_ms=1_000, issued_ago_ms=30_000))
+    one = MeshNode("a", fabric.member("node", "a", ttl_ms=1_000, issued_ago_ms=3_600_000))
     two = MeshNode("b", fabric.member("node", "b"))
     know(one, two)
     assert not await one.sends(two)

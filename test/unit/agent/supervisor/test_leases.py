@@ -12,7 +12,8 @@ import pytest
 from cloudless.agent.core import leases as lease_tracker
 from cloudless.agent.core.leases import LEASE_EXPIRED, Lease, TimePoint
 from cloudless.agent.supervisor.leases import boottime_ms
-from cloudless.core.leases import LEASE_MS, LEASE_MS_MAX, LEASE_MS_MIN, lease_ms, renewal_ms
+from cloudless.core.leases import EARLIER_LEASE_MS as LEASE_MS
+from cloudless.core.leases import LEASE_MS_MAX, LEASE_MS_MIN, lease_ms, renewal_ms
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption, RestartPolicyKind, WorkloadSpec
@@ -148,6 +149,20 @@ def test_disconnected_node_runs_until_the_lease_expires(on_node) -> None:
             await asyncio.sleep(3_600)
             assert node.runs() == []
             assert node.starts() == {"short": 1, "long": 1}
+
+    on_node(story)
+
+
+def test_a_removed_node_stops_a_day_after_its_last_renewal(on_node) -> None:
+    async def story(node: LeasedNode) -> None:
+        async with node.agent() as supervisor:
+            await _started(node, leased(assignment(), LEASE_MS_MAX))
+            await asyncio.sleep(3_600)
+            supervisor._lease_tracker.shorten()
+            await asyncio.sleep(DAY_S - 3_700)
+            assert node.runs() == ["web-1"]
+            await asyncio.sleep(200)
+            assert node.runs() == []
 
     on_node(story)
 
