@@ -1,0 +1,133 @@
+"""The files of an installation, which the updater writes and the daemons read.
+
+    /opt/cloudless/release.XXXXXX     an unpacked bundle, with its `root.json` and `targets.json`
+    /opt/cloudless/current            link to the release that the daemons start from
+    /opt/cloudless/good               link to the last confirmed release, which the updater runs from
+    /opt/cloudless/upgrade.json       the `Record`
+    /var/lib/cloudless/ROLE/upgrade/  a daemon's staging directory: metadata, `bundle`, `request` and `health`
+
+The updater of one release and the daemons of another share these files, so fields are only added, each with a default.
+"""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Final
+
+import msgspec
+
+from cloudless.core.model import UpgradeResult
+from cloudless.errors import DiskFull
+from cloudless.host.files import write_atomic
+from cloudless.release import metadata
+
+AGENT: Final = "agent"
+COORDINATOR: Final = "coordinator"
+ROLES: Final = (COORDINATOR, AGENT)  # in the order of their restart
+
+BUNDLE: Final = "bundle"
+REQUEST: Final = "request"
+HEALTH: Final = "health"
+
+INSTALLED: Final = "Installed"
+REFUSED: Final = "Refused"
+ROLLED_BACK: Final = "RolledBack"
+
+TOO_LITTLE_DISK: Final = "TooLittleDisk"
+OWNER_FORBIDS: Final = "OwnerForbids"
+OWNER_REMEDY: Final = "the owner can run: cloudless-agent owner set --allow-upgrades true"
+
+_RESERVE_BYTES_MAX: Final = 2**30  # with 5 %, the default threshold below which an agent evicts replicas
+
+
+class Request(msgspec.Struct, frozen=True):
+    id: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9._-]{1,64}\Z")]
+    trial_ms: int = 0  # 0: the default
+
+
+class Health(msgspec.Struct, frozen=True):
+    """A daemon's statement during a trial."""
+
+    invocation: str  # systemd's id of this start of the daemon
+    waiting_for: str = ""  # what it needs from other machines; empty: it is healthy
+
+
+class Attempt(msgspec.Struct, frozen=True):
+    """An upgrade in progress. `previous` and `candidate` are names of release directories."""
+
+    phase: str
+    role: str  # that requested it
+    request: Request
+    previous: str
+    candidate: str
+    roles: tuple[str, ...]  # that are restarted and must confirm
+    version: str = ""  # empty until the metadata is verified
+    interruptions: int = 0
+    result: UpgradeResult | None = None  # set while it is being rolled back
+
+
+class Record(msgspec.Struct, frozen=True):
+    attempt: Attempt | None = None
+    results: dict[str, UpgradeResult] = {}  # of the last request, by role
+
+
+@dataclass(frozen=True, slots=True)
+class Installation:
+    root: Path = Path("/")
+
+    @property
+    def programs(self) -> Path:
+        return self.root / "opt/cloudless"
+
+    @property
+    def current(self) -> Path:
+        return self.programs / "current"
+
+    @property
+    def good(self) -> Path:
+        return self.programs / "good"
+
+    @property
+    def units(self) -> Path:
+        return self.root / "etc/systemd/system"
+
+    @property
+    def pin(self) -> Path:
+        return self.root / metadata.PINNED_ROOT.relative_to("/")
+
+    def staging(self, role: str) -> Path:
+        """Independent of `data_dir`, because the path unit must name it."""
+        return self.root / "var/lib/cloudless" / role / "upgrade"
+
+    def has_updater(self) -> bool:
+        return self.good.exists() and any(self.units.glob("*.wants/cloudless-updater.path"))
+
+    def record(self) -> Record:
+        """Empty if the file is missing or damaged. Raises OSError."""
+        try:
+            return msgspec.json.decode((self.programs / "upgrade.json").read_bytes(), type=Record)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return Record()
+
+    def save(self, record: Record) -> None:
+        """Durable on return. Raises OSError."""
+        write_atomic(self.programs / "upgrade.json", msgspec.json.encode(record), mode=0o644, durable=True)
+
+
+def release_in(directory: Path) -> metadata.Release | None:
+    """The metadata of an installed release; None if it was installed from source. Raises ReleaseRefused or OSError."""
+    return metadata.load(directory) if (directory / metadata.TARGETS).exists() else None
+
+
+def check_space(directory: Path, needed_bytes: int) -> None:
+    """Raises DiskFull if that many more bytes would cause disk pressure."""
+    usage = shutil.disk_usage(directory)
+    needed_bytes += min(usage.total // 20, _RESERVE_BYTES_MAX)
+    if usage.free < needed_bytes:
+        raise DiskFull(
+            f"the upgrade needs {needed_bytes >> 20} MiB of free space in {directory}, which has {usage.free >> 20} MiB",
+            reason=TOO_LITTLE_DISK,
+            remedy="free disk space, then retry",
+        )

@@ -1,0 +1,43 @@
+"""The program of `cloudless-updater.service`. Exit codes: 0 nothing is left to do, whatever the result of an upgrade;
+1 failure, after which systemd starts it again; 2 usage error."""
+
+from __future__ import annotations
+
+import argparse
+import fcntl
+import os
+import sys
+
+import structlog
+import tuf.api.metadata  # noqa: F401 (`--check` must fail without it)
+
+from cloudless.host.files import opened
+from cloudless.release.installation import Installation
+from cloudless.release.updater.driver import Updater
+from cloudless.release.updater.systemd import Systemd
+
+
+def main() -> int:
+    about = "Install the release that a Cloudless daemon has staged. systemd runs this; see docs/updater.md."
+    parser = argparse.ArgumentParser("cloudless-updater", description=about)
+    parser.add_argument("--check", action="store_true", help="Exit with status 0 if the updater can start.")
+    if parser.parse_args().check:
+        return 0
+    structlog.configure(processors=[structlog.processors.add_log_level, structlog.processors.JSONRenderer()])
+    os.umask(0o022)
+    installation = Installation()
+    try:
+        with opened(installation.units) as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # shared with the installer
+            if not Updater(installation, Systemd()).run():
+                return 0
+    except OSError as error:
+        sys.stderr.write(f"cloudless-updater: {error}\n")
+        return 1
+    # Continue in what is now the good release, which can then remove the release of this process.
+    python = str(installation.good.resolve() / "bin/python")
+    os.execv(python, [python, "-I", "-m", "cloudless.release.updater"])  # noqa: S606
+
+
+if __name__ == "__main__":
+    sys.exit(main())

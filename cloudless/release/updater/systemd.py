@@ -1,0 +1,95 @@
+"""The programs that the updater runs: systemd's tools, and those of a release. Every method can raise OSError."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, Protocol
+
+from cloudless.host.commands import run_command
+from cloudless.release.updater.state import Daemon
+
+_TIMEOUT_S: Final = 180  # longer than systemd waits for a unit to stop
+_LOG_LINES: Final = 12
+
+
+class Host(Protocol):
+    def is_wanted(self, role: str) -> bool:
+        """Whether the role's unit runs or is about to start."""
+
+    def reload(self) -> None: ...
+
+    def restart(self, roles: Sequence[str]) -> None:
+        """Restarts the units in order, and resets their counts of restarts. A failed start is no error."""
+
+    def observe(self, role: str) -> Daemon: ...
+
+    def log(self, role: str) -> str:
+        """The last lines of the role's log."""
+
+    def owner_allows(self, release: Path) -> bool:
+        """Reads the owner's terms with the agent of a trusted release."""
+
+    def check_updater(self, release: Path) -> None:
+        """Raises OSError unless the release's own updater can run, which its successor will need."""
+
+    def now_ms(self) -> int:
+        """A clock that stops while the machine is suspended."""
+
+    def sleep(self, seconds: float) -> None: ...
+
+
+class Systemd:
+    def is_wanted(self, role: str) -> bool:
+        unit = _show(role)
+        return unit["ActiveState"] not in ("inactive", "failed") or bool(unit["Job"])
+
+    def reload(self) -> None:
+        run_command("systemctl", "daemon-reload", timeout_s=_TIMEOUT_S)
+
+    def restart(self, roles: Sequence[str]) -> None:
+        for role in roles:
+            for verb in ("reset-failed", "restart"):
+                run_command("systemctl", verb, f"cloudless-{role}.service", timeout_s=_TIMEOUT_S, accepted=(0, 1))
+
+    def observe(self, role: str) -> Daemon:
+        unit = _show(role)
+        return Daemon(
+            role,
+            unit["InvocationID"],
+            running=unit["ActiveState"] in ("active", "reloading"),
+            failed=unit["ActiveState"] == "failed",
+            restarts=int(unit["NRestarts"] or 0),
+        )
+
+    def log(self, role: str) -> str:
+        with contextlib.suppress(OSError):
+            run_command("journalctl", "--sync", timeout_s=30)
+        unit = f"cloudless-{role}.service"
+        return run_command("journalctl", "-q", "-o", "cat", "-n", str(_LOG_LINES), "-u", unit, timeout_s=30)
+
+    def owner_allows(self, release: Path) -> bool:
+        command = str(release / "bin/cloudless-agent"), "owner", "show", "--config", "/etc/cloudless/agent.yaml"
+        shown = run_command(*command, "-o", "json", timeout_s=_TIMEOUT_S, accepted=(0, 1))
+        try:
+            return json.loads(shown)["terms"]["allowUpgrades"] is True
+        except (ValueError, LookupError, TypeError):  # unreadable terms allow nothing
+            return False
+
+    def check_updater(self, release: Path) -> None:
+        run_command(str(release / "bin/python"), "-I", "-m", __package__, "--check", timeout_s=_TIMEOUT_S)
+
+    def now_ms(self) -> int:
+        return time.monotonic_ns() // 10**6
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+
+def _show(role: str) -> dict[str, str]:
+    names = "ActiveState", "InvocationID", "Job", "NRestarts"
+    shown = run_command("systemctl", "show", "-p", ",".join(names), f"cloudless-{role}.service", timeout_s=_TIMEOUT_S)
+    return dict.fromkeys(names, "") | dict(line.partition("=")[::2] for line in shown.splitlines())
