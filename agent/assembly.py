@@ -51,16 +51,19 @@ from cloudless.agent.supervisor.leases import LeaseTracker, boottime_ms
 from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
+from cloudless.agent.upgrade.upgrades import Upgrades
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2
 from cloudless.build import version
 from cloudless.config import AgentConfig
-from cloudless.core.model import NodeUsage
+from cloudless.core.model import NodeUsage, ReleaseStatus
 from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
 from cloudless.observe import metrics as metrics_server
 from cloudless.observe import tracing
+from cloudless.release.installation import AGENT
+from cloudless.release.staging import Staging
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")
@@ -306,6 +309,17 @@ class Agent:
             gateway=self._storage.endpoint,
         )
 
+        def release_changed(status: ReleaseStatus) -> None:
+            device.take_release(status)
+            if calls.session is not None:
+                calls.session.device_changed()
+
+        upgrades = Upgrades(
+            Staging(AGENT),
+            owner_allows=lambda: owner.terms is not None and owner.terms.allow_upgrades,
+            report=release_changed,
+        )
+        await upgrades.refresh()  # for the first Hello
         channels = ChannelServer(
             router,
             supervisor,
@@ -317,6 +331,7 @@ class Agent:
             overlay=network.overlay,
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             access_log=self._ingress.access_log,
+            receive_release=upgrades.receive,
         )
         last_usage = [NodeUsage()]
 
@@ -408,6 +423,7 @@ class Agent:
             rules.run(),
             pressure.run(),
             limits.run(),
+            upgrades.run(adopted=supervisor.ready.is_set, connected=lambda: session.connected),
             self._storage.run(storage_facts, features_changed=storage_changed),
             self._ingress.run(
                 network, node_id=credentials.spiffe_id.name, fabric=fabric_of(credentials.first_bundle_pem)

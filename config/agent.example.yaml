@@ -48,6 +48,8 @@ owner:
   devices: []
   # The device is the fabric's own, not lent: host access that an admin grants to an app needs no consent here. The fabric's admins can then become root on it.
   dedicated: false
+  # Install the releases that the fabric sends, if they are signed by the key that was pinned at installation.
+  allow_upgrades: true
   # File written by `cloudless-agent owner`. It overrides the other owner settings and is reloaded when it changes; empty: DATA_DIR/owner.yaml.
   file: ""
   # Time zone of owner.hours, for example Europe/Berlin; empty: the device's time zone.

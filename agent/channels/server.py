@@ -96,6 +96,7 @@ class ChannelServer:
     overlay: Overlay | None = None
     volumes: VolumeCopies | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
+    receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
 
     def __post_init__(self) -> None:
         self._tasks = TaskSet()
@@ -162,6 +163,8 @@ class ChannelServer:
                     await diagnostics.diagnose(self.overlay, order.diagnose, stream)
                 case "import_image":
                     await self._import(order.import_image, stream)
+                case "release" if self.receive_release is not None:
+                    await self.receive_release(order.release, stream)
                 case "list_images":
                     for image in await self.runtime.images():
                         await _send_image(stream, image)

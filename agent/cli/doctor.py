@@ -25,6 +25,7 @@ from typing import Final
 import grpc.aio
 
 from cloudless.agent.cli.doctor_storage import storage_findings
+from cloudless.agent.cli.doctor_upgrades import upgrade_findings
 from cloudless.agent.core.pressure import Limits, Reading, disk
 from cloudless.agent.device import System
 from cloudless.agent.device.features import device_features
@@ -79,6 +80,7 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
     yield from _abilities(config)
     yield _disk(config)
     yield from storage_findings(config)
+    yield from upgrade_findings(config)
 
 
 def _agent(config: AgentConfig) -> Finding:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 
 from cloudless.agent.owner import terms_file
@@ -18,8 +19,9 @@ def upgrade_findings(config: AgentConfig) -> Iterator[Finding]:
         allowed = terms_file.read_terms(config.owner, terms_file.terms_file(config)).allow_upgrades
     except (InvalidArgument, OSError):
         allowed = False
+    as_service = {**os.environ, "STATE_DIRECTORY": str(Installation().staging(AGENT).parent)}
     try:
-        status = Staging.inspect(AGENT, Installation()).status(owner_allows=allowed)
+        status = Staging(AGENT, environment=as_service).status(owner_allows=allowed)
     except OSError as error:
         yield Finding(WARNING, "upgrades", f"cannot read {error.filename}: {error.strerror}", "run this with sudo")
     else:

@@ -42,6 +42,7 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner set --disk 100Gi --object-disk 200Gi
   cloudless-agent owner set --host-paths /srv/media:ro,/srv/backup --devices '/dev/ttyUSB*'
   cloudless-agent owner set --dedicated true
+  cloudless-agent owner set --allow-upgrades false
   cloudless-agent owner set --unset hours
   cloudless-agent owner pause --for 2h
   cloudless-agent owner resume
@@ -237,6 +238,7 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
         "hostPaths": terms.host_paths,
         "devices": terms.devices,
         "dedicated": terms.dedicated,
+        "allowUpgrades": terms.allow_upgrades,  # the updater reads this
     }
 
 
@@ -270,6 +272,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("objects", _objects(terms)),
         ("host paths", ", ".join(terms.host_paths) or "none"),
         ("devices", ", ".join(terms.devices) or "none"),
+        ("upgrades", "allowed, if signed by the pinned key" if terms.allow_upgrades else "not allowed"),
     ]
 
 

@@ -44,6 +44,7 @@ class Terms:
     allow_objects: bool = True
     object_disk_bytes: int = 0
     dedicated: bool = False
+    allow_upgrades: bool = True
 
     @property
     def limits_capacity(self) -> bool:

@@ -23,7 +23,7 @@ from cloudless.agent.session.client import Session
 from cloudless.agent.volumes.filesystems import FEATURE
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage
+from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus
 
 log = structlog.get_logger(__name__)
 
@@ -51,7 +51,7 @@ class DeviceWatch:
             described = await runtimes.describe()
             config = dataclasses.replace(self._config, owner=owner.limits)
             found = await asyncio.to_thread(device.detect, config, described, clock=self._clock)
-            self.known = dataclasses.replace(found, labels=self._config.labels)
+            self.known = dataclasses.replace(found, labels=self._config.labels, release=self.known.release)
             self.take_owner(owner)
             self._add_overlay()
 
@@ -70,6 +70,9 @@ class DeviceWatch:
         """Updates the features that say whether this node can run a storage process and hold chunks."""
         features = {each.name: each for each in (*self.known.features, *self.storage_features(self.object_bytes))}
         self.known = dataclasses.replace(self.known, features=tuple(features[name] for name in sorted(features)))
+
+    def take_release(self, status: ReleaseStatus) -> None:
+        self.known = dataclasses.replace(self.known, release=status)
 
     def take_overlay(self, overlay: Overlay | None) -> None:
         """Updates the overlay features; None: there is no overlay."""

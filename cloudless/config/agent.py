@@ -65,6 +65,10 @@ class OwnerTermsConfig:
         "The device is the fabric's own, not lent: host access that an admin grants to an app needs no consent here. "
         "The fabric's admins can then become root on it.",
     )
+    allow_upgrades: bool = setting(
+        True,
+        "Install the releases that the fabric sends, if they are signed by the key that was pinned at installation.",
+    )
 
 
 @dataclasses.dataclass(frozen=True)

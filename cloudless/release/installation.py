@@ -127,7 +127,7 @@ def check_space(directory: Path, needed_bytes: int) -> None:
     needed_bytes += min(usage.total // 20, _RESERVE_BYTES_MAX)
     if usage.free < needed_bytes:
         raise DiskFull(
-            f"the upgrade needs {needed_bytes >> 20} MiB of free space in {directory}, which has {usage.free >> 20} MiB",
+            f"the upgrade needs {needed_bytes >> 20} MiB free in {directory}, which has {usage.free >> 20} MiB",
             reason=TOO_LITTLE_DISK,
             remedy="free disk space, then retry",
         )

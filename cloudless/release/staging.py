@@ -44,7 +44,9 @@ NO_UPDATER: Final = "NoUpdater"
 
 _REQUEST_AGE_S_MAX: Final = 3600  # the updater normally takes a request within a second
 _STAGED_AGE_S_MAX: Final = 7 * 24 * 3600
-_INSTALL: Final = "install a release with `cloudlessctl machine add`, or with the command that `cloudlessctl join` prints"
+_INSTALL: Final = (
+    "install a release with `cloudlessctl machine add`, or with the command that `cloudlessctl join` prints"
+)
 
 _installed: Final = lru_cache(maxsize=2)(release_in)  # a release directory never changes
 _key_id: Final = lru_cache(maxsize=1)(metadata.key_id)
@@ -67,13 +69,16 @@ class Download:
             file.write(data)
         self.offset += len(data)
 
+    def discard(self) -> None:
+        self._path.unlink(missing_ok=True)
+        self.offset = 0
+
     def finish(self) -> None:
         """Checks the bundle and makes it durable. Raises ReleaseRefused, after which the download starts again."""
         try:
             self._release.check_file(self._path, self.file.name)
         except ReleaseRefused:
-            self._path.unlink(missing_ok=True)
-            self.offset = 0
+            self.discard()
             raise
         with self._path.open("rb") as file:
             os.fsync(file.fileno())
@@ -163,8 +168,8 @@ class Staging:
         """Stages the release in a local directory. Raises as `begin`."""
         release = metadata.load(directory)
         download = self.begin(root=release.root, targets=release.targets)
+        download.discard()
         with (directory / download.file.name).open("rb") as source:
-            source.seek(download.offset)
             while block := source.read(min(2**20, download.file.size_bytes - download.offset)):
                 download.append(block)
         download.finish()

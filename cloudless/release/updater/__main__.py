@@ -36,7 +36,7 @@ def main() -> int:
         return 1
     # Continue in what is now the good release, which can then remove the release of this process.
     python = str(installation.good.resolve() / "bin/python")
-    os.execv(python, [python, "-I", "-m", "cloudless.release.updater"])  # noqa: S606
+    return os.execv(python, [python, "-I", "-m", "cloudless.release.updater"])  # noqa: S606
 
 
 if __name__ == "__main__":

@@ -28,6 +28,7 @@ from cloudless.release.installation import (
     Installation,
     Record,
     Request,
+    check_space,
     release_in,
 )
 from cloudless.release.updater import releases, state, unpack
@@ -118,6 +119,7 @@ class Updater:
             inbox.remove(REQUEST)
             for leftover in (self._work, candidate):
                 shutil.rmtree(leftover, ignore_errors=True)
+            check_space(self._installation.programs, 0)
             release = unpack.verified_metadata(inbox, pin=self._installation.pin.read_bytes())
             version, installed = release.version, release_in(previous)
             if installed is not None and installed.id == release.id:
@@ -165,8 +167,7 @@ class Updater:
             pin = installation.pin.read_bytes()
             if (rotated := metadata.load(candidate).verify(pin)) != pin:
                 write_atomic(installation.pin, rotated, mode=0o644, durable=True)
-        releases.install_units(installation.units, "updater", release=candidate, replaced=previous)
-        releases.point(installation.good, candidate)
+        releases.mark_good(installation, release=candidate, replaced=previous)
         self._host.reload()
         return Completed()
 
@@ -176,9 +177,7 @@ class Updater:
         return Completed()
 
     def _switch(self, attempt: Attempt, *, release: Path, replaced: Path) -> None:
-        for role in self._roles():
-            releases.install_units(self._installation.units, role, release=release, replaced=replaced)
-        releases.point(self._installation.current, release)
+        releases.switch(self._installation, self._roles(), release=release, replaced=replaced)
         self._host.reload()
         self._host.restart(attempt.roles)
 

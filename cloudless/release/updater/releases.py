@@ -9,6 +9,20 @@ from collections.abc import Collection
 from pathlib import Path
 
 from cloudless.host.files import sync_directory, write_atomic
+from cloudless.release.installation import Installation
+
+
+def switch(installation: Installation, roles: Collection[str], *, release: Path, replaced: Path) -> None:
+    """Makes these roles start from `release`, once systemd has reloaded its units."""
+    for role in roles:
+        install_units(installation.units, role, release=release, replaced=replaced)
+    point(installation.current, release)
+
+
+def mark_good(installation: Installation, *, release: Path, replaced: Path) -> None:
+    """Makes the updater run from `release`, once systemd has reloaded its units."""
+    install_units(installation.units, "updater", release=release, replaced=replaced)
+    point(installation.good, release)
 
 
 def point(link: Path, release: Path) -> None:

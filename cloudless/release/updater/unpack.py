@@ -31,19 +31,16 @@ def verified_metadata(inbox: Inbox, *, pin: bytes) -> Release:
 def unpack(release: Release, inbox: Inbox, *, work: Path, destination: Path) -> None:
     """Creates `destination`, which is durable on return, and leaves the copy of the bundle in the empty directory
     `work`. Raises ReleaseRefused, DiskFull or OSError."""
-    bundle, copy = release.bundle(metadata.this_architecture()), work / BUNDLE
+    bundle, copy, top = release.bundle(metadata.this_architecture()), work / BUNDLE, work / "unpacked"
     check_space(work, bundle.size_bytes)
     inbox.copy(BUNDLE, copy, bytes_max=bundle.size_bytes + 1)
     release.check_file(copy, bundle.name)
     try:
         with tarfile.open(copy, "r:gz") as archive:
-            _extract(archive, work / "unpacked")
+            _extract(archive, top)
     except (tarfile.TarError, EOFError, zlib.error, KeyError, FileExistsError, NotADirectoryError) as error:
         raise _malformed(str(error)) from None
-    top = work / "unpacked"
-    if len(entries := list(top.iterdir())) == 1:
-        top = entries[0]
-    if top.is_symlink() or not (top / "units").is_dir():
+    if not (top / "units").is_dir():
         raise _malformed("it has no units")
     for directory, directories, names in os.walk(top):
         for path in (Path(directory, name) for name in (*directories, *names)):
