@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import io
+import re
+import shutil
 import tarfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -46,6 +50,60 @@ def tiny_release(
     return signing.sign(
         directory, key, version=version, build=f"{version}+00000000", serial=serial, downgrade=downgrade
     )
+
+
+def variant(
+    source: Path,
+    directory: Path,
+    key: signing.Key,
+    *,
+    version: str = "",
+    files: Mapping[str, bytes] | None = None,
+    architectures: Iterable[str] = (),
+    downgrade: bool = False,
+) -> Release:
+    """Derives a release from a real one, without building. `files` adds or replaces members; a name that starts with
+    `cloudless/` is a file of the package. Its programs report the new `build`. By default it has the source's version,
+    and a bundle for this machine only."""
+    original = metadata.load(source)
+    version, files = version or original.version, files or {}
+    directory.mkdir(parents=True, exist_ok=True)
+    for architecture in architectures or [metadata.this_architecture()]:
+        with (
+            tarfile.open(source / original.bundle(architecture).name, "r|gz") as old,
+            tarfile.open(directory / metadata.bundle_name(version, architecture), "w:gz", compresslevel=1) as new,
+        ):
+            build = _rewrite(old, new, version, files)
+    shutil.copy(source / metadata.INSTALLER, directory)
+    if metadata.INSTALLER in files:
+        (directory / metadata.INSTALLER).write_bytes(files[metadata.INSTALLER])
+    return signing.sign(directory, key, version=version, build=build, downgrade=downgrade)
+
+
+def _rewrite(old: tarfile.TarFile, new: tarfile.TarFile, version: str, files: Mapping[str, bytes]) -> str:
+    """Returns the new build, which `cloudless.build` derives from RECORD."""
+    changed, packages, record_name, record = dict(files), "", "", {}
+    for member in old:
+        above, found, below = member.name.partition("/site-packages/")
+        name = below if below.startswith("cloudless") else member.name
+        content = old.extractfile(member)
+        if name in changed:
+            continue
+        if content and name == "cloudless/__init__.py":
+            changed[name] = re.sub(rb'(__version__ = ").*"', rb'\g<1>%b"' % version.encode(), content.read())
+        elif content and re.fullmatch(r"cloudless-.*/RECORD", name):
+            packages, record_name = above + found, member.name
+            record = dict(line.split(",", 1) for line in content.read().decode().splitlines())
+        else:
+            new.addfile(member, content)
+    for name, data in changed.items():
+        if name.startswith("cloudless/"):
+            digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
+            record[name], name = f"sha256={digest},{len(data)}", packages + name
+        _add(new, name, data)
+    _add(new, record_name, "".join(f"{name},{rest}\n" for name, rest in record.items()).encode())
+    lines = sorted(f"{name},{rest.partition(',')[0]}" for name, rest in record.items() if name.endswith(".py"))
+    return f"{version}+{hashlib.sha256(chr(10).join(lines).encode()).hexdigest()[:8]}"
 
 
 def _add(archive: tarfile.TarFile, name: str, data: bytes) -> None:
