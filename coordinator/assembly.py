@@ -165,6 +165,8 @@ class Coordinator:
             cluster_id=self.engine.cluster_id,
             backups=lambda: backups.status,
             peer_statuses=peers.statuses,
+            peers=peers,
+            take_backup=backups.take_now,
             audit_recorder=recorder,
             audit_checkpoints=checkpoints,
         )

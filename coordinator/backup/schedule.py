@@ -142,6 +142,14 @@ class ScheduledBackups:
             if await asyncio.to_thread(coverage.fabric_changed_at_ms, snapshot.state) > self._covered_ms:
                 return
 
+    async def take_now(self) -> Path:
+        """A backup of the present state, even if scheduled backups are off. Raises CloudlessError, OSError."""
+        async with self._writing:
+            await self._make()
+        self._uploads.poke()
+        assert self._newest is not None
+        return self._newest
+
     async def purge(self, index: int, *, delete: bool) -> list[str]:
         """Writes a new backup. With `delete`, also deletes the data directory's backups up to this entry. Returns
         descriptions of the copies that the operator must delete. Raises CloudlessError, OSError."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final
 
 from cloudless.aio.clock import Clock
@@ -20,7 +21,9 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.releases.files import ReleaseFiles
 from cloudless.coordinator.rpc.call import Call, current
+from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.core.violations import Violation
@@ -52,6 +55,8 @@ class Backend:
     cluster_id: Callable[[], str] = lambda: ""
     backups: Callable[[], BackupStatus] = BackupStatus
     peer_statuses: Callable[[], Awaitable[Sequence[Any]]] = _no_peers
+    peers: GrpcPeers = field(kw_only=True)
+    take_backup: Callable[[], Awaitable[Path]] = field(kw_only=True)
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
 
@@ -68,6 +73,10 @@ class Backend:
     @property
     def trust_domain(self) -> str:
         return self.authority.trust_domain
+
+    @property
+    def releases(self) -> ReleaseFiles:
+        return ReleaseFiles(self.config.data_dir)
 
     @property
     def state(self) -> State:

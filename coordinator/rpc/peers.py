@@ -7,7 +7,7 @@ certificate is renewed or the peer's address changes; the old connection closes 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import Any, Final
 
 import grpc
@@ -16,7 +16,7 @@ import structlog
 
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc
+from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc, release_pb2, release_pb2_grpc
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc.call import current_or_none
 from cloudless.coordinator.sessions.peer_sessions import RelayStream
@@ -40,6 +40,7 @@ class _Connection:
         self._channel = open_channel(address, credentials)
         self.stub: Any = member_pb2_grpc.MemberServiceStub(self._channel)  # type: ignore[no-untyped-call]
         self.cluster: Any = control_pb2_grpc.ClusterServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        self.releases: Any = release_pb2_grpc.ReleaseServiceStub(self._channel)  # type: ignore[no-untyped-call]
         self._streams = 0
         self._retired = False
 
@@ -76,10 +77,18 @@ class GrpcPeers:
     def ids(self) -> Sequence[str]:
         return [other.id for other in self._directory.others() if other.api_addresses]
 
-    async def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+    def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+        return self._stream(coordinator_id, lambda connection: connection.stub.Observe(member_pb2.ObserveRequest()))
+
+    def copy_release(
+        self, coordinator_id: str, request: release_pb2.CopyReleaseRequest
+    ) -> AsyncGenerator[release_pb2.CopyReleaseResponse, None]:
+        return self._stream(coordinator_id, lambda connection: connection.releases.CopyRelease(request))
+
+    async def _stream(self, coordinator_id: str, start: Callable[[_Connection], Any]) -> AsyncGenerator[Any, None]:
         connection = self._connection(coordinator_id)
         connection.begin()
-        call = connection.stub.Observe(member_pb2.ObserveRequest())
+        call = start(connection)
         try:
             while (answer := await call.read()) is not grpc.aio.EOF:
                 yield answer

@@ -61,12 +61,15 @@ EXPECTED = {
         PauseWorkflow ResumeWorkflow CreateBackfill CancelBackfill PublishMessage CorrelateMessage
     """,
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
-    "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus",
+    "viewer*": """
+        GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus ListReleases
+    """,
     "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection
+        UploadRelease DownloadRelease
     """,
     "admin* certificate": """
         CreateToken PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
@@ -85,7 +88,7 @@ EXPECTED = {
     """,
     "worker": "PollBuiltinTasks GetBuiltinTaskSecrets RenewBuiltinTask SettleBuiltinTask",
     "follower": "WaitForGitWork GetGitSecrets GetGitDeployment ReportGitProgress ApplyGitCommit ImportBuiltImage",
-    "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
+    "coordinator": "FetchIdentity AddLearner Observe RelayChannel CopyRelease",
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin

@@ -1,0 +1,39 @@
+"""Verifies the metadata of a release, and describes it for the log."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+
+from cloudless.coordinator.releases.core.catalog import Release, ReleaseFile
+from cloudless.core.spec import Metadata
+from cloudless.release import metadata
+from cloudless.release.metadata import INSTALLER, ROOT, TARGETS, ReleaseRefused
+
+
+def admit(*, root: bytes, targets: bytes) -> Release:
+    """A machine that pins no key accepts any intact signature; devices check their own. Blocks. Raises
+    ReleaseRefused."""
+    signed = metadata.parse(root=root, targets=targets)
+    try:
+        signed.verify(metadata.PINNED_ROOT.read_bytes())
+    except FileNotFoundError:
+        signed.verify(root)
+    if not signed.architectures or INSTALLER not in signed.files:
+        what = f"release {signed.id} lacks its installer, or has no bundle"
+        raise ReleaseRefused(what, reason="ReleaseIncomplete", remedy="build it with `make release`")
+    wanted = (signed.files[INSTALLER], *map(signed.bundle, signed.architectures))
+    earlier = [each.encode() for each in json.loads(targets)["signed"][metadata.FIELD]["roots"]]
+    return Release(
+        Metadata(signed.id, ""),
+        version=signed.version,
+        build=signed.build,
+        serial=signed.serial,
+        downgrade=signed.downgrade,
+        keys=tuple(dict.fromkeys(metadata.key_id(each) for each in (root, *earlier))),
+        files=(
+            ReleaseFile(ROOT, len(root), hashlib.sha256(root).hexdigest()),
+            ReleaseFile(TARGETS, len(targets), hashlib.sha256(targets).hexdigest()),
+            *(ReleaseFile(each.name, each.size_bytes, each.sha256) for each in wanted),
+        ),
+    )

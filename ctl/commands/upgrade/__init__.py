@@ -1,0 +1,1 @@
+"""`upgrade`: upgrades the coordinators and nodes through the fabric."""

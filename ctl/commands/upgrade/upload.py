@@ -1,0 +1,76 @@
+"""Sends a release directory to the coordinators, and fetches one from them."""
+
+from __future__ import annotations
+
+import queue
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.api.v1 import release_pb2 as pb
+from cloudless.ctl.app import App
+from cloudless.ctl.output.progress import Progress
+from cloudless.release import metadata
+
+_PIECE_BYTES: Final = 256 * 2**10
+
+
+def checked(directory: Path) -> metadata.Release:
+    """Reads a release, and checks its signature and every file that the fabric needs. Raises ReleaseRefused."""
+    release = metadata.load(directory)
+    release.verify(release.root)
+    for name in (metadata.INSTALLER, *(release.bundle(each).name for each in release.architectures)):
+        release.check_file(directory / name)
+    return release
+
+
+def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
+    """Sends only what the coordinator lacks, so a second call resumes. With `current`, new devices install this release
+    from now on. It starts no upgrade."""
+    release = metadata.load(directory)
+    wanted: queue.SimpleQueue[Sequence[Any]] = queue.SimpleQueue()
+    unreadable: list[OSError] = []  # gRPC would only log what a request iterator raises
+
+    def requests(progress: Progress) -> Iterator[pb.UploadReleaseRequest]:
+        start = pb.ReleaseUpload(root=release.root, targets=release.targets, current=current)
+        yield pb.UploadReleaseRequest(start=start)
+        known = {metadata.ROOT, metadata.TARGETS, *release.files}
+        try:
+            for each in (each for each in wanted.get() if each.name in known):
+                with (directory / each.name).open("rb") as file:
+                    size_bytes = file.seek(0, 2)
+                    file.seek(each.offset)
+                    while data := file.read(_PIECE_BYTES):
+                        progress.show(f"uploading {each.name}: {file.tell() / 1e6:.0f} of {size_bytes / 1e6:.0f} MB")
+                        yield pb.UploadReleaseRequest(data=data)
+        except OSError as error:
+            unreadable.append(error)
+
+    with Progress(app) as progress:
+        messages, cancel = app.client.stream("Release", "UploadRelease", requests(progress))
+        try:
+            wanted.put(next(messages).missing)
+            stored: pb.Release = list(messages)[-1].release
+            return stored
+        finally:
+            wanted.put(())
+            cancel()
+            if unreadable:
+                raise unreadable[0]
+
+
+def download(app: App, release: pb.Release, directory: Path) -> metadata.Release:
+    """Writes a release of the fabric into an existing directory, and checks it."""
+    with Progress(app) as progress:
+        for name in (Path(each.name).name for each in release.files):
+            request = pb.DownloadReleaseRequest(release=release.metadata.name, file=name)
+            messages, cancel = app.client.stream("Release", "DownloadRelease", request)
+            try:
+                with (directory / name).open("wb") as file:
+                    for message in messages:
+                        file.write(message.data)
+                        progress.show(f"downloading {name}: {file.tell() / 1e6:.0f} MB")
+            finally:
+                cancel()
+    (directory / metadata.INSTALLER).chmod(0o755)
+    return checked(directory)
