@@ -38,13 +38,15 @@ class Scope(enum.Enum):
 class Rule:
     """The kinds of caller that are admitted, and the role that a user needs. `namespaces` reads them from a request
     (for a stream, from its first message); it returns None if the request asks for all namespaces.
-    `by_certificate` refuses tokens: the call yields a credential or key that would outlive the token."""
+    `by_certificate` refuses tokens: the call yields a credential or key that would outlive the token.
+    `yields_credentials` marks such a call that accepts tokens, within limits that its handler sets."""
 
     kinds: frozenset[str]
     role: Role | None = None
     scope: Scope = Scope.NONE
     namespaces: Namespaces = lambda request: ()
     by_certificate: bool = False
+    yields_credentials: bool = False
 
 
 def namespace_or_default(namespace: str) -> str:
@@ -93,6 +95,7 @@ CLUSTER_OPERATOR: Final = Rule(_USERS, Role.OPERATOR, Scope.CLUSTER)
 CLUSTER_VIEWER: Final = Rule(_USERS, Role.VIEWER, Scope.CLUSTER)
 CERTIFIED_USER: Final = Rule(_USERS, by_certificate=True)
 CERTIFIED_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, by_certificate=True)
+INVITING_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, yields_credentials=True)
 # For unary login RPCs on the API listener. Credentials are ignored, and the caller is `call.ANONYMOUS`.
 LOGIN: Final = Rule(frozenset({ANONYMOUS.kind}))
 # For the enrollment listener, which does not authenticate. On the API listener this rule admits nobody.

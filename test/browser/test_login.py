@@ -78,6 +78,24 @@ def test_a_viewer_logs_in_with_a_token_cannot_write_and_logs_out(fabric, visits)
     assert axe_violations(page) == []
 
 
+def test_an_admin_adds_a_device(fabric, visits):
+    page = log_in_with_token(fabric, visits, "admin")
+    dialog = page.get_by_role("dialog")
+    page.get_by_role("button", name="Add device").click()
+    dialog.get_by_label("Node name").fill("cellar")
+    expect(dialog.get_by_label("Valid for").get_by_role("option")).to_have_text(["15 minutes", "1 hour"])
+
+    def created():  # not while there is no leader
+        with page.expect_response(lambda response: response.url.endswith("/console/join")) as answer:
+            dialog.get_by_role("button", name="Create join command").click()
+        return answer.value.status not in (503, 504)
+
+    fabric.wait_for(created, what="the command", timeout_s=120, poll_s=1)
+    expect(dialog.get_by_role("figure", name="join command")).to_contain_text("--name cellar")
+    status, refusal = fetch(page, "POST", "/console/join", '{"ttlMs": 86400000}')
+    assert (status, refusal["error"]["reason"]) == (403, "CertificateRequired")
+
+
 def test_a_coordinator_serves_a_terminal_and_never_renders_a_stored_page(fabric, visits):
     page = log_in_with_token(fabric, visits, "operator")
     replica = fabric.wait_for(

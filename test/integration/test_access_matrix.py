@@ -69,10 +69,10 @@ EXPECTED = {
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection
-        UploadRelease DownloadRelease
+        UploadRelease DownloadRelease CreateToken
     """,
     "admin* certificate": """
-        CreateToken PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
+        PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
         ResetAuditLog
     """,
     "user": "WhoAmI CanI ListApiTokens RevokeApiToken GetStatus ServerReflectionInfo",
@@ -145,6 +145,8 @@ async def _outcome(channel: grpc.aio.Channel, path: str, namespace: str, metadat
     rpc = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
     request = GetMessageClass(rpc.input_type)()
     _set_namespace(request, namespace)
+    if rpc.name == "CreateToken":
+        request.ttl_ms = 60_000  # the default needs a certificate
     if rpc.name == "WatchEvents":
         request.from_index = 1  # it would be silent otherwise
     call = channel.unary_stream(path)(request.SerializeToString(), metadata=metadata, timeout=60)

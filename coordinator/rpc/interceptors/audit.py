@@ -54,7 +54,7 @@ class Auditing:
                 method.name,
                 method.audited,
                 Subjects(servicer.service.methods_by_name[method.name], method.access),
-                method.access.by_certificate,
+                method.access.by_certificate or method.access.yields_credentials,
             )
             for servicer in servicers
             for path, method in servicer.by_path.items()

@@ -10,13 +10,17 @@ from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN
+from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, INVITING_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import TOKENS
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.validation import token_violations
 from cloudless.core.model import JoinToken
+from cloudless.errors import PermissionDenied
+
+# The console on a coordinator has only bearer tokens. A stolen one must not leave a lasting way into the fabric.
+BY_BEARER_TTL_MS_MAX: Final = 3_600_000
 
 
 class Tokens(BaseHandlers):
@@ -40,6 +44,12 @@ class Tokens(BaseHandlers):
             expires_at_ms=now_ms + (request.ttl_ms or backend.config.identity.token_ttl_ms),
             created_by=current().caller.actor,
         )
+        if current().caller.token_id and (token.max_uses > 1 or token.expires_at_ms - now_ms > BY_BEARER_TTL_MS_MAX):
+            raise PermissionDenied(
+                "without a client certificate, a join token can have only one use and a lifetime of at most 1h",
+                reason="CertificateRequired",
+                remedy="ask for such a token, or use a context with a client certificate",
+            )
         stored, jwt = await issue_join_token(backend, token)
         return pb.CreateTokenResponse(token=stored, jwt=jwt)
 
@@ -74,7 +84,7 @@ SERVICER: Final = Servicer(
     pb.DESCRIPTOR.services_by_name["TokenService"],
     Tokens,
     (
-        Method("CreateToken", CERTIFIED_ADMIN, WRITE, "POST /v1/tokens"),
+        Method("CreateToken", INVITING_ADMIN, WRITE, "POST /v1/tokens"),
         Method("ListTokens", CLUSTER_ADMIN, READ, "GET /v1/tokens"),
         Method("RevokeToken", CLUSTER_ADMIN, WRITE, "DELETE /v1/tokens/{id}"),
     ),

@@ -187,7 +187,7 @@ export function TokensPage() {
   return (
     <Page
       title="Tokens"
-      description="Credentials for programs, and for devices that join. Creating one needs a client certificate."
+      description="Credentials for programs, and for devices that join. Creating an API token needs a client certificate."
       actions={tab === "join" ? <AddDevice /> : <CreateToken />}
     >
       <Tabs

@@ -27,6 +27,12 @@ function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitati
   const [labels, setLabels] = useState("");
   const [archive, setArchive] = useState("");
   const [ttlMs, setTtlMs] = useState("900000");
+  const { tokenId } = useSession().user;
+  const lifetimes: [string, string][] = [
+    ["900000", "15 minutes"],
+    ["3600000", "1 hour"],
+  ];
+  if (!tokenId) lifetimes.push(["86400000", "1 day"]); // which needs a client certificate
   const create = async () => {
     const body = { node: node.trim(), region, zone, archive, labels: parseLabels(labels), ttlMs: Number(ttlMs) };
     onCreated(await request<Invitation>("POST", "/console/join", { body }));
@@ -45,22 +51,14 @@ function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitati
         placeholder="https://example.org/cloudless.tar.gz"
         hint={
           <>
-            Empty: the source tree must be in the directory <code>cloudless</code> on the device.
+            Empty: the device downloads the fabric's release. If there is none, it needs the source tree in the
+            directory <code>cloudless</code>.
           </>
         }
         value={archive}
         onChange={setArchive}
       />
-      <SelectField
-        label="Valid for"
-        value={ttlMs}
-        onChange={setTtlMs}
-        options={[
-          ["900000", "15 minutes"],
-          ["3600000", "1 hour"],
-          ["86400000", "1 day"],
-        ]}
-      />
+      <SelectField label="Valid for" value={ttlMs} onChange={setTtlMs} options={lifetimes} />
     </Confirm>
   );
 }
@@ -95,17 +93,8 @@ function InvitationDialog({ invitation, onClose }: { invitation: Invitation; onC
 export function AddDevice() {
   const [step, setStep] = useState<"closed" | "form" | Invitation>("closed");
   const allowed = useCan("CreateToken");
-  const admin = useCan("ListTokens");
-  const { tokenId } = useSession().user;
   const close = () => setStep("closed");
-  if (!allowed) {
-    // Only a client certificate may create credentials.
-    return admin && tokenId ? (
-      <span className="hint">
-        To add a device, use <code>cloudlessctl console</code> or <code>cloudlessctl join</code>.
-      </span>
-    ) : null;
-  }
+  if (!allowed) return null;
   return (
     <>
       <Button variant="primary" icon={Plus} onClick={() => setStep("form")}>
