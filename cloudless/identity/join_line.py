@@ -1,17 +1,76 @@
-"""The shell command that installs the agent and joins a machine to the fabric."""
+"""The shell command that installs the agent and joins a machine to the fabric.
+
+If the fabric has a release, the command downloads a script from a coordinator, and checks it against a digest. The
+script has the digests of the release's files. The device trusts no certificate yet, so it does not verify TLS, and
+sends only a ticket for the download, never the join token.
+
+`printf` and `echo` are shell builtins, so neither secret appears in a process's arguments.
+"""
 
 from __future__ import annotations
 
 import shlex
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 _FOLDER: Final = "cloudless"
+# A coordinator serves gRPC to clients that offer HTTP/2.
+_CURL: Final = "curl -fgkK- --http1.1 --connect-timeout 9"
+_WGET: Final = "wget -qi- --no-check-certificate"
+
+# It fits into a QR code, so it is terse.
+_DOWNLOADING: Final = (
+    '(x(){{ echo "$1" >&2;exit 1;}};for a in {addresses};do u=https://$a{path};'
+    f'if command -v curl >/dev/null;then s=$(echo "url=$u"|{_CURL} -sS);'
+    f'elif command -v wget >/dev/null;then s=$(echo "$u"|{_WGET} -O- -t1 -T9);'
+    "else x 'install curl or wget first';fi&&break;s=;done;"
+    '[ "$s" ]||x "no download from $a: the port is closed, or this command is used or expired";'
+    """[ "$(printf %s "$s"|sha256sum)" = '{sha256}  -' ]||x 'the download was altered';"""
+    'printf %s {jwt}|u=$u sh -c "$s" sh {arguments})'
+)
+_SCRIPT: Final = f"""set -eu
+fail() {{ echo "$1" >&2; exit 1; }}
+case $(uname -m) in x86_64) machine=amd64 ;; aarch64) machine=arm64 ;; *) machine=$(uname -m) ;; esac
+sums=$(echo "$sums" | grep " $machine/") ||
+  fail "the fabric has no release for $machine: use 'cloudlessctl machine add', or upgrade to a release for it"
+d=$(mktemp -d /var/tmp/cloudless.XXXXXX)
+trap 'rm -rf "$d"' EXIT
+trap 'exit 130' HUP INT PIPE TERM
+cd "$d"
+mkdir "$machine"
+echo "Downloading Cloudless"
+for file in $(echo "$sums" | grep -o '[^ ]*$'); do
+  if [ -t 2 ] && [ "${{file##*.}}" = gz ]; then curl=-# wget=--show-progress; else curl=-sS wget=-q; fi
+  if command -v curl >/dev/null; then
+    echo "url=$u$file" | {_CURL} $curl --retry 30 -y 60 -o "$file"
+  else
+    echo "$u$file" | {_WGET} $wget -t 30 -T 60 --retry-on-http-error=429,503 -O "$file"
+  fi || fail "cannot download $file: check the connection and the free space in /var/tmp, then run this again"
+  echo "$sums" | grep -qxF "$(sha256sum "$file")" || fail "the download of $file was altered; nothing was installed"
+done
+sh "$machine/install" "$@\""""
 
 
-def line_for(jwt: str, *, node: str = "", archive: str = "", dedicated: bool = False) -> str:
-    """The line for a POSIX shell. `printf` is a shell builtin, so the token appears in no process's arguments."""
+def line_for(jwt: str, *, node: str = "", archive: str = "", dedicated: bool = False, download: Any = None) -> str:
+    """The line for a POSIX shell. `download` is the `JoinDownload` message that came with the token; an `archive`
+    overrides it. With neither, the line needs the source tree."""
+    arguments = ["--role", "agent", *(["--name", node] if node else []), *(["--dedicated"] if dedicated else [])]
+    arguments += ["--join-token-file", "-"]
+    if download is not None and download.path and not archive:
+        return " " + _DOWNLOADING.format(
+            addresses=shlex.join(download.addresses),
+            path=shlex.quote(download.path),
+            sha256=bytes.fromhex(download.sha256).hex(),
+            jwt=shlex.quote(jwt),
+            arguments=shlex.join(arguments),
+        )
     fetch = f"mkdir -p {_FOLDER} && curl -fsSL {shlex.quote(archive)} | tar -xz --strip-components=1 -C {_FOLDER} && "
-    install = [f"{_FOLDER}/deployments/install", "--role", "agent", *(["--name", node] if node else [])]
-    install += ["--dedicated"] if dedicated else []
-    pipe = f"printf %s {shlex.quote(jwt)} | {shlex.join([*install, '--join-token-file', '-'])}"
+    pipe = f"printf %s {shlex.quote(jwt)} | {shlex.join([f'{_FOLDER}/deployments/install', *arguments])}"
     return f" {fetch if archive else ''}{pipe}"
+
+
+def script_for(digests: Mapping[str, str]) -> bytes:
+    """The script that the line downloads, for files with these SHA-256 digests by ARCHITECTURE/NAME. It has no
+    final newline, which the shell would remove."""
+    sums = "\n".join(f"{digest}  {name}" for name, digest in sorted(digests.items()))
+    return f"sums={shlex.quote(sums)}\n{_SCRIPT}".encode()

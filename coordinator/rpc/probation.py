@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, cast
+from typing import Final, TypeAlias, cast
 
 from cloudless.coordinator.rpc.sources import peer_name, source_of
+
+ProtocolFactory: TypeAlias = Callable[[], asyncio.Protocol]
 
 BYTES_MAX: Final = 64 * 1024  # reading pauses after this many bytes
 PAUSED_S: Final = 5.0  # enough to verify the token in the headers that were read
@@ -23,9 +25,9 @@ class Probation:
     def __init__(self) -> None:
         self._waiting: dict[str, _Guard] = {}  # by peer, oldest first
 
-    def guard(self, protocol: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
-        """Wraps the protocol factory of a TLS listener."""
-        return lambda: _Guard(self, protocol())
+    def guard(self, protocol: ProtocolFactory, without_h2: ProtocolFactory | None = None) -> ProtocolFactory:
+        """Wraps the protocol factory of a TLS listener. `without_h2` serves clients that did not negotiate HTTP/2."""
+        return lambda: _Guard(self, protocol(), without_h2)
 
     def admit(self, peer: str) -> None:
         """Lifts the limits of this peer's connection."""
@@ -48,7 +50,8 @@ class Probation:
 
 
 class _Guard(asyncio.Protocol):
-    def __init__(self, probation: Probation, inner: asyncio.Protocol) -> None:
+    def __init__(self, probation: Probation, inner: asyncio.Protocol, without_h2: ProtocolFactory | None) -> None:
+        self._without_h2 = without_h2
         self._probation = probation
         self._inner = inner
         self._transport: asyncio.Transport
@@ -60,6 +63,8 @@ class _Guard(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         tls = transport.get_extra_info("ssl_object")
+        if tls is not None and self._without_h2 is not None and tls.selected_alpn_protocol() != "h2":
+            self._inner = self._without_h2()
         if tls is not None and not tls.getpeercert(binary_form=True):
             self.peer = peer_name(transport.get_extra_info("peername"))
             self.source = source_of(self.peer)

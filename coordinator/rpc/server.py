@@ -29,6 +29,7 @@ from cloudless.coordinator.rpc.interceptors.deadlines import Deadlines
 from cloudless.coordinator.rpc.interceptors.enrollment_limits import ConcurrencyLimit
 from cloudless.coordinator.rpc.interceptors.member_hints import MemberHints
 from cloudless.coordinator.rpc.interceptors.observation import Observation
+from cloudless.coordinator.rpc.join_downloads import JoinDownloads
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.probation import Probation
 from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
@@ -117,13 +118,16 @@ class RpcServer:
         )
         self._api_services = Pipeline(api, known=registry.METHODS)
         self._enroll_services = Pipeline(enroll, known=registry.OPEN_METHODS, early=True)
+        self._downloads = JoinDownloads(backend, self._probation.admit)
         self._api: Http2Server | ProxiedServer
         tls = accepting(lambda: certificate.current, protocols=("h2",), require_client=False)
         if why_not := session.why_not():
             log.info("rpc.slower_server", cause=why_not)
-            self._api = ProxiedServer(self._api_services, _API_OPTIONS, tls, self._probation)
+            self._api = ProxiedServer(self._api_services, _API_OPTIONS, tls, self._probation, self._downloads.connect)
         else:
-            self._api = Http2Server(self._api_services, tls, probation=self._probation)
+            self._api = Http2Server(
+                self._api_services, tls, probation=self._probation, without_h2=self._downloads.connect
+            )
         self._enroll = GrpcioServer(self._enroll_services, _ENROLL_OPTIONS)
         self._watcher: asyncio.Task[None] | None = None
         self._authentication = authentication
@@ -175,6 +179,7 @@ class RpcServer:
             self._watcher = None
         gateway = () if self._gateway is None else (self._gateway.stop(grace_s=grace_s),)
         await asyncio.gather(self._api.stop(grace_s), self._enroll.stop(grace_s), *gateway)
+        await self._downloads.stop()
 
     async def _serve_http(self, address: str) -> None:
         # Imported here, so that a coordinator without this listener spends neither time nor memory on it.

@@ -22,7 +22,7 @@ from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2.connection import Handlers
 from cloudless.coordinator.rpc.http2.listener import Listener
 from cloudless.coordinator.rpc.http2.server import Sockets
-from cloudless.coordinator.rpc.probation import Probation
+from cloudless.coordinator.rpc.probation import Probation, ProtocolFactory
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.identity.channel import Option
 
@@ -35,8 +35,14 @@ class ProxiedServer:
     """Has the interface of `Http2Server`."""
 
     def __init__(
-        self, handlers: Handlers, options: Sequence[Option], tls: ssl.SSLContext, probation: Probation
+        self,
+        handlers: Handlers,
+        options: Sequence[Option],
+        tls: ssl.SSLContext,
+        probation: Probation,
+        without_h2: ProtocolFactory | None = None,
     ) -> None:
+        self._without_h2 = without_h2
         self._server = GrpcioServer(handlers, options, adapt=self._context)
         self._tls = tls
         self._probation = probation
@@ -54,7 +60,9 @@ class ProxiedServer:
         directory = Path(self._directory.name)
         self._server.bind(f"unix:{directory / 'api'}", None)
         await self._server.start()
-        connect = self._probation.guard(lambda: _Client(directory / str(next(self._numbers)), self._clients))
+        connect = self._probation.guard(
+            lambda: _Client(directory / str(next(self._numbers)), self._clients), self._without_h2
+        )
         self._listeners = [Listener(bound, self._tls, connect) for bound in self._sockets.take()]
 
     async def stop(self, grace_s: float | None) -> None:

@@ -59,6 +59,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "image": ("image.command:image", "Manage images on nodes."),
     "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
     "dev": ("dev:dev", "Run a local fabric for development."),
+    "machine": ("machine.command:machine", "Install Cloudless on machines over SSH."),
     "join": ("join:join", "Print a command that joins a machine as a node."),
     "token": ("token:token", "Create, list and revoke join tokens."),
     "login": ("login.command:login", "Log in through the fabric's identity provider."),

@@ -32,9 +32,7 @@ def join(
     ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Lifetime of the join token.")] = "15m",
     archive: Annotated[
         str,
-        typer.Option(
-            "--archive", metavar="URL", help="Where the machine gets Cloudless: a .tar.gz of the source tree."
-        ),
+        typer.Option("--archive", metavar="URL", help="Install this .tar.gz of the source tree instead of a release."),
     ] = "",
     dedicated: Annotated[
         bool,
@@ -46,9 +44,10 @@ def join(
 ) -> None:
     """Print a shell command that joins a machine to the fabric as a node.
 
-    Run the command on that machine. It admits one node, named NODE or, by default, after its host name. Without
-    --archive, the Cloudless source tree must be in the directory `cloudless` on that machine. On a terminal, the
-    command is also shown as a QR code.
+    Run the command on that machine. It admits one node, named NODE or, by default, after its host name. It
+    downloads the fabric's release with curl or wget, and checks it against a digest. If the fabric has no release, the
+    source tree must be in the directory `cloudless` on that machine. On a terminal, the command is also shown as a QR
+    code. For a machine that you reach over SSH, `machine add` is simpler.
 
     \b
     cloudlessctl join pi-1 --zone garage
@@ -62,7 +61,7 @@ def join(
     for violation in validate_name(node, "node") if node else ():
         raise usage(violation.message, violation.remedy)
     answer = make(app, node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
-    line = line_for(answer.jwt, node=node, archive=archive, dedicated=dedicated)
+    line = line_for(answer.jwt, node=node, archive=archive, dedicated=dedicated, download=answer.download)
     if format != "table":
         formats.print_data(app, format, {"command": line, "token": formats.plain(answer.token)})
         return

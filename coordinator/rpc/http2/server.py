@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.rpc.http2.connection import CHECK_S, Connection, Handlers, Limits
 from cloudless.coordinator.rpc.http2.listener import Listener
-from cloudless.coordinator.rpc.probation import Probation
+from cloudless.coordinator.rpc.probation import Probation, ProtocolFactory
 from cloudless.identity.channel import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 
 _BACKLOG: Final = 4096
@@ -30,7 +30,7 @@ _EVERYWHERE: Final[list[_Address]] = [(socket.AF_INET6, ("::", 0, 0, 0))]
 
 
 class Http2Server:
-    """`tls`: None for plaintext."""
+    """`tls`: None for plaintext. `without_h2`: see `Probation.guard`."""
 
     def __init__(
         self,
@@ -39,7 +39,9 @@ class Http2Server:
         *,
         limits: Limits = _LIMITS,
         probation: Probation | None = None,
+        without_h2: ProtocolFactory | None = None,
     ) -> None:
+        self._without_h2 = without_h2
         self._handlers = handlers
         self._tls = tls
         self._limits = limits
@@ -54,9 +56,8 @@ class Http2Server:
         return self._sockets.bind(host, port)
 
     async def start(self) -> None:
-        self._listeners = [
-            Listener(bound, self._tls, self._probation.guard(self._connect)) for bound in self._sockets.take()
-        ]
+        connect = self._probation.guard(self._connect, self._without_h2)
+        self._listeners = [Listener(bound, self._tls, connect) for bound in self._sockets.take()]
         self._checking = asyncio.create_task(self._check(), name="rpc.check_connections")
 
     async def stop(self, grace_s: float | None) -> None:

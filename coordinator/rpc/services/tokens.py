@@ -9,7 +9,7 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
-from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc import join_downloads, listing
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, INVITING_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
@@ -51,7 +51,7 @@ class Tokens(BaseHandlers):
                 remedy="ask for such a token, or use a context with a client certificate",
             )
         stored, jwt = await issue_join_token(backend, token)
-        return pb.CreateTokenResponse(token=stored, jwt=jwt)
+        return pb.CreateTokenResponse(token=stored, jwt=jwt, download=join_downloads.offer(backend, token.id))
 
     async def ListTokens(self, request: pb.ListTokensRequest, context: Any) -> pb.ListTokensResponse:
         snapshot = self._backend.store.snapshot

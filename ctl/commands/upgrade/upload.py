@@ -59,10 +59,11 @@ def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
                 raise unreadable[0]
 
 
-def download(app: App, release: pb.Release, directory: Path) -> metadata.Release:
-    """Writes a release of the fabric into an existing directory, and checks it."""
+def download(app: App, release: pb.Release, directory: Path, architecture: str) -> None:
+    """Writes the files of a release that one architecture needs into an existing directory, without checking them."""
+    bundle = Path(metadata.bundle_name(release.version, architecture)).name
     with Progress(app) as progress:
-        for name in (Path(each.name).name for each in release.files):
+        for name in (metadata.ROOT, metadata.TARGETS, metadata.INSTALLER, bundle):
             request = pb.DownloadReleaseRequest(release=release.metadata.name, file=name)
             messages, cancel = app.client.stream("Release", "DownloadRelease", request)
             try:
@@ -72,5 +73,3 @@ def download(app: App, release: pb.Release, directory: Path) -> metadata.Release
                         progress.show(f"downloading {name}: {file.tell() / 1e6:.0f} MB")
             finally:
                 cancel()
-    (directory / metadata.INSTALLER).chmod(0o755)
-    return checked(directory)

@@ -1,0 +1,34 @@
+"""The steps that the script `install` shares with the updater. It holds the lock, and decides which step to take.
+
+switch RELEASE ROLE...    these roles start from the release
+keep RELEASE              the updater runs from the release and returns to it; a source tree has no updater
+tidy                      removes the releases that are not in use
+"""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from cloudless.release import metadata
+from cloudless.release.installation import Installation
+from cloudless.release.updater import releases
+
+
+def main(arguments: list[str]) -> None:
+    installation = Installation()
+    match arguments:
+        case ["switch", release, *roles]:
+            releases.switch(installation, roles, release=Path(release), replaced=installation.current.resolve())
+        case ["keep", release] if Path(release, metadata.TARGETS).exists():
+            releases.mark_good(installation, release=Path(release), replaced=installation.good.resolve())
+        case ["keep", _]:
+            installation.good.unlink(missing_ok=True)
+        case ["tidy"]:
+            releases.remove_old(installation.programs, keep=(installation.current, installation.good))
+        case _:
+            sys.exit(__doc__)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -1,0 +1,178 @@
+"""Serves a release to `curl` and `wget` on a device that is about to enrol (see `cloudless.identity.join_line`).
+
+    GET /join/TOKEN_ID/RELEASES/TICKET/                     the script
+    GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE    a file of that architecture's release
+
+The API listener hands over the connections that do not speak HTTP/2. The ticket is a MAC of the token's id and the
+releases. It is valid while the token is usable, and cannot enrol a device. Each connection serves one request, of which
+only the first line matters, so unauthenticated clients reach no HTTP parser.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import hmac
+import re
+from collections import Counter
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Any, Final
+
+import structlog
+
+from cloudless.api.v1 import control_pb2
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.apply.tokens import usable_token
+from cloudless.coordinator.releases.core import catalog
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.sources import peer_name
+from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
+from cloudless.identity.join_line import script_for
+from cloudless.release.metadata import ARCHITECTURES, INSTALLER, ROOT, TARGETS, bundle_name
+
+BYTES_PER_S_MAX: Final = 32 * 2**20  # of all downloads together
+AT_ONCE_MAX: Final = 16
+AT_ONCE_PER_USE_MAX: Final = 2  # a retry may overlap a connection that has died
+REQUESTS_PER_USE_MAX: Final = 100  # an installation makes five
+
+_HEAD_BYTES_MAX: Final = 8192
+_HEAD_TIMEOUT_S: Final = 10
+_STALL_S: Final = 60
+_REQUEST: Final = re.compile(
+    r"GET /join/([\w-]{1,64})/([\w.+-]{1,128})/([\w-]{22})/([\w./-]{0,160}) HTTP/1\.[01]\r\n", re.ASCII
+)
+_STATUS: Final[Mapping[type[CloudlessError], HTTPStatus]] = {
+    TokenRefused: HTTPStatus.FORBIDDEN,
+    NotFound: HTTPStatus.NOT_FOUND,
+    ResourceExhausted: HTTPStatus.TOO_MANY_REQUESTS,
+}
+
+log = structlog.get_logger(__name__)
+
+
+def offer(backend: Backend, token_id: str) -> control_pb2.JoinDownload | None:
+    """None if the fabric has no release for new devices."""
+    current = [catalog.current(backend.state, each) for each in ARCHITECTURES]
+    if not any(current):
+        return None
+    ids = "+".join(release.id if release else "" for release in current)
+    return control_pb2.JoinDownload(
+        addresses=backend.api_addresses,
+        path=f"/join/{token_id}/{ids}/{_ticket(backend, token_id, ids)}/",
+        sha256=hashlib.sha256(_script(_files(backend.state, ids))).hexdigest(),
+    )
+
+
+class JoinDownloads:
+    """`admit` gets the peer name of a client that has shown a valid ticket."""
+
+    def __init__(self, backend: Backend, admit: Callable[[str], None]) -> None:
+        self._backend, self._admit = backend, admit
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._open: Counter[str] = Counter()  # by token
+        self._requests: Counter[str] = Counter()  # by token, since this process started
+        self._busy_until_s = 0.0
+
+    def connect(self) -> asyncio.Protocol:
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(_HEAD_BYTES_MAX), self._accept)
+
+    async def stop(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        task = asyncio.create_task(self._serve(reader, writer), name="releases.join_download")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            with suppress(OSError, EOFError, asyncio.LimitOverrunError):  # the client notices a short response
+                head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), _HEAD_TIMEOUT_S)
+                try:
+                    await self._respond(head.decode("latin-1"), writer)
+                except CloudlessError as error:
+                    text = f"{error}\n".encode()
+                    writer.write(_head(_STATUS.get(type(error), HTTPStatus.SERVICE_UNAVAILABLE), len(text)) + text)
+                writer.close()
+                await asyncio.wait_for(writer.wait_closed(), _STALL_S)
+        finally:
+            writer.transport.abort()
+
+    async def _respond(self, head: str, writer: asyncio.StreamWriter) -> None:
+        """Raises CloudlessError only before it has written."""
+        if not (request := _REQUEST.match(head)):
+            raise NotFound("this port serves gRPC, and the downloads of `cloudlessctl join`")
+        token_id, ids, ticket, path = request.groups()
+        backend, state = self._backend, self._backend.state
+        if not hmac.compare_digest(ticket, _ticket(backend, token_id, ids)):
+            raise TokenRefused("the download ticket is not valid", remedy="copy the whole command")
+        token = usable_token(state, token_id, now_ms=backend.clock.now_ms(), fresh="cloudlessctl join")
+        self._count(token_id, uses=token.max_uses, state=state)
+        self._admit(peer_name(writer.get_extra_info("peername")))
+        files = _files(state, ids)
+        if not path:
+            script = _script(files)
+            writer.write(_head(HTTPStatus.OK, len(script)) + script)
+            return
+        if path not in files:
+            raise NotFound(f"there is no file {path}")
+        release, name = files[path]
+        backend.releases.path(release, name)  # this coordinator may still be copying it
+        log.info("release.join_download", token=token_id, file=name)
+        writer.write(_head(HTTPStatus.OK, release.file(name).size_bytes))
+        self._open[token_id] += 1
+        try:
+            async for block in backend.releases.read(release, name):
+                await self._pace(len(block))
+                writer.write(block)
+                await asyncio.wait_for(writer.drain(), _STALL_S)
+        except CloudlessError as error:
+            raise ConnectionAbortedError from error
+        finally:
+            self._open -= Counter([token_id])
+
+    def _count(self, token_id: str, *, uses: int, state: State) -> None:
+        if self._requests[token_id] >= REQUESTS_PER_USE_MAX * uses:
+            raise TokenRefused(f"join token {token_id} has had too many downloads", remedy="create a new command")
+        if self._open.total() >= AT_ONCE_MAX or self._open[token_id] >= AT_ONCE_PER_USE_MAX * uses:
+            raise ResourceExhausted("too many downloads are in progress", remedy="try again in a moment")
+        if token_id not in self._requests:
+            self._requests = Counter({known: count for known, count in self._requests.items() if known in state.tokens})
+        self._requests[token_id] += 1
+
+    async def _pace(self, size_bytes: int) -> None:
+        now_s = asyncio.get_running_loop().time()
+        start_s = max(self._busy_until_s, now_s)
+        self._busy_until_s = start_s + size_bytes / BYTES_PER_S_MAX
+        await asyncio.sleep(start_s - now_s)
+
+
+def _ticket(backend: Backend, token_id: str, ids: str) -> str:
+    mac = hmac.digest(backend.signer.derive("cloudless join downloads"), f"{token_id}/{ids}".encode(), "sha256")
+    return base64.urlsafe_b64encode(mac).decode()[:22]
+
+
+def _files(state: State, ids: str) -> dict[str, tuple[catalog.Release, str]]:
+    """The release and name of each ARCHITECTURE/FILE. Raises NotFound if the fabric has dropped a release."""
+    files = {}
+    for architecture, release_id in zip(ARCHITECTURES, ids.split("+"), strict=False):
+        if release_id:
+            release = catalog.find(state, release_id)
+            for name in (ROOT, TARGETS, INSTALLER, bundle_name(release.version, architecture)):
+                files[f"{architecture}/{name}"] = release, name
+    return files
+
+
+def _script(files: Mapping[str, tuple[catalog.Release, str]]) -> bytes:
+    return script_for({path: release.file(name).sha256 for path, (release, name) in files.items()})
+
+
+def _head(status: HTTPStatus, size_bytes: int) -> bytes:
+    retry = "Retry-After: 10\r\n" if status in (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE) else ""
+    fields = f"Content-Type: text/plain\r\nContent-Length: {size_bytes}\r\nCache-Control: no-store\r\n{retry}"
+    return f"HTTP/1.1 {status.value} {status.phrase}\r\n{fields}Connection: close\r\n\r\n".encode()

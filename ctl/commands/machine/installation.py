@@ -1,0 +1,105 @@
+"""Chooses a release for a machine, copies it there, and runs its installer."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.api.v1 import release_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.machine.ssh import Remote
+from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.ctl.commands.upgrade import upload
+from cloudless.ctl.output.progress import Progress
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.release import checkout, metadata
+
+_INSTALLED: Final = "/opt/cloudless/current"
+
+
+class Installation:
+    """The release is `given`, else the one that the machine has, else the fabric's, else one of this checkout.
+    `scratch` is an empty local directory. `allowances` are flags of the installer."""
+
+    def __init__(
+        self, app: App, remote: Remote, machine: Survey, *, given: Path | None, scratch: Path, allowances: Sequence[str]
+    ) -> None:
+        self.remote, self.machine = remote, machine
+        self._app, self._local, self._scratch, self._allowances = app, given, scratch, allowances
+        self._there = _INSTALLED if machine.signed and given is None else ""  # the directory of the installer to run
+
+    def prepare(self, *, from_fabric: bool) -> None:
+        """Copies the release to the machine, unless it is there. Raises ReleaseRefused or FailedPrecondition."""
+        if self._there:
+            return
+        directory = self._directory(from_fabric=from_fabric)
+        release = metadata.load(directory)
+        release.verify(release.root)
+        files = [metadata.INSTALLER, release.bundle(self.machine.architecture).name]
+        for name in files:
+            release.check_file(directory / name)
+        self._app.note(f"copying release {release.version} for {self.machine.architecture} to {self.remote.name}")
+        for name in (metadata.ROOT, metadata.TARGETS, *files):
+            self._copy(directory / name)
+        self._there = self.remote.directory
+
+    def install(self, role: str, *arguments: str, token: str = "") -> None:
+        """Raises FailedPrecondition with the installer's message."""
+        self._app.note(f"installing the {role} on {self.remote.name}")
+        flags = ["--role", role, *self._allowances, *arguments, *(["--join-token-file", "-"] if token else [])]
+        self.remote.run('exec sh "$@"', f"{self._there}/{metadata.INSTALLER}", *flags, stdin=token, on_line=self._show)
+
+    def offer_to_fabric(self) -> None:
+        """Uploads the release if the fabric has none for new devices of this architecture."""
+        current = current_releases(self._app)
+        if self._of_fabric(current) is None:
+            directory = self._directory()
+            key_id = metadata.key_id(metadata.load(directory).root)
+            if not current or any(key.startswith(key_id) for key in current[0].keys):
+                self._app.note("uploading the release to the fabric")
+                upload.upload(self._app, directory, current=True)
+            else:
+                self._app.note(f"warning: the fabric's releases have another key, so {self.remote.name} refuses them")
+
+    def _of_fabric(self, current: Sequence[Any]) -> Any:
+        ending = metadata.bundle_name("VERSION", self.machine.architecture).partition("VERSION")[2]
+        return next((each for each in current if any(file.name.endswith(ending) for file in each.files)), None)
+
+    def _show(self, line: str) -> None:
+        if line.startswith(("Installing", "Waiting")):  # its last words are advice for a user at the machine
+            self._app.note(f"  {line}")
+
+    def _copy(self, file: Path) -> None:
+        size_bytes = max(file.stat().st_size, 1)
+        with Progress(self._app) as progress:
+            self.remote.upload(file, lambda sent: progress.show(f"{file.name}: {100 * sent // size_bytes}%"))
+
+    def _directory(self, *, from_fabric: bool = False) -> Path:
+        if self._local is not None:
+            return self._local
+        architecture = self.machine.architecture
+        if from_fabric and (of_fabric := self._of_fabric(current_releases(self._app))) is not None:
+            self._app.note(f"downloading release {of_fabric.version} from the fabric")
+            upload.download(self._app, of_fabric, self._scratch, architecture)
+            self._local = self._scratch
+        elif (root := checkout.find()) is not None:
+            self._local = checkout.ensure_release(root, [architecture], progress=self._app.note)
+        else:
+            raise FailedPrecondition(
+                f"there is no release for {architecture} to install",
+                reason="ReleaseMissing",
+                remedy="pass --release DIR, or run cloudlessctl from a source checkout; see docs/releases.md",
+            )
+        return self._local
+
+
+def current_releases(app: App) -> list[Any]:
+    """The releases that new devices may install, the preferred one first."""
+    try:
+        listed = app.client.call("Release", "ListReleases", release_pb2.ListReleasesRequest())
+    except CloudlessError as error:
+        if error.reason == "UpgradeNotFinished":  # coordinators of an earlier version
+            return []
+        raise
+    return sorted((each for each in listed.releases if each.current_index), key=lambda each: -each.current_index)

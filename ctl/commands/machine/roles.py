@@ -1,0 +1,157 @@
+"""Makes a machine the first coordinator, another coordinator, or a node. Each step can be repeated."""
+
+from __future__ import annotations
+
+import itertools
+import socket
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from cloudless import contexts
+from cloudless.api.v1 import control_pb2
+from cloudless.core.rules.validation import validate_name
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.commands import token
+from cloudless.ctl.commands.config import change_contexts
+from cloudless.ctl.commands.machine import ports
+from cloudless.ctl.commands.machine.installation import Installation
+from cloudless.ctl.commands.machine.survey import bracketed
+from cloudless.ctl.resources.node.resource import exact_node
+from cloudless.ctl.resources.node.wait import node_ready
+from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
+
+_TOKEN_TTL_MS: Final = 3_600_000  # a slow device installs Debian packages first
+_READY_MS: Final = 120_000
+_ISSUE_CONTEXT: Final = 'exec /opt/cloudless/current/bin/cloudlessctl cluster admin-context --data-dir "$1" --output -'
+
+
+@dataclass(frozen=True)
+class NodeOptions:
+    name: str
+    region: str
+    zone: str
+    labels: Sequence[str]
+    dedicated: bool
+
+
+def members(app: App) -> list[Any]:
+    """The CoordinatorView of each coordinator, with the removed ones."""
+    return list(app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).coordinators)
+
+
+def listeners(views: Sequence[Any]) -> list[list[str]]:
+    """The addresses of the API, and those for enrolment."""
+    known = [view.coordinator for view in views if view.role != "removed"]
+    api = [address for each in known for address in each.api_addresses]
+    return [api, [address for each in known for address in each.enroll_addresses]]
+
+
+def start_fabric(app: App, target: Installation, *, advertise: Sequence[str]) -> str:
+    """Installs the first coordinator, and makes its admin's context the current one. Returns the context's name."""
+    target.install("coordinator", *_advertising(target, advertise))
+    issued = target.remote.run(_ISSUE_CONTEXT, target.machine.coordinator_directory or "/var/lib/cloudless/coordinator")
+    (context,) = contexts.decode(issued.encode(), source=target.remote.name).contexts
+    wanted = app.settings.text("context", "CLOUDLESS_CONTEXT")
+
+    def added(known: contexts.Contexts) -> contexts.Contexts:
+        same = next((each for each in known.contexts if each.is_replaced_by(context)), None)
+        name = wanted or (same.name if same else known.name_for(context))
+        app.context = replace(context, name=name, namespace=same.namespace if same else context.namespace)
+        return known.add(app.context, make_current=True)
+
+    change_contexts(app, added)
+    app.note(f"context {app.context.name!r} imported, and in use")
+    api = app.context.coordinators
+    try:
+        ports.check_from_here([api], target.machine)
+    except CloudlessError:  # the other port is probably closed too, and the user should learn both at once
+        ports.check_from_here([api, [f"{address.rpartition(':')[0]}:8442" for address in api]], target.machine)
+        raise
+    return app.context.name
+
+
+def node_name(target: Installation, wanted: str) -> str:
+    """Raises InvalidArgument, or FailedPrecondition if the machine is enrolled under another name."""
+    machine = target.machine
+    if wanted and machine.node and wanted != machine.node:
+        raise FailedPrecondition(
+            f"{target.remote.name} is already the node {machine.node}", reason="OtherNode", remedy="omit --name"
+        )
+    name = wanted or machine.node_name()
+    for violation in validate_name(name, "node"):
+        raise usage(violation.message, "choose the node's name with --name NAME")
+    return name
+
+
+def check_node(app: App, target: Installation, name: str) -> None:
+    """Raises AlreadyExists if another device has the name, and FailedPrecondition if this one was removed."""
+    machine, host = target.machine, target.remote.name
+    try:
+        exact_node(app, name)
+    except NotFound:
+        if machine.node:
+            raise FailedPrecondition(
+                f"{host} has the identity of node {name}, which was removed from the fabric",
+                reason="NodeRemoved",
+                remedy="to enrol it again, delete the directory `identity` in its agent's data directory "
+                "(/var/lib/cloudless/agent), then run this command again",
+            ) from None
+        return
+    if not machine.node and not machine.node_key:  # with a key, it may have enrolled and missed the response
+        raise AlreadyExists(
+            f"another device is already the node {name}",
+            reason="NodeExists",
+            remedy=f"give {host} its own name with --name NAME; if it replaces that device, "
+            f"first run `cloudlessctl node remove {name}`",
+        )
+
+
+def add_node(app: App, target: Installation, options: NodeOptions) -> None:
+    """Installs the agent, and waits until the node is ready. An enrolled node keeps its identity and labels."""
+    flags = ["--name", options.name, *(["--dedicated"] if options.dedicated else [])]
+    if target.machine.node:
+        app.note(f"node/{options.name} is enrolled already, and keeps its identity, region, zone and labels")
+        target.install("agent", *flags)
+    else:
+        place: dict[str, Any] = {"region": options.region, "zone": options.zone, "labels": options.labels}
+        made = token.make(app, options.name, **place, ttl=f"{_TOKEN_TTL_MS}ms", uses=1)
+        target.install("agent", *flags, token=made.jwt)
+    node_ready(app, options.name, timeout_ms=_READY_MS)
+
+
+def add_coordinator(app: App, target: Installation, *, name: str, advertise: Sequence[str]) -> str:
+    """Installs a coordinator, and waits until it votes. Returns its id."""
+    machine, taken = target.machine, {view.coordinator.id for view in members(app)}
+    if machine.coordinator_roots:
+        name = name or machine.coordinator_setting or "c1"
+        target.install("coordinator", "--name", name, *_advertising(target, advertise))
+    else:
+        free = next(each for number in itertools.count(2) if (each := f"c{number}") not in taken)
+        name = name or free
+        request = control_pb2.AddCoordinatorRequest(id=name, ttl_ms=_TOKEN_TTL_MS)
+        made = app.client.call("Cluster", "AddCoordinator", request, write=True)
+        target.install("coordinator", "--name", name, *_advertising(target, advertise), token=made.jwt)
+    end_ms = app.clock.monotonic_ms() + _READY_MS
+    while not any(view.coordinator.id == name and view.role not in ("learner", "removed") for view in members(app)):
+        if app.clock.monotonic_ms() > end_ms:
+            raise DeadlineExceeded(
+                f"coordinator/{name} is running, but is not a voter yet",
+                remedy=f"`cloudlessctl cluster status` shows its progress. If the others have no contact with it, "
+                f"{ports.how_to_open(['8444'], machine)}",
+            )
+        time.sleep(1)
+    return name
+
+
+def _advertising(target: Installation, given: Sequence[str]) -> list[str]:
+    hosts = given
+    if not hosts:
+        dialled, resolved = target.remote.host_name(), set[Any]()
+        with suppress(OSError, UnicodeError):  # only a jump host may know the name
+            resolved = {found[4][0] for found in socket.getaddrinfo(dialled, None)}
+        hosts = target.machine.advertised(dialled=dialled, resolved=resolved, accepted_at=target.remote.address)
+    return [word for host in hosts for word in ("--advertise", bracketed(host))]

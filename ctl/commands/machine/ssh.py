@@ -1,0 +1,194 @@
+"""Runs shell scripts on a machine through the user's own `ssh`, so that its configuration and prompts apply.
+
+One connection stays open, and later commands share it. Its remote shell owns a temporary directory, which it removes
+when the connection ends for any reason. Secrets travel only on standard input.
+"""
+
+from __future__ import annotations
+
+import getpass
+import os
+import re
+import shlex
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from cloudless.ctl.arguments import usage
+from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
+
+# `ssh` passes these parts to the shell of a ProxyCommand.
+_DESTINATION: Final = re.compile(
+    r"(?:ssh://)?(?P<user>\w[\w.@+-]{0,127}@)?"
+    r"(?:(?P<host>\w[\w.-]{0,252})|\[(?P<v6>[0-9a-fA-F:.]{2,45})\])(?::(?P<port>\d{1,5}))?",
+    re.ASCII,
+)
+_OPTIONS: Final = ("-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ServerAliveInterval=15")
+_MARK: Final = "cloudless-output"  # a login script may print before it
+# /tmp is often in memory, and too small for a bundle.
+_HOLD: Final = f"""
+d=$(mktemp -d /var/tmp/cloudless.XXXXXX) || exit
+trap 'rm -rf "$d"' EXIT; trap exit HUP TERM PIPE
+echo; echo {_MARK} "$d" "$(id -u)" $SSH_CONNECTION; cat >/dev/null
+"""
+_SSH_FAILED: Final = 255
+_NOT_FOUND: Final = 127
+_PASSWORD_TRIES: Final = 3
+_BLOCK_BYTES: Final = 2**18
+
+
+def destination(text: str) -> list[str]:
+    """The arguments of `ssh` for `[USER@]HOST[:PORT]`. Raises InvalidArgument."""
+    if not (match := _DESTINATION.fullmatch(text)):
+        raise usage(
+            f"{text[:100]!r} is not an SSH destination",
+            "write [USER@]HOST[:PORT], with an IPv6 address in brackets; other options belong in ~/.ssh/config",
+        )
+    port = ["-p", match["port"]] if match["port"] else []
+    return [*port, "--", (match["user"] or "") + (match["host"] or match["v6"])]
+
+
+class Remote:
+    """`directory` is the temporary one on the machine. `address` is the machine's end of the connection."""
+
+    def __init__(self, name: str, ssh: Sequence[str], *, directory: str, address: str) -> None:
+        self.name, self.directory, self.address = name, directory, address
+        self._ssh = ssh
+        self._sudo: tuple[str, ...] = ()
+        self._password = b""
+
+    def host_name(self) -> str:
+        """The name or address that `ssh` connects to, after its configuration has replaced an alias."""
+        shown = subprocess.run([self._ssh[0], "-G", *self._ssh[1:]], capture_output=True, text=True, check=False)
+        return next((line.split()[1] for line in shown.stdout.splitlines() if line.startswith("hostname ")), "")
+
+    def become_root(self) -> None:
+        """Makes later scripts run through `sudo`. Asks for its password if needed. Raises PermissionDenied."""
+        self._sudo = ("sudo", "-k", "-n")
+        status, output = self.attempt("true")
+        if status == _NOT_FOUND:
+            raise PermissionDenied(f"{self.name} has no sudo", reason="SudoMissing", remedy="log in as root")
+        # With -k, sudo always reads the password, so that it never reaches a script.
+        for _ in range(_PASSWORD_TRIES if sys.stdin.isatty() else 1):
+            if status == 0 or not (password := _ask(f"Password for sudo on {self.name}: ")):
+                break
+            self._sudo, self._password = ("sudo", "-k", "-S", "-p", ""), password.encode() + b"\n"
+            status, output = self.attempt("true")
+        if status != 0:
+            raise PermissionDenied(
+                f"sudo on {self.name} failed: {' '.join(output.split())}",
+                reason="SudoRefused",
+                remedy="enter its password at the prompt or as a line on standard input, or log in as root",
+            )
+
+    def attempt(
+        self, script: str, *arguments: str, stdin: str = "", on_line: Callable[[str], None] = lambda line: None
+    ) -> tuple[int, str]:
+        """Runs a script as root. Returns its exit status, and its stdout or, if it failed, its stderr."""
+        command = [*self._sudo, "sh", "-c", f"echo; echo {_MARK}; {script}", "sh", *arguments]
+        lines: list[str] = []
+        with tempfile.TemporaryFile() as errors, self._started(command, stderr=errors) as process:
+            assert process.stdin is not None
+            assert process.stdout is not None
+            with suppress(BrokenPipeError), process.stdin:
+                process.stdin.write(self._password + stdin.encode())
+            _skip_to_mark(process.stdout)
+            for line in process.stdout:
+                lines.append(line.decode(errors="replace").rstrip("\n"))
+                on_line(lines[-1])
+            if (status := process.wait()) == 0:
+                return 0, "\n".join(lines)
+            errors.seek(0)
+            cause = errors.read().decode(errors="replace").strip()
+        if status == _SSH_FAILED:
+            raise Unavailable(f"lost the connection to {self.name}: {cause}", remedy="run this command again")
+        return status, cause
+
+    def run(
+        self, script: str, *arguments: str, stdin: str = "", on_line: Callable[[str], None] = lambda line: None
+    ) -> str:
+        """As `attempt`, but raises FailedPrecondition if the script fails."""
+        status, output = self.attempt(script, *arguments, stdin=stdin, on_line=on_line)
+        if status != 0:
+            raise FailedPrecondition(f"{self.name}: {output or f'exit status {status}'}", reason="RemoteFailed")
+        return output
+
+    def upload(self, file: Path, progress: Callable[[int], None]) -> None:
+        """Copies a file into `directory`. `progress` gets the bytes sent."""
+        command = ["sh", "-c", 'cat >"$0"', f"{self.directory}/{file.name}"]
+        with file.open("rb") as source, tempfile.TemporaryFile() as output:
+            with self._started(command, stdout=output, stderr=output) as process:
+                assert process.stdin is not None
+                with suppress(BrokenPipeError), process.stdin:
+                    while block := source.read(_BLOCK_BYTES):
+                        process.stdin.write(block)
+                        progress(source.tell())
+                if process.wait() == 0:
+                    return
+            output.seek(0)
+            raise FailedPrecondition(
+                f"cannot copy {file.name} to {self.name}: {output.read().decode(errors='replace').strip()}",
+                reason="RemoteFailed",
+                remedy="check the connection and the free space in /var/tmp, then run this command again",
+            )
+
+    def _started(self, command: Sequence[str], **streams: object) -> _Running:
+        return _Running([*self._ssh, shlex.join(command)], **streams)
+
+
+class _Running(subprocess.Popen[bytes]):
+    """A process that ends with its block."""
+
+    def __init__(self, command: Sequence[str], **streams: object) -> None:
+        try:
+            super().__init__(command, **{"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, **streams})  # type: ignore[call-overload]
+        except FileNotFoundError:
+            raise FailedPrecondition(
+                "ssh is not installed", remedy="install OpenSSH's client, or use `cloudlessctl join`"
+            ) from None
+
+    def __exit__(self, *details: object) -> None:
+        self.terminate()
+        with suppress(BrokenPipeError):
+            super().__exit__(None, None, None)
+
+
+@contextmanager
+def connected(name: str) -> Iterator[Remote]:
+    """Connects to `[USER@]HOST[:PORT]`, with root's rights. Raises InvalidArgument, Unavailable or PermissionDenied."""
+    target = destination(name)
+    with tempfile.TemporaryDirectory(prefix="cl") as private:
+        # OpenSSH for Windows cannot share a connection.
+        shared = ["-S", f"{private}/s".replace("%", "%%"), "-o", "ControlPersist=no"] if os.name == "posix" else []
+        first = ["ssh", *_OPTIONS, *shared, *(["-o", "ControlMaster=yes"] if shared else []), *target]
+        with _Running([*first, shlex.join(["sh", "-c", _HOLD])]) as holder:
+            assert holder.stdout is not None
+            found = _skip_to_mark(holder.stdout)
+            if not found:
+                raise Unavailable(
+                    f"cannot run commands on {name} over SSH",
+                    reason="SshFailed",
+                    remedy="see the message of ssh above; on a machine without SSH, use `cloudlessctl join`",
+                )
+            _, directory, uid, *ends = found.decode(errors="replace").split()
+            ssh = ["ssh", *_OPTIONS, *shared, "-o", "ControlMaster=no", *target]
+            remote = Remote(name, ssh, directory=directory, address=ends[2] if len(ends) > 2 else "")
+            if uid != "0":
+                remote.become_root()
+            yield remote
+
+
+def _skip_to_mark(output: Iterable[bytes]) -> bytes:
+    """The line with the mark; empty if the output ends before it."""
+    return next((line for line in output if line.startswith(_MARK.encode())), b"")
+
+
+def _ask(prompt: str) -> str:
+    try:
+        return getpass.getpass(prompt) if sys.stdin.isatty() else sys.stdin.readline(1024).rstrip("\r\n")
+    except EOFError:
+        return ""

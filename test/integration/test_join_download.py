@@ -1,0 +1,96 @@
+"""The join command downloads a release from a real coordinator, with the real curl and wget."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.coordinator.rpc import join_downloads
+from cloudless.core.model import Role
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.upgrade.upload import upload
+from cloudless.identity.join_line import line_for
+from cloudless.release import metadata
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
+from cloudless.testing.releases import new_key, tiny_release
+
+TELLS = b'#!/bin/sh\nprintf "%s|" "$@"; cd "${0%/*}"; printf "%s|" *; cat\n'
+BASICS = ("sh", "cat", "grep", "mkdir", "mktemp", "rm", "sha256sum", "uname")
+BUNDLE = metadata.bundle_name("1.0.0", metadata.this_architecture())
+
+
+@pytest.fixture
+async def c(tmp_path: Path, request: Any, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[RunningCoordinator]:
+    if getattr(request, "param", "") == "grpcio":
+        monkeypatch.setattr("cloudless.coordinator.rpc.http2.session.why_not", lambda: "the test asks for grpcio")
+    tiny_release(tmp_path / "release", new_key(tmp_path), files={"install": TELLS})
+    async with running_coordinator(tmp_path / "c1") as running:
+        assert not (await _token(running)).HasField("download")
+        app = App(environment={"CLOUDLESS_CONFIG": str(running.config.data_dir / "admin.yaml")})
+        with closing(app):
+            await asyncio.to_thread(upload, app, tmp_path / "release", current=True)
+        yield running
+
+
+async def _token(c: RunningCoordinator, credentials: Any = None, **fields: Any) -> Any:
+    async with c.channel(credentials) as channel:
+        return await control_pb2_grpc.TokenServiceStub(channel).CreateToken(control_pb2.CreateTokenRequest(**fields))
+
+
+async def _run(made: Any, tmp_path: Path, *programs: str) -> subprocess.CompletedProcess[str]:
+    """On a device that has these programs. They log their arguments."""
+    path = tmp_path / "-".join(("bin", *programs))
+    path.mkdir(exist_ok=True)
+    for name in (*BASICS, *programs):
+        (path / name).write_text(f'#!/bin/sh\necho "$@" >>{tmp_path}/argv\nexec {shutil.which(name)} "$@"\n')
+        (path / name).chmod(0o755)
+    line = line_for(made.jwt, node="pi", download=made.download)
+    options: dict[str, Any] = {"input": line, "env": {"PATH": str(path)}, "capture_output": True, "text": True}
+    return await asyncio.to_thread(subprocess.run, ["/bin/sh"], **options)
+
+
+@pytest.mark.parametrize(("c", "program"), [("http2", "wget"), ("grpcio", "curl")], indirect=["c"])
+async def test_it_runs_the_installer_without_using_the_token(c: RunningCoordinator, tmp_path: Path, program) -> None:
+    made = await _token(c)
+    made.download.addresses.insert(0, c.enroll_address)  # which serves no downloads
+    done = await _run(made, tmp_path, program)
+    files = f"{BUNDLE}|install|root.json|targets.json"
+    assert done.stdout.endswith(f"--role|agent|--name|pi|--join-token-file|-|{files}|{made.jwt}"), done.stderr
+    arguments = (tmp_path / "argv").read_text()
+    assert made.jwt not in arguments
+    assert made.download.path not in arguments
+    await c.node("pi", jwt=made.jwt)
+    assert "used or expired" in (await _run(made, tmp_path, program)).stderr
+
+
+async def test_refusals(c: RunningCoordinator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refusal(made: Any, *programs: str) -> str:
+        done = await _run(made, tmp_path, *programs)
+        assert (done.returncode, "--role" in done.stdout) == (1, False)
+        return done.stderr
+
+    made, other = await _token(c), await _token(c)
+    assert await refusal(made) == "install curl or wget first\n"
+    other.download.sha256 = "0" * 64
+    assert await refusal(other, "curl") == "the download was altered\n"
+    other.download.path = made.download.path.replace(made.token.id, other.token.id)
+    assert "error: 403" in await refusal(other, "curl")
+
+    (stored,) = c.config.data_dir.rglob(BUNDLE)
+    stored.write_bytes(bytes(stored.stat().st_size))
+    assert f"{BUNDLE} was altered" in await refusal(made, "curl")
+    monkeypatch.setattr(join_downloads, "REQUESTS_PER_USE_MAX", 2)
+    assert "error: 403" in await refusal(made, "curl")
+
+    bearer = c.bearer(await c.api_token((Role.ADMIN, "*")))
+    assert (await _token(c, bearer, ttl_ms=3_600_000)).download.path
+    for more in ({}, {"ttl_ms": 3_600_001}, {"ttl_ms": 1000, "max_uses": 2}):
+        assert (await failure_of(_token(c, bearer, **more))).reason == "CertificateRequired"

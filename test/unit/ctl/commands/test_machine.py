@@ -1,0 +1,100 @@
+"""`machine`: its destinations, scripts and decisions. test/hosts/check_fleet.py runs it against real hosts."""
+
+from __future__ import annotations
+
+import io
+import os
+import socket
+from pathlib import Path
+
+import pytest
+
+from cloudless.ctl.commands.machine import ports, ssh
+from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
+from cloudless.testing.ctl import Ctl
+
+# They run the command here, as a user who is not root and whose login script talks.
+PROGRAMS = {
+    "ssh": 'echo "$@" >>"$0.log"; for last; do :; done; printf welcome; '
+    'SSH_CONNECTION="a 1 10.0.0.7 22" exec sh -c "$last"',
+    "id": "echo 1000",
+    "sudo": """[ "$2" = -S ] && read -r word && [ "$word" = "it's me" ] || { echo denied >&2; exit 1; }
+    shift 4; exec "$@" """,
+}
+
+
+@pytest.fixture
+def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    for name, script in PROGRAMS.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setattr("sys.stdin", io.StringIO("it's me\n"))
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("text", "arguments"),
+    [
+        ("nas", ["--", "nas"]),
+        ("me@vps.example.org:2222", ["-p", "2222", "--", "me@vps.example.org"]),
+        ("ssh://me@corp@[2001:db8::1]", ["--", "me@corp@2001:db8::1"]),
+    ],
+)
+def test_destinations(text: str, arguments: list[str]) -> None:
+    assert ssh.destination(text) == arguments
+
+
+@pytest.mark.parametrize("text", ["-oProxyCommand=x", "me@-F", "a b", "$(x)", "me@`x`", "a;b", "nas\n", "a" * 300])
+def test_a_destination_is_never_an_option_or_a_command(ctl: Ctl, programs: Path, text: str) -> None:
+    refused = ctl("machine", "init", "--", text)
+    assert (refused.code, "is not an SSH destination" in refused.err) == (2, True)
+    assert not (programs / "ssh.log").exists()
+
+
+def test_secrets_travel_on_standard_input_and_arguments_stay_text(programs: Path) -> None:
+    (programs / "file").write_bytes(content := os.urandom(600_000))
+    with ssh.connected("nas") as remote:
+        assert remote.address == "10.0.0.7"
+        assert remote.run('printf "%s|" "$@"; cat', "$(id) 'x'", stdin="a-token") == "$(id) 'x'|a-token"
+        remote.upload(programs / "file", lambda sent: None)
+        assert Path(remote.directory, "file").read_bytes() == content
+        with pytest.raises(FailedPrecondition, match="nas: no space"):
+            remote.run("echo no space >&2; exit 1")
+    assert not {"a-token", "me"} & set((programs / "ssh.log").read_text().split())
+
+
+def test_a_wrong_password_and_a_failed_connection_are_reported(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("wrong\n"))
+    with pytest.raises(PermissionDenied, match="sudo on nas failed: denied"), ssh.connected("nas"):
+        pass
+    (programs / "ssh").write_text("#!/bin/sh\nexit 255\n")
+    with pytest.raises(Unavailable, match="cannot run commands on nas"), ssh.connected("nas"):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("machine", "dialled", "resolved", "advertised"),
+    [
+        (Survey(), "10.0.0.7", "10.0.0.7", []),  # the default follows a change of address
+        (Survey(), "pi.local", "10.0.0.7", []),
+        (Survey(), "vps.example.org", "203.0.113.5", ["vps.example.org", "10.0.0.7"]),  # behind its provider's NAT
+        (Survey(), "127.0.0.1", "127.0.0.1", []),
+        (Survey(own_addresses="yes"), "203.0.113.5", "203.0.113.5", []),
+        (Survey(coordinator_roots="PEM"), "203.0.113.5", "203.0.113.5", []),
+    ],
+)
+def test_advertised_addresses(machine: Survey, dialled: str, resolved: str, advertised: list[str]) -> None:
+    machine = Survey(**{**vars(machine), "outbound_address": "10.0.0.7"})
+    assert machine.advertised(dialled=dialled, resolved=[resolved], accepted_at="10.0.0.7") == advertised
+
+
+def test_only_the_closed_port_is_named() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listening, socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        opened, closed = (f"127.0.0.1:{each.getsockname()[1]}" for each in (listening, bound))
+        with pytest.raises(Unavailable) as raised:
+            ports.check_from_here([[closed, opened], [closed]], Survey(ufw="yes"))
+    assert raised.value.message.endswith(f"at {closed}")
+    assert f"sudo ufw allow {closed.split(':')[1]}/tcp" in raised.value.remedy
