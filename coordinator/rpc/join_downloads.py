@@ -121,6 +121,8 @@ class JoinDownloads:
             return
         if path not in files:
             raise NotFound(f"there is no file {path}")
+        if self._open.total() >= AT_ONCE_MAX or self._open[token_id] >= AT_ONCE_PER_USE_MAX * token.max_uses:
+            raise ResourceExhausted("too many downloads are in progress", remedy="try again in a moment")
         release, name = files[path]
         backend.releases.path(release, name)  # this coordinator may still be copying it
         log.info("release.join_download", token=token_id, file=name)
@@ -139,8 +141,6 @@ class JoinDownloads:
     def _count(self, token_id: str, *, uses: int, state: State) -> None:
         if self._requests[token_id] >= REQUESTS_PER_USE_MAX * uses:
             raise TokenRefused(f"join token {token_id} has had too many downloads", remedy="create a new command")
-        if self._open.total() >= AT_ONCE_MAX or self._open[token_id] >= AT_ONCE_PER_USE_MAX * uses:
-            raise ResourceExhausted("too many downloads are in progress", remedy="try again in a moment")
         if token_id not in self._requests:
             self._requests = Counter({known: count for known, count in self._requests.items() if known in state.tokens})
         self._requests[token_id] += 1

@@ -65,11 +65,6 @@ def image(fleet: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[st
         yield registry.push("hello", "1", make_image([shell_layer()]))
 
 
-def nodes(fleet: Fleet) -> dict[str, str]:
-    items = json.loads(fleet.ctl("get", "nodes", "-o", "json").stdout)["items"]
-    return {item["id"]: item["state"] for item in items}
-
-
 def containers(fleet: Fleet, name: str) -> str:
     return fleet[name].run("pgrep", "-x", "httpd", "--oldest").stdout
 
@@ -94,7 +89,7 @@ def join(fleet: Fleet, line: str) -> subprocess.CompletedProcess[str]:
 
 def remove_pi(fleet: Fleet) -> None:
     fleet["pi"].run(*UNINSTALL)
-    fleet.ctl("node", "remove", "pi", "--force")
+    fleet.ctl("node", "remove", "pi", "--force", "--abandon-volumes")
 
 
 def test_four_commands_give_an_application_behind_the_ingress(fleet: Fleet, image: str, release: Path) -> None:
@@ -129,7 +124,7 @@ def test_repeating_the_commands_restarts_no_container(fleet: Fleet) -> None:
     assert json.loads(fleet.ctl("machine", "init", "vps", "-o", "json").stdout)["context"] == "cloudless.local"
     fleet.ctl("machine", "add", "pi")
     assert [containers(fleet, name) for name in hosts.HOSTS] == before
-    assert set(nodes(fleet)) == set(hosts.HOSTS)
+    assert sorted(fleet.ctl("get", "nodes", "-o", "name").stdout.split()) == ["node/pc", "node/pi", "node/vps"]
 
 
 def test_a_wrong_password_and_another_key_are_refused(fleet: Fleet, release: Path, tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterator
@@ -10,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.testing import installed
+from cloudless.release import checkout, metadata
+from cloudless.testing import installed, last_release
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures import booted
 from cloudless.testing.fixtures.booted import Machine
@@ -259,3 +261,38 @@ def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) ->
         assert set(coordinators(machine)) == {"c1", name}
         assert machine.run("find", "/var/lib/private", "-name", "join.token").stdout == ""
         machine.run("cloudlessctl", "cluster", "remove", name)
+
+
+# The CLI of the release in $1, and an `ssh` that runs its commands on this machine.
+OWN_SSH = """
+set -eu
+mkdir /var/tmp/cli
+tar -xzf "$1"/cloudless-*-linux-"$2".tar.gz -C /var/tmp/cli
+printf '#!/bin/sh\\nfor last; do :; done\\nexec sh -c "$last"\\n' >/usr/local/bin/ssh
+chmod 755 /usr/local/bin/ssh
+"""
+
+
+@pytest.mark.soak
+def test_one_command_makes_the_last_release_from_source_upgradable(machine: Machine) -> None:
+    release = checkout.ensure_release(ROOT, [metadata.this_architecture()])
+    there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"
+    machine.environment |= RESOLVED
+    subprocess.run(["git", "archive", "-o", "build/last-release.tar", last_release.COMMIT], cwd=ROOT, check=True)
+    machine.run("tar", "-xf", "/srv/cloudless/build/last-release.tar", "--one-top-level=/tmp/cloudless")
+    machine.run("/tmp/cloudless/deployments/install", "--role", "coordinator")
+    machine.run("cloudlessctl", "config", "import", "/var/lib/cloudless/coordinator/admin.yaml")
+    machine.run("sh", stdin="cd /tmp\n" + machine.run("cloudlessctl", "join", "pi-1").stdout)
+    work = WORK.rpartition("---")[2]
+    machine.run("cloudlessctl", "apply", "-f", "-", "--wait", stdin=work)
+    kept = ("sh", "-c", "pgrep -xf '/.*/sleep 77002' && sha256sum /var/lib/cloudless/agent/identity/node.key")
+    before = machine.run(*kept).stdout
+
+    machine.run("sh", "-c", OWN_SSH, "sh", there, metadata.this_architecture())
+    added = machine.run("/var/tmp/cli/bin/cloudlessctl", "machine", "add", "localhost", "--release", there)
+    assert (added.stdout, "warning" in added.stderr) == ("node/pi-1 is ready\n", False), added.stderr
+    assert machine.run(*kept).stdout == before
+    assert machine.run("cat", "/opt/cloudless/good/targets.json").stdout.encode() == metadata.load(release).targets
+    machine.run("systemctl", "is-active", "cloudless-updater.path")
+    assert "this device is enrolled" in machine.run("sh", stdin=machine.run("cloudlessctl", "join").stdout).stdout
+    assert machine.run(*kept).stdout == before

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import ssl
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import closing
@@ -89,6 +90,15 @@ async def test_refusals(c: RunningCoordinator, tmp_path: Path, monkeypatch: pyte
     assert f"{BUNDLE} was altered" in await refusal(made, "curl")
     monkeypatch.setattr(join_downloads, "REQUESTS_PER_USE_MAX", 2)
     assert "error: 403" in await refusal(made, "curl")
+
+    monkeypatch.undo()
+    monkeypatch.setattr(join_downloads, "AT_ONCE_MAX", 0)
+    tls = ssl.create_default_context(cadata=c.admin.bundle_pem.decode())
+    for name, status in (("amd64/install", 429), ("amd64/../../tokens.key", 404)):
+        reader, writer = await asyncio.open_connection("localhost", int(c.api_address.rpartition(":")[2]), ssl=tls)
+        with closing(writer):
+            writer.write(f"GET {made.download.path}{name} HTTP/1.1\r\n\r\n".encode())
+            assert (await reader.read()).startswith(b"HTTP/1.1 %d " % status)
 
     bearer = c.bearer(await c.api_token((Role.ADMIN, "*")))
     assert (await _token(c, bearer, ttl_ms=3_600_000)).download.path

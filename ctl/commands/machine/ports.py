@@ -54,7 +54,7 @@ def _check(
         host, _, port = address.rpartition(":")
         return connects(host.strip("[]"), port)
 
-    closed = [address for each in listeners if not any(map(accepts, each)) for address in each]
+    closed = [address for each in listeners if all(each) and not any(map(accepts, each)) for address in each]
     if closed:
         ports = sorted({address.rpartition(":")[2] for address in closed})
         raise Unavailable(

@@ -126,7 +126,7 @@ def add_node(app: App, target: Installation, options: NodeOptions) -> None:
 def add_coordinator(app: App, target: Installation, *, name: str, advertise: Sequence[str]) -> str:
     """Installs a coordinator, and waits until it votes. Returns its id."""
     machine, taken = target.machine, {view.coordinator.id for view in members(app)}
-    if machine.coordinator_roots:
+    if machine.coordinator_roots or (machine.joining and machine.coordinator_setting in taken):
         name = name or machine.coordinator_setting or "c1"
         target.install("coordinator", "--name", name, *_advertising(target, advertise))
     else:
@@ -144,6 +144,10 @@ def add_coordinator(app: App, target: Installation, *, name: str, advertise: Seq
                 f"{ports.how_to_open(['8444'], machine)}",
             )
         time.sleep(1)
+    try:
+        ports.check_from_here(listeners([view for view in members(app) if view.coordinator.id == name]), machine)
+    except CloudlessError as error:
+        app.note(f"warning: {error}")
     return name
 
 

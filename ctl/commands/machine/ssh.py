@@ -37,6 +37,7 @@ echo; echo {_MARK} "$d" "$(id -u)" $SSH_CONNECTION; cat >/dev/null
 """
 _SSH_FAILED: Final = 255
 _NOT_FOUND: Final = 127
+_CLEAN_UP_S: Final = 10
 _PASSWORD_TRIES: Final = 3
 _BLOCK_BYTES: Final = 2**18
 
@@ -180,6 +181,8 @@ def connected(name: str) -> Iterator[Remote]:
             if uid != "0":
                 remote.become_root()
             yield remote
+            with suppress(subprocess.TimeoutExpired):
+                holder.communicate(timeout=_CLEAN_UP_S)
 
 
 def _skip_to_mark(output: Iterable[bytes]) -> bytes:
