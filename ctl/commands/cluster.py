@@ -109,7 +109,8 @@ def add(
 ) -> None:
     """Create a join token for one new coordinator.
 
-    The token is printed to stdout and is not stored. On the new machine, run this from a Cloudless source tree:
+    The token is printed to stdout and is not stored. `machine add --role coordinator` does all steps over SSH.
+    Otherwise, run this on the new machine, from a Cloudless source tree:
 
     \b
         deployments/install --role coordinator --name COORDINATOR --join-token-file FILE

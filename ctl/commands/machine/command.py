@@ -64,7 +64,7 @@ def init(
     """Create a fabric on a machine, as its coordinator, first node and ingress.
 
     The machine needs 64-bit Linux with systemd, and a login as root or with sudo. Your own `ssh` and its configuration
-    make the connection. Other machines must reach its ports 8442 and 8443.
+    make the connection. Other machines must reach its ports 8442/tcp, 8443/tcp and 8443/udp.
 
     The fabric's admin context is imported and becomes the current one; --context names it. Without --release, a
     release is built from the source checkout that cloudlessctl runs from. The fabric keeps it for `machine add` and

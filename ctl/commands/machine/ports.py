@@ -37,12 +37,12 @@ def check_from(remote: Remote, listeners: Iterable[Sequence[str]]) -> None:
 
 
 def how_to_open(ports: Sequence[str], machine: Survey) -> str:
-    listed = " and ".join(f"{port}/tcp" for port in ports)
-    text = f"open {listed} in the coordinator's firewall and in that of its provider or router"
+    rules = [f"{port}/tcp" for port in ports] + ["8443/udp"] * ("8443" in ports)  # the relay for nodes behind NAT
+    text = f"open {', '.join(rules)} in the coordinator's firewall and in that of its provider or router"
     if machine.ufw:
-        return f"{text} (sudo ufw allow {','.join(ports)}/tcp)"
+        return f"{text} ({' && '.join(f'sudo ufw allow {rule}' for rule in rules)})"
     if machine.firewalld:
-        added = " ".join(f"--add-port={port}/tcp" for port in ports)
+        added = " ".join(f"--add-port={rule}" for rule in rules)
         return f"{text} (sudo firewall-cmd --permanent {added} && sudo firewall-cmd --reload)"
     return text
 
