@@ -37,6 +37,7 @@ from cloudless.agent.runtime.process.records import boot_id
 from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.calls import CoordinatorCalls
 from cloudless.agent.session.client import Session
+from cloudless.agent.session.discovery import Discovery
 from cloudless.agent.session.fingerprint import DeviceWatch
 from cloudless.agent.session.stream import LinkServices, Stream
 from cloudless.agent.session.transport import Connection, GrpcStream
@@ -252,10 +253,14 @@ class Agent:
             ),
         )
 
-        def addresses() -> tuple[str, ...]:
-            """The configured coordinator addresses, then the last addresses received from a coordinator or at
-            enrollment."""
-            return tuple(dict.fromkeys([*config.coordinators, *(journal.coordinators or enrolled_with)]))
+        discovery = Discovery(
+            config,
+            network,
+            credentials=lambda: renewer.credentials,
+            learnt=lambda: journal.coordinators or enrolled_with,
+            jitter=jitter,
+        )
+        addresses = discovery.finder.addresses
 
         def overlay_changed() -> None:
             device.take_overlay(network.overlay)
@@ -268,7 +273,7 @@ class Agent:
             if network.overlay is not None:
                 network.overlay.renewed()
 
-        readmission = renewal.Readmission(config)
+        readmission = renewal.Readmission(config, addresses)
         renewer: Renewer = Renewer(
             credentials,
             renew=lambda csr_der: renewal.renewed(
@@ -364,9 +369,12 @@ class Agent:
             learn_authority_step=trust.learn,
             learn_storage_role=self._storage.want,
             ingress=self._ingress,
+            call_port=discovery.call_port,
             next_port_report=network.services.entrances.next_report if network.services is not None else None,
         )
-        session = calls.session = Session(connect, link_services, addresses=addresses, jitter=jitter)
+        session = calls.session = Session(
+            connect, link_services, addresses=addresses, jitter=jitter, on_established=discovery.finder.established
+        )
         network.membership.on_endpoints_changed(session.endpoints_changed)
 
         runtimes.accounts.fabric = service_accounts.TokenSource(
@@ -408,6 +416,8 @@ class Agent:
             supervisor.run(),
             volume_tasks.run(),
             steps.run(supervisor),
+            *([_for_ever(network.overlay.run())] if network.overlay is not None else []),
+            discovery.run(session),
             session.run(),
             renewer.run(),
             trust.run(renewer, addresses=addresses, connected=lambda: session.connected, jitter=jitter),
@@ -415,7 +425,6 @@ class Agent:
             watcher.run(),
             log_recorder.prune(),
             network.membership.run(),
-            *([_for_ever(network.overlay.run())] if network.overlay is not None else []),
             follow_logs(supervisor, router.log_path, watcher),
             device.poll(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
             device.follow_owner(runtimes, session, owner, rules),

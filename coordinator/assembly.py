@@ -36,11 +36,16 @@ from cloudless.coordinator.cluster.rejected_peers import MemberRefusals
 from cloudless.coordinator.cluster.trust_domain import with_trust_domain
 from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.discovery.announcer import announce
+from cloudless.coordinator.discovery.caller import Caller
+from cloudless.coordinator.discovery.members import find_members
+from cloudless.coordinator.discovery.own_address import OwnAddress
 from cloudless.coordinator.engine.members import one_of_several
 from cloudless.coordinator.engine_factory import EngineInputs, PreparedEngine
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.network.ingress.feed import Feed
 from cloudless.coordinator.network.relay import RelayPort
+from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.interceptors import audit
 from cloudless.coordinator.rpc.peers import GrpcPeers
@@ -49,6 +54,7 @@ from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.storage.holders import rules as storage_rules
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.discovery.choice import MDNS
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 from cloudless.host.files import write_private
 from cloudless.identity.signing import Signer
@@ -134,6 +140,7 @@ class Coordinator:
         directory.own_member = self.engine.advertised
         peers = GrpcPeers(directory, identity.certificate, clock)
         stack.push_async_callback(peers.close)
+        caller = Caller(config, clock, lambda: store.snapshot.state.nodes)
         self.hub = SessionHub(
             store,
             clock,
@@ -146,6 +153,7 @@ class Coordinator:
             services_network=config.network.services,
             storage_role=lambda node_id: storage_rules.role(store.snapshot.state, node_id),
             ingress=Feed(store, clock, lambda: Envelope.of(self.keyring)),
+            on_session=caller.connected,
         )
         backups = ScheduledBackups(config, store, lambda: join.read_identity(config.data_dir), clock)
         recorder = Recorder(store, clock, coordinator_id=config.id)
@@ -167,6 +175,7 @@ class Coordinator:
             peer_statuses=peers.statuses,
             peers=peers,
             take_backup=backups.take_now,
+            left_behind=caller.left_behind,
             audit_recorder=recorder,
             audit_checkpoints=checkpoints,
         )
@@ -189,6 +198,7 @@ class Coordinator:
             on_ready=self._on_ready,
         )
         stack.push_async_callback(self._stop_tasks)
+        self._stay_findable(caller, relay)
         renewer = bootstrap.certificate_renewer(config, identity, clock)
         self._run(renewer.run(), "certificate-renewal")
         keeper = IssuerRenewer(
@@ -255,6 +265,30 @@ class Coordinator:
             await self._until_ready()
         if config.master_key.source and self.new_admin_context is not None and restored is None:
             await key_api.adopt_at_first_start(backend)
+
+    def _stay_findable(self, caller: Caller, relay: RelayPort | None) -> None:
+        config, directory, engine, certificate = self.config, self.directory, self.engine, self.identity.certificate
+        record, methods = self.store.snapshot.state.coordinators.get(config.id), config.discovery.methods
+        own = OwnAddress(
+            config,
+            directory,
+            api=self.rpc.api_address,
+            enroll=self.rpc.enroll_address,
+            member=engine.listening,
+            recorded=record.api_addresses if record is not None else (),
+            member_moved=lambda address: engine.readdress(config.id, address),
+        )
+        self._run(own.run(), "own-address")
+        _, port = addresses.split(directory.own_api[0], "listen.advertise")
+        send = relay.send if relay is not None else lambda datagram, endpoint: None
+        self._run(caller.run(self.hub, lambda: own.here, port, send), "node-calls")
+        if MDNS in methods:
+            self._run(announce(own, directory, lambda: certificate.current), "mdns")
+        if engine.listening:
+            finding = find_members(
+                directory, self.presence, lambda: certificate.current, methods=methods, readdress=engine.readdress
+            )
+            self._run(finding, "member-search")
 
     async def _serve_metrics(self, config: MetricsConfig, guard: metrics.Guard | None = None) -> str:
         served = await metrics.serve(config, health=self.healthy, prepare=self._count, guard=guard)

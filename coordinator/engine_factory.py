@@ -48,6 +48,7 @@ class PreparedEngine:
     listening: str = ""
     advertised: str = ""
     cluster_id: Callable[[], str] = lambda: ""
+    readdress: Callable[[str, str], None] = lambda member, address: None  # once opened: a member has a new address
     close: Callable[[], Awaitable[None]] = _nothing
 
 
@@ -100,6 +101,7 @@ async def _raft(wiring: EngineInputs) -> PreparedEngine:
         listening=transport.address,
         advertised=advertised,
         cluster_id=cluster_id,
+        readdress=lambda member, address: opened[0].readdress(member, address),
         close=transport.close,
     )
 

@@ -48,6 +48,10 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
             save_rotated(app)
             renew_if_due(app)
             save_learnt(app)
+        elif app.has_called and app.client.moved_from and not signals.has_arrived():  # as `doctor` with a finding
+            from cloudless.ctl.renewal import save_learnt
+
+            save_learnt(app)
     except CloudlessError as error:
         code = app.note_error(error)
     except typer.Exit as ended:

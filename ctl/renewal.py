@@ -75,7 +75,13 @@ def save_learnt(app: App) -> None:
 
     try:
         contexts.update(app.config_path, change)
-        if app.settings.verbose:
+        if moved_from := app.client.moved_from:
+            former = [address for address in moved_from if address not in learnt] or moved_from
+            app.note(
+                f"the coordinator's address has changed from {', '.join(former)} to {learnt[0]}; "
+                f"saved in context {used.name}"
+            )
+        elif app.settings.verbose:
             app.note(f"# the coordinators of context {used.name} are now {', '.join(learnt)}")
     except (CloudlessError, OSError, ValueError) as error:
         if app.settings.verbose:

@@ -66,6 +66,8 @@ IN_MEMORY = {
 }
 # `compose up` and `volume import` ask Docker. Tests that want an engine start their own, and never reach the user's.
 os.environ["DOCKER_HOST"] = "unix:///dev/null/docker.sock"
+# No test announces itself on this machine's network, or looks for a coordinator at an address that it did not set up.
+os.environ["CLOUDLESS_DISCOVERY_METHODS"] = "calls"
 SOAK = bool(os.environ.get("SOAK"))
 _TMPFS = "/dev/shm"
 _WARNING = re.compile(r'"level": "(warning|error|critical)"')

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.identity.enrollment import (
@@ -21,6 +21,7 @@ from cloudless.agent.identity.enrollment import (
 )
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
+from cloudless.discovery import choice
 from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
 from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
@@ -71,8 +72,9 @@ class Readmission:
     """Readmits a device whose certificate has expired. It uses the join token unless that is missing or was refused,
     and otherwise its key, with an administrator's approval after the readmission window."""
 
-    def __init__(self, config: AgentConfig) -> None:
+    def __init__(self, config: AgentConfig, coordinators: Callable[[], Sequence[str]] = tuple) -> None:
         self._config = config
+        self._coordinators = coordinators  # their API addresses, which show where they have moved to
         self._refused = ""  # the token that was refused
 
     async def ask(self, credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
@@ -91,7 +93,7 @@ class Readmission:
                 self._refused = token
             log_not_renewed(error)
         entrances = load_addresses(identity_directory(self._config), ENTRANCES_FILE)
-        return await readmit(entrances, credentials, csr_der)
+        return await readmit(choice.entrances(entrances, coordinators=self._coordinators()), credentials, csr_der)
 
 
 async def renewed(

@@ -28,6 +28,7 @@ from aioquic.quic.packet import QuicErrorCode
 
 from cloudless.agent.overlay import metrics, quic
 from cloudless.agent.overlay.dialer import Dialer
+from cloudless.agent.overlay.directions import Directions
 from cloudless.agent.overlay.fastpath import FastPath, why_unavailable
 from cloudless.agent.overlay.nat_discovery import NatTraversal
 from cloudless.agent.overlay.peer_metrics import PeerMetrics
@@ -41,7 +42,7 @@ from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.core.overlay import packets, paths
 from cloudless.core.overlay.diagnosis import OPEN_PORT
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.core.overlay.paths import Path, SessionAction
+from cloudless.core.overlay.paths import Endpoint, Path, SessionAction
 from cloudless.core.overlay.routing import Peer
 from cloudless.core.overlay.subnets import endpoint as format_endpoint
 from cloudless.errors import NotFound, Unavailable
@@ -56,6 +57,7 @@ QUEUE_PACKETS: Final = 1024  # the send queue of each session
 _ARRIVING_MAX: Final = 256  # pending inbound handshakes
 _MAINTENANCE_S: Final = 1.0
 _ECHOES: Final = 5
+_PEERS_ASKED: Final = 3
 _GREETING: Final = b"mesh1"  # followed by 8 random bytes that identify this run of the agent
 
 
@@ -65,7 +67,7 @@ class Mesh:
     coordinators, to `meet` this node. `outside` does NAT traversal.
 
     With `fast`, this class handles only the packets that the fast path returns. `ipv6` is None if this node has no
-    IPv6, and `relay` is None if it does not relay.
+    IPv6, and `relay` is None if it does not relay. `other` receives the datagrams that are not QUIC.
     """
 
     def __init__(
@@ -83,7 +85,11 @@ class Mesh:
         fast: FastPath | None = None,
         ipv6: Embedding | None = None,
         relay: NodeRelay | None = None,
+        directions: Directions | None = None,
+        other: Callable[[bytes, Endpoint], None] = lambda datagram, source: None,
     ) -> None:
+        self._directions = directions or Directions()
+        self._other = other
         self._roster = PeerTable(credentials.spiffe_id)
         self._wire = SessionMux(socket, self._handle_events)
         self.outside = outside or NatTraversal(credentials, socket)
@@ -200,6 +206,7 @@ class Mesh:
         for datagram, endpoint in source:
             path = Path(*endpoint)
             if not packets.is_quic(datagram):
+                self._other(datagram, endpoint)
                 relayed = self.outside.take(datagram, endpoint)
                 if relayed is None and self._relay is not None:
                     self._relay.take(datagram, endpoint)
@@ -279,9 +286,7 @@ class Mesh:
 
     def _take(self, session: Session, packet: bytes, now: float) -> None:
         addresses = packets.addresses(packet, self._ipv6)
-        if not session.peer_id or (
-            addresses is None and not self._pinger.take(packet, partial(self._send_message, session))
-        ):
+        if not session.peer_id or (addresses is None and not self._take_message(session, packet)):
             metrics.DROPPED.labels("malformed").inc()
         elif addresses is None:
             return
@@ -293,6 +298,27 @@ class Mesh:
             session.carried_at = now
             self._received += len(packet)
             self._deliver(packet)
+
+    def _take_message(self, session: Session, message: bytes) -> bool:
+        answer = partial(self._send_message, session)
+        return self._pinger.take(message, answer) or self._directions.take(session.peer_id, message, answer)
+
+    async def ask_for_coordinators(self) -> list[str]:
+        """The coordinators' addresses, according to a few random peers with a session and a few without one."""
+        peers = sorted(self._roster.neighbours.values(), key=lambda _: os.urandom(4))
+        near, far = [each for each in peers if each.current], [each for each in peers if not each.current]
+        answers = await asyncio.gather(*map(self._ask, (*near[:_PEERS_ASKED], *far[:_PEERS_ASKED])))
+        return [address for answer in answers for address in answer]
+
+    async def _ask(self, neighbour: PeerState) -> list[str]:
+        before = neighbour.unreachable
+        await self.reach(neighbour.peer.node_id, anew=False)
+        if (session := neighbour.current) is None:
+            # No replica needed this peer, which may just be switched off; traffic finds out for itself.
+            if not before:
+                neighbour.unreachable, neighbour.failures, neighbour.retry_at = "", 0, 0.0
+            return []
+        return await self._directions.ask(session.peer_id, partial(self._send_message, session))
 
     def _send_message(self, session: Session, message: bytes) -> None:
         if len(message) <= self.mtu:  # a larger message would block the queue

@@ -20,6 +20,7 @@ from cloudless.agent.device.system import System
 from cloudless.agent.network.addresses import gateway, mesh_link
 from cloudless.agent.overlay import device
 from cloudless.agent.overlay.device import Tun
+from cloudless.agent.overlay.directions import Directions
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.port_mapping import PortMapper
 from cloudless.aio.datagrams import UdpSocket
@@ -28,6 +29,7 @@ from cloudless.config import MeshConfig
 from cloudless.core.model import Feature
 from cloudless.core.overlay import packets
 from cloudless.core.overlay.diagnosis import Facts
+from cloudless.core.overlay.paths import Endpoint
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.host.deferred_imports import deferred
 from cloudless.identity.credentials import Credentials
@@ -45,6 +47,8 @@ _RETRY_DELAY_S: Final = 30.0
 _ROUTES_S: Final = 30.0  # how often to check that the routes still exist
 _REPORT_DELAY_S: Final = 10.0  # a briefly unreachable peer is not reported
 _NAMED_MAX: Final = 5
+_BATCH: Final = 64
+_ASK_TIMEOUT_S: Final = 15.0
 
 
 class Overlay:
@@ -64,6 +68,8 @@ class Overlay:
         call: Callable[[str], None],
         coordinators: Callable[[], Sequence[str]],
     ) -> None:
+        self.directions = Directions()
+        self.on_call: Callable[[bytes, Endpoint], None] = lambda datagram, source: None  # gets all that is not QUIC
         self._config = config
         self._membership = membership
         self._bridge, self._name = bridge, mesh_link(bridge)
@@ -111,6 +117,11 @@ class Overlay:
     async def path(self, node_id: str) -> NetworkPath:
         """The path to a peer. Raises as `present` and `Mesh.path` do."""
         return await self.present().path(node_id)
+
+    async def ask_for_coordinators(self) -> list[str]:
+        """The coordinators' addresses according to some peers. Raises NotFound, TimeoutError."""
+        async with asyncio.timeout(_ASK_TIMEOUT_S):
+            return [] if self._mesh is None else await self._mesh.ask_for_coordinators()
 
     def present(self) -> Mesh:
         """The current mesh. Raises FailedPrecondition(reason="OverlayUnavailable") if there is none."""
@@ -168,29 +179,19 @@ class Overlay:
             unwatch()
 
     async def _serve(self) -> None:
-        socket = self._bind()
+        socket, loop = bind(self._config.listen), asyncio.get_running_loop()
         self._membership.listen(socket.port)
+        # Until the mesh reads the socket.
+        loop.add_reader(socket.fileno(), lambda: [self.on_call(*each) for each in socket.receive(_BATCH)])
         try:
             while not self._membership.peers:
                 self._members_changed.clear()
                 await self._members_changed.wait()
             await self._carry(socket, await asyncio.to_thread(_load))
         finally:
+            loop.remove_reader(socket.fileno())
             self._membership.listen(0)
             socket.close()
-
-    def _bind(self) -> UdpSocket:
-        """Binds the configured port, or a free one if that is in use. Peers are told the actual port."""
-        host, _, port = self._config.listen.rpartition(":")
-        host = host.strip("[]")
-        try:
-            return UdpSocket(host, int(port))
-        except OSError as error:
-            if error.errno != errno.EADDRINUSE:
-                raise
-        socket = UdpSocket(host, 0)
-        log.warning("mesh.port_in_use", port=int(port), used=socket.port)
-        return socket
 
     async def _carry(self, socket: UdpSocket, mesh_module: ModuleType) -> None:
         loop = asyncio.get_running_loop()
@@ -234,6 +235,8 @@ class Overlay:
             fast=fast,
             ipv6=ipv6,
             relay=relay,
+            directions=self.directions,
+            other=lambda datagram, source: self.on_call(datagram, source),
         )
         self._mesh = mesh
         loop.add_reader(socket.fileno(), mesh.read)
@@ -307,6 +310,20 @@ class Overlay:
             if self._reach != reported:
                 reported = self._reach
                 self._changed()
+
+
+def bind(listen: str) -> UdpSocket:
+    """Binds the configured port, or a free one if that is in use. Peers are told the actual port. Raises OSError."""
+    host, _, port = listen.rpartition(":")
+    host = host.strip("[]")
+    try:
+        return UdpSocket(host, int(port))
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+    socket = UdpSocket(host, 0)
+    log.warning("mesh.port_in_use", port=int(port), used=socket.port)
+    return socket
 
 
 def _load() -> ModuleType:

@@ -62,6 +62,7 @@ class Session:
     """One per agent. `addresses` returns the known coordinator addresses; `jitter` returns numbers in [0, 1).
 
     `connect` opens a stream to one address with the current credentials, and raises a CloudlessError or OSError.
+    `on_established` gets the address of each new link.
     """
 
     connect: Connect
@@ -69,6 +70,7 @@ class Session:
     _: KW_ONLY
     addresses: Callable[[], Sequence[str]]
     jitter: Callable[[], float]
+    on_established: Callable[[str], None] = lambda address: None
 
     def __post_init__(self) -> None:
         self._live: _OpenLink | None = None
@@ -78,6 +80,10 @@ class Session:
         self._round_for = ("", "")  # the suspicion and the live address when the round was built
         self._last_address = ""  # the address of the link that broke last
         self._contested = 0  # consecutive times that another agent held or took the session
+        self._preferred = ""  # a new address, which is tried next
+        self._paused: asyncio.Future[None] | None = None
+        self._disconnected = asyncio.Event()
+        self._disconnected.set()
 
     @property
     def connected(self) -> bool:
@@ -87,6 +93,18 @@ class Session:
     @property
     def stream(self) -> Stream | None:
         return self._live.link.stream if self._live is not None and self.connected else None
+
+    async def wait_disconnected(self) -> None:
+        await self._disconnected.wait()
+
+    def prefer(self, address: str) -> None:
+        """Makes this address, at which a coordinator has just been found, the next to be tried. Ends a backoff."""
+        self._preferred = address
+        self._resume()
+
+    def _resume(self) -> None:
+        if self._paused is not None and not self._paused.done():
+            self._paused.set_result(None)
 
     def rotate(self) -> None:
         """Requests a new link because the credentials changed. The old link serves until the new link gets Welcome."""
@@ -152,6 +170,9 @@ class Session:
         self._rotate = False
         previous, self._live = self._live, opened
         metrics.SESSION_CONNECTED.set(1)
+        self._preferred = ""
+        self._disconnected.clear()
+        self.on_established(opened.address)
         if previous is not None:
             await _end(previous)
         return failures, 0
@@ -172,6 +193,7 @@ class Session:
         if live is None or not live.task.done():
             return failures
         self._live = None
+        self._disconnected.set()
         self._last_address = live.address
         metrics.SESSION_CONNECTED.set(0)
         error = _failure(live.task)
@@ -208,14 +230,20 @@ class Session:
         """Backs off after each full round of addresses. Returns early if `until`, the current link's task, ends."""
         count = max(1, len(self.addresses()))
         rounds, place = divmod(failures, count)
-        if place:
+        if place or self._preferred:
             return
         longest_s = LEADERLESS_DELAY_S_MAX if self._suspicion() == LEADERLESS else RETRY_DELAY_S_MAX
         delay_s = exponential_delay(rounds, first=RETRY_DELAY_S_MIN, limit=longest_s) * (0.5 + 0.5 * self.jitter())
-        if until is None:
-            await asyncio.sleep(delay_s)
-        else:
-            await asyncio.wait([until], timeout=delay_s)
+        loop = asyncio.get_running_loop()
+        self._paused = loop.create_future()
+        if until is not None:
+            await asyncio.wait([until, self._paused], timeout=delay_s, return_when=asyncio.FIRST_COMPLETED)
+            return
+        timer = loop.call_later(delay_s, self._resume)
+        try:
+            await self._paused
+        finally:
+            timer.cancel()
 
     async def _open_next(self, failures: int) -> _OpenLink | None:
         addresses = tuple(dict.fromkeys(self.addresses()))
@@ -260,6 +288,9 @@ class Session:
     def _next_address(self, addresses: Sequence[str], suspicion: str) -> str:
         """The next address of this round. A new round shuffles all addresses and puts the last failed address at the
         end. The current coordinator comes first for a certificate rotation, and is omitted if it is suspect."""
+        preferred, self._preferred = self._preferred, ""
+        if preferred in addresses:
+            return preferred
         live = self._live if self.connected else None
         wanted = (suspicion, live.address if live is not None else "")
         self._round = [address for address in self._round if address in addresses]

@@ -97,6 +97,7 @@ class LinkServices:
     learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
     ingress: Ingress | None = None
     next_port_report: Callable[[NodePortReport | None], Awaitable[NodePortReport]] | None = None
+    call_port: Callable[[], int] = int
     catalogue_position: CataloguePosition = field(default_factory=CataloguePosition)
 
 
@@ -147,6 +148,7 @@ class Link:
             ingress_running=services.ingress is not None and services.ingress.running,
             adaptive_heartbeat=True,
             assignment_patches=True,
+            call_port=services.call_port(),
         )
         services.catalogue_position.offer(hello, self._identity)
         self._hello_device = to_proto(services.device(), types_pb2.DeviceInfo)

@@ -92,6 +92,8 @@ class LocalFabric:
         self.containerd_snapshotter = containerd_snapshotter
         self.coordinator_settings = coordinator_settings or {}
         self.programs = Path(sys.executable).parent  # where the programs are started from
+        # It announces nothing on the machine's network. A variable, because older releases refuse the flag.
+        self.discovery = {"CLOUDLESS_DISCOVERY_METHODS": "calls"}
         self.context_file = directory / "config.yaml"
         self._logs = directory / "logs"
         self._processes = directory / "processes.json"
@@ -139,7 +141,7 @@ class LocalFabric:
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
-                env={**os.environ, **(environment or {})},
+                env={**os.environ, **self.discovery, **(environment or {})},
             )
         self._children[name] = child
         process = ProcessId.of(child.pid) or ProcessId(child.pid, 0)
@@ -432,6 +434,7 @@ class LocalFabric:
     def ctl(self, *arguments: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         """Runs cloudlessctl. Raises FailedPrecondition with its error output if it fails and `check` is set."""
         environment = {**os.environ, "CLOUDLESS_CONFIG": str(self.context_file), "NO_COLOR": "1", "COLUMNS": "200"}
+        environment |= self.discovery
         done = self._run([str(self.programs / "cloudlessctl"), *arguments], stdin, env=environment)
         if check and done.returncode != 0:
             command = " ".join(arguments[:3])

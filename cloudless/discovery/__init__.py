@@ -1,4 +1,4 @@
-"""Finds a coordinator whose address has changed (ADR 0060).
+"""Finds a coordinator whose address has changed (ADR 0066).
 
 Every method yields hints, which anybody may forge. A hint is used only after the server there has presented a
 coordinator's certificate of this fabric, and never replaces a known address.

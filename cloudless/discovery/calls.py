@@ -33,6 +33,10 @@ def datagram(key_sha256: str, *, port: int) -> bytes:
     return _MAGIC + hashlib.sha256(_MAGIC + key_sha256.encode()).digest()[:16] + port.to_bytes(2, "big")
 
 
+def is_call(received: bytes) -> bool:
+    return received.startswith(_MAGIC)
+
+
 def hint(received: bytes, *, source: str, key_sha256: str) -> str:
     """The address that a call to this node names; "" for any other datagram."""
     port = int.from_bytes(received[-2:], "big")

@@ -43,6 +43,25 @@ def any_on_lan(addresses: Iterable[str]) -> bool:
     return any(is_on_lan(host_of(address)) for address in addresses)
 
 
+def is_elsewhere(address: str) -> bool:
+    """Whether a peer's address can mean the same on this machine."""
+    try:
+        host = ip_address(host_of(address))
+    except ValueError:
+        return host_of(address) not in ("", "localhost")
+    return not (host.is_loopback or host.is_link_local or host.is_unspecified)
+
+
+def moves(current: str, *, outbound: str, still_own: bool) -> bool:
+    """Whether a coordinator that advertises the host `current` changes to its `outbound` one, which is loopback without
+    a route. An address that still works stays, although a VPN or a second link has taken the default route."""
+    if outbound == current or ip_address(outbound).is_loopback:
+        return False
+    return (
+        not still_own or ip_address(current).is_loopback or ip_address(outbound).version < ip_address(current).version
+    )
+
+
 def to_dial(*, configured: Iterable[str], learnt: Iterable[str], found: Iterable[str] = ()) -> tuple[str, ...]:
     """`learnt`: what a coordinator last advertised. `found`: verified hints, which only add to the others."""
     return tuple(dict.fromkeys([*configured, *learnt, *found]))

@@ -108,7 +108,10 @@ async def readmit(entrances: Sequence[str], credentials: Credentials, csr_der: b
                 lambda stub, options: stub.Readmit(request, **options),
                 request_id=f"readmit-{secrets.token_hex(12)}",
             )
-        except (Unavailable, DeadlineExceeded) as error:
+        except (Unavailable, DeadlineExceeded, Unauthenticated) as error:
+            # Another machine may have got a coordinator's former address.
+            if isinstance(error, Unauthenticated) and error.reason != "CoordinatorNotTrusted":
+                raise
             failure = error
             continue
         return answer.certificate_chain_pem.encode(), answer.expires_at_ms

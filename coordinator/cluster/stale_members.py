@@ -5,8 +5,7 @@ Otherwise a restore could create two fabrics with one identity, and nodes would 
 
 from __future__ import annotations
 
-import socket
-import ssl
+import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -16,13 +15,9 @@ import structlog
 
 from cloudless.backups.file_format import FORCE_FILE
 from cloudless.coordinator.core.state import State
-from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.identity.csr import read_certificate
-from cloudless.identity.enrollment import split_address
-from cloudless.identity.spiffe import server_name
-from cloudless.identity.tls import NO_CHECK_TIME
+from cloudless.discovery.probe import coordinator_at
+from cloudless.errors import FailedPrecondition
 
-_ANSWER_S: Final = 3.0
 _ASKED_TOGETHER: Final = 16
 
 log = structlog.get_logger(__name__)
@@ -53,18 +48,4 @@ def refuse_running(state: State, data_dir: Path, *, root: Path, instead: str = "
 
 def who_listens(root: Path, trust_domain: str, address: str) -> str:
     """The id of this CA's coordinator at host:port; "" if there is none. Blocks."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    # in TLS 1.3, the handshake completes here before the server checks for a client certificate
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.load_verify_locations(root)
-    context.verify_flags |= NO_CHECK_TIME  # clocks may be wrong after a power failure
-    context.set_alpn_protocols(["h2"])
-    try:
-        with (
-            socket.create_connection(split_address(address), timeout=_ANSWER_S) as plain,
-            context.wrap_socket(plain, server_hostname=server_name(trust_domain)) as connection,
-        ):
-            shown = ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True) or b"")
-        return read_certificate(shown.encode()).spiffe_id.name
-    except (OSError, CloudlessError):
-        return ""
+    return asyncio.run(coordinator_at(address, roots_pem=root.read_bytes(), trust_domain=trust_domain))

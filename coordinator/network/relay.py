@@ -63,6 +63,9 @@ class RelayPort:
             return None
         return cls(listener, nodes, bytes_per_s=bytes_per_s)
 
+    def send(self, datagram: bytes, endpoint: tuple[str, int]) -> None:
+        self._socket.send([datagram], endpoint)
+
     def close(self) -> None:
         if self._resuming is not None:
             self._resuming.cancel()

@@ -27,7 +27,7 @@ class Connections:
     def __init__(self, transport: Transport, *, member: str, address: str) -> None:
         self._transport = transport
         self._member = member
-        self._address = address
+        self.address = address  # this member's current one
         self._strangers: dict[str, str] = {}  # oldest introduction first
         self._moved: dict[str, tuple[str, str]] = {}  # member -> (configured address, announced address)
         self._connected: dict[str, str] = {}
@@ -57,7 +57,7 @@ class Connections:
         """Sends an introduction to each of `members` that has been silent since the last call."""
         for member in members:
             if member not in self._heard and member != self._member:
-                self._transport.send(member, ChangeRequest(0, INTRODUCTION, self._member, self._address))
+                self._transport.send(member, ChangeRequest(0, INTRODUCTION, self._member, self.address))
         self._heard.clear()
 
     def introduced(self, sender: str, address: str, state: State) -> None:

@@ -167,7 +167,7 @@ class Driver:
             install=self.applier.install,
             tables=parts.tables,
         )
-        self.maintenance = MaintenanceTasks(self, address=address)
+        self.maintenance = MaintenanceTasks(self)
         self.proposal_queue = ProposalQueue(
             parts,
             self.proposals,

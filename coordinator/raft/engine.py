@@ -243,6 +243,14 @@ class RaftEngine:
         slowest = min((progress.match_index for progress in state.progress.values()), default=0)
         return max(min(slowest, snapshot_index), trailing, 0)
 
+    def readdress(self, member: str, address: str) -> None:
+        """Records that this member, or another one, is now at `address`. Needs no leader."""
+        driver = self._driver
+        if member == driver.state.id:
+            driver.connections.address = address
+        elif driver.state.configuration.get(member) is not None:
+            driver.connections.introduced(member, address, driver.state)
+
     async def add_learner(self, member: str, address: str) -> None:
         self._check_usable()
         await self._driver.changes.change("add", member, address)

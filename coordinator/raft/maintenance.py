@@ -28,11 +28,8 @@ HAND_OVERS_MAX: Final = 5
 
 
 class MaintenanceTasks:
-    """`address` is this member's current address."""
-
-    def __init__(self, driver: Driver, *, address: str) -> None:
+    def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._address = address
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._measured_s = self._loop.time()
@@ -143,16 +140,17 @@ class MaintenanceTasks:
     def _announce_when_moved(self) -> None:
         state = self._driver.state
         own = state.configuration.get(state.id)
-        if own is not None and own.address != self._address and state.leader and not self._announcing:
+        moved = own is not None and own.address != self._driver.connections.address
+        if moved and state.leader and not self._announcing:
             self._announcing = True
             self._driver.spawn(self._announce())
 
     async def _announce(self) -> None:
         """Announces this member's current address to the others."""
-        member = self._driver.state.id
+        member, address = self._driver.state.id, self._driver.connections.address
         try:
-            await self._driver.changes.change("add", member, self._address)
+            await self._driver.changes.change("add", member, address)
         except (FailedPrecondition, Unavailable) as error:
-            log.info("raft.not_announced", member=member, address=self._address, cause=error.message)
+            log.info("raft.not_announced", member=member, address=address, cause=error.message)
         finally:
             self._announcing = False

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+from typing import Final
 
 from cloudless.errors import FailedPrecondition, InvalidArgument
+
+NO_ROUTE: Final = "127.0.0.1"
 
 
 def split(address: str, setting: str) -> tuple[str, int]:
@@ -45,9 +48,9 @@ def check_free(address: str, setting: str) -> None:
         raise in_use(address, setting) from error
 
 
-def advertised(configured: tuple[str, ...], listening: str) -> list[str]:
+def advertised(configured: tuple[str, ...], listening: str, *, own: str = "") -> list[str]:
     """The addresses to advertise: the configured ones, or else the listener's own. A missing or zero port becomes the
-    listener's port. A wildcard listener advertises this host's outbound address."""
+    listener's port. A wildcard listener advertises `own`, by default this host's outbound address."""
     host, port = split(listening, "listen")
     if configured:
         result = []
@@ -56,21 +59,26 @@ def advertised(configured: tuple[str, ...], listening: str) -> list[str]:
             plain = not separator or not given_port.isdigit()
             result.append(joined(address, port) if plain else joined(given_host, int(given_port) or port))
         return result
-    bare = host.removeprefix("[").removesuffix("]")
+    return [joined((own or own_host()) if is_wildcard(listening) else host, port)]
+
+
+def is_wildcard(listening: str) -> bool:
     try:
-        wildcard = ipaddress.ip_address(bare).is_unspecified
+        return ipaddress.ip_address(listening.rpartition(":")[0].strip("[]")).is_unspecified
     except ValueError:
-        wildcard = False
-    return [joined(_own_address() if wildcard else bare, port)]
+        return False
 
 
-def _own_address() -> str:
-    """The source address of a packet to the outside; nothing is sent. Loopback on a host without a route."""
-    for family, target in ((socket.AF_INET, "192.0.2.1"), (socket.AF_INET6, "2001:db8::1")):
-        try:
-            with socket.socket(family, socket.SOCK_DGRAM) as probe:
-                probe.connect((target, 9))
-                return str(probe.getsockname()[0])
-        except OSError:
-            continue
-    return "127.0.0.1"
+def own_host() -> str:
+    """This host's outbound address; `NO_ROUTE` if it has none."""
+    return source_towards("192.0.2.1") or source_towards("2001:db8::1") or NO_ROUTE
+
+
+def source_towards(host: str) -> str:
+    """The source address of a packet to this IP address; "" without a route. Nothing is sent."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((host, 9))
+            return str(probe.getsockname()[0])
+    except OSError:
+        return ""

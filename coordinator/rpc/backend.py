@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -57,6 +57,7 @@ class Backend:
     peer_statuses: Callable[[], Awaitable[Sequence[Any]]] = _no_peers
     peers: GrpcPeers = field(kw_only=True)
     take_backup: Callable[[], Awaitable[Path]] = field(kw_only=True)
+    left_behind: Callable[[], Mapping[str, str]] = dict  # nodes not seen since it moved, with the address they used
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
 

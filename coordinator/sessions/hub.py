@@ -100,8 +100,10 @@ class SessionHub:
         jitter: Callable[[], float] = random.random,
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
         ingress: IngressFeed | None = None,
+        on_session: Callable[[str, str, int], None] = lambda node_id, address, call_port: None,
     ) -> None:
         self._ingress = ingress
+        self._on_session = on_session
         self._storage_role = storage_role  # whether a node should run a storage process, and whether as a gateway
         self._store = store
         self._clock = clock
@@ -206,7 +208,7 @@ class SessionHub:
         address: str = "",
         is_other: Callable[[Node], bool] = lambda node: False,
     ) -> None:
-        """Runs one agent's session; `node_id` comes from its certificate, and `address` is for display. `is_other`:
+        """Runs one agent's session; `node_id` comes from its certificate, and `address` is its source. `is_other`:
         whether the log's node of that name is now a different device.
 
         Returns when the session ends, breaks, or is superseded by the same agent. Raises PermissionDenied
@@ -252,6 +254,7 @@ class SessionHub:
             ingress=self._ingress,
         )
         self._replace(node_id, session)
+        self._on_session(node_id, address, hello.call_port)
         cause = "failed"
         try:
             await session.run(lambda: self._heard(session))

@@ -51,6 +51,7 @@ class AsyncTransport(Router):
             retries.attempts.request_id = request_id
             if age_ms:
                 retries.attempts.continue_from(age_ms)
+        await self._locate(timeout_ms)
         while True:
             used = self._credentials
             try:
@@ -62,6 +63,15 @@ class AsyncTransport(Router):
             else:
                 await self._follow_if_outdated()
                 return answer
+
+    async def _locate(self, timeout_ms: int | None) -> None:
+        """As `Transport.locate`."""
+        if self._may_search(timeout_ms):
+            for address in self._candidates():
+                if await self._answers(address):
+                    self._reached(address)
+                    return
+            await asyncio.to_thread(self._search)
 
     async def _follow_if_outdated(self) -> None:
         if self._outdated or self._following.locked():
@@ -146,6 +156,9 @@ class OpenStream:
     async def receive(self) -> Any | None:
         """The next message; None at the end."""
         once = isinstance(self._request, list | AsyncIterator)
+        if self._call is None and self._transport._may_search(None):
+            await self._transport._locate(None)
+            self._waiting = self._transport._candidates()
         while True:
             used = self._transport._credentials
             if self._call is None:

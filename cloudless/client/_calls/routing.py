@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import os
 import threading
 import uuid
 from collections.abc import Callable, Iterable, Sequence
@@ -19,6 +20,7 @@ from google.protobuf import descriptor_pool
 
 from cloudless.aio.clock import Clock
 from cloudless.client._calls.retries import HUNG_UP, Attempts, Metadata, Retries, had_no_effect, was_never_sent
+from cloudless.discovery import choice
 from cloudless.errors import CloudlessError, FailedPrecondition, Unauthenticated, Unavailable
 from cloudless.identity.channel import (
     CONSISTENCY_METADATA,
@@ -47,6 +49,8 @@ _HANDSHAKE_REASONS: Final = frozenset({"CoordinatorNotTrusted", "CertificateRefu
 # Refusals that a missed CA rotation can cause.
 _ROTATION_REASONS: Final = frozenset({HUNG_UP, "CertificateExpired", "CertificateRetired"})
 FOLLOW_INTERVAL_MS: Final = 2_000  # at least, between attempts to follow a rotation that changed nothing
+SEARCH_INTERVAL_MS: Final = 10_000  # at least, between searches for a coordinator whose address has changed
+_SEARCH_TIMEOUT_MS_MIN: Final = 5_000  # a call with a shorter timeout, such as a shell completion, does not search
 # Reasons of errors that no coordinator gave.
 _TRANSPORT_REASONS: Final = ("CoordinatorUnreachable", "Unavailable")
 
@@ -120,6 +124,9 @@ class Router:
     first; without it, the client uses only `addresses`. `traceparent` (W3C Trace Context) is sent with each call; if
     it is empty, the calls are not traced, and if it is None, the coordinators decide.
 
+    With `on_learnt`, it also searches a LAN for coordinators that do not answer. `moved_from` then has their former
+    addresses.
+
     The client follows a CA rotation automatically, and passes the new credentials to `on_rotated`.
     """
 
@@ -163,6 +170,10 @@ class Router:
         self._outdated = False  # the credentials may be of an earlier CA
         self._follow_at_ms: int | None = None  # monotonic
         self._stubs: dict[tuple[str, str], tuple[Any, Any]] = {}  # by address and service
+        self.moved_from: tuple[str, ...] = ()
+        self._found = ""  # by the last search
+        self._searching = threading.Lock()
+        self._search_at_ms: int | None = None  # monotonic
         self._replaced: list[Any] = []  # channels with earlier credentials, on which calls may still run
 
     @property
@@ -207,6 +218,49 @@ class Router:
             elif key == TRUST_TRAILER and self._credentials is not None:
                 self._outdated = self._outdated or value != bundle_digest(self._credentials.bundle_pem)
 
+    def _may_search(self, timeout_ms: int | None) -> bool:
+        """Whether to check before a call that a coordinator answers. A call to a former address may take its whole
+        timeout to fail."""
+        return (
+            not self._answered
+            and self._on_learnt is not None
+            and self._credentials is not None
+            and (self.timeout_ms if timeout_ms is None else timeout_ms) >= _SEARCH_TIMEOUT_MS_MIN
+            and choice.any_on_lan(self.addresses)
+            and bool(_search_methods())
+            and self._is_search_due()
+        )
+
+    def _is_search_due(self) -> bool:
+        return self._search_at_ms is None or self._clock.monotonic_ms() >= self._search_at_ms
+
+    def _reached(self, address: str) -> None:
+        with self._lock:
+            self._first = address
+            self._answered.add(address)
+
+    def _search(self) -> None:
+        """Adds the address of a coordinator that has moved, once its certificate is verified. Blocks."""
+        import asyncio
+        from concurrent.futures import ThreadPoolExecutor
+
+        from cloudless.discovery.search import search
+
+        assert self._credentials is not None
+        with self._searching:
+            if not self._is_search_due():  # another thread has just searched
+                return
+            with ThreadPoolExecutor(1) as apart:  # this thread may have an event loop
+                searching = search(self.addresses, self._credentials, methods=_search_methods())
+                found = apart.submit(asyncio.run, searching).result()
+            self._search_at_ms = self._clock.monotonic_ms() + SEARCH_INTERVAL_MS
+            for address in found.values():
+                self._reached(address)
+                if address not in self.addresses:
+                    self.moved_from = tuple(each for each in self.addresses if choice.any_on_lan([each]))
+                    self._found = address
+                    self._adopt((address, *self.addresses))
+
     def _follow_rotation(self) -> None:
         """Replaces outdated credentials. Blocks. A failure changes nothing, so the call's own outcome stands."""
         from cloudless.identity import trust
@@ -234,12 +288,18 @@ class Router:
         tunnel or a forwarded port. It then keeps its own addresses, because theirs may be unreachable from here, and
         adds theirs only if there are several coordinators."""
         others = tuple(address for address in now if address != answered)
-        if answered not in now:
-            own = tuple(address for address in self.addresses if address != answered and address not in now)
+        own = tuple(address for address in self.addresses if address != answered and address not in now)
+        if self.moved_from:  # it found a coordinator itself: the former addresses go, and a tunnel's stays
+            others = (*others, *(address for address in own if address not in self.moved_from))
+            if answered == self._found and not choice.is_elsewhere(answered) and now and now[0] not in self.moved_from:
+                self._avoid(answered)  # it was found on localhost, which is of no use in a copy of the context
+                answered, others = others[0], others[1:]
+        elif answered not in now:
             others = (*own, *others) if len(now) > 1 else own
-        learnt = (answered, *others)
-        if set(learnt) == set(self.addresses):
-            return
+        if {answered, *others} != set(self.addresses):
+            self._adopt((answered, *others))
+
+    def _adopt(self, learnt: tuple[str, ...]) -> None:
         with self._lock:
             self.addresses = learnt
             self._digest = addresses_digest(learnt)
@@ -338,6 +398,12 @@ class Router:
             reason="CoordinatorUnreachable",
             remedy="check that it runs and that this machine reaches it; `cloudlessctl config view` shows the context",
         )
+
+
+def _search_methods() -> set[str]:
+    """The variable is that of the daemons' setting `discovery.methods`."""
+    allowed = os.environ.get("CLOUDLESS_DISCOVERY_METHODS", ",".join(choice.METHODS))
+    return {choice.LOCALHOST, choice.MDNS}.intersection(allowed.replace(",", " ").split())
 
 
 @cache

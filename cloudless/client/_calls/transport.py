@@ -49,6 +49,7 @@ class Transport(Router):
         """One unary call, e.g. `call("Node", "GetNode", request)`. `at_most_once` is for a read with an effect, which
         coordinators do not deduplicate. Raises CloudlessError."""
         retries = self._retries(method, request, write=write, timeout_ms=timeout_ms)
+        self.locate(timeout_ms)
         while True:
             used = self._credentials
             try:
@@ -60,6 +61,15 @@ class Transport(Router):
             else:
                 self._follow_if_outdated()
                 return answer
+
+    def locate(self, timeout_ms: int | None = None) -> None:
+        """Searches for coordinators on a LAN, if none answers at its known address."""
+        if self._may_search(timeout_ms):
+            for address in self._candidates():
+                if self._answers(address):
+                    self._reached(address)
+                    return
+            self._search()
 
     def _follow_if_outdated(self) -> None:
         if self._outdated or self._following.locked():
@@ -139,6 +149,7 @@ class Transport(Router):
 
         Before the first message it fails over to the next coordinator, unless `request` is an iterator, which cannot be
         replayed. A stream that breaks later is not resumed here, because only its reader knows the position."""
+        self.locate(timeout_ms)
         self._follow_if_outdated()
         once = isinstance(request, Iterator)
         metadata = self._stream_metadata()

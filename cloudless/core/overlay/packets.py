@@ -15,6 +15,7 @@ INITIAL_BYTES_MIN: Final = 1200  # the minimum size of a connection's first data
 
 # Control messages between nodes. No IP packet starts with these bytes.
 ECHO, ECHOED = b"\x00", b"\x01"
+WHERE, THERE = b"\x02", b"\x03"  # asks for the coordinators' addresses; the answer, separated by spaces
 
 _LONG_HEADER, _FIXED_BIT = 0x80, 0x40
 _CONNECTION_ID_BYTES_MAX: Final = 20

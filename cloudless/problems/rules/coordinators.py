@@ -10,13 +10,17 @@ from typing import Any, Final
 
 from cloudless.host import disk_room
 from cloudless.problems.model import Facts, Problem, Severity
-from cloudless.wording import span
+from cloudless.wording import counted, span
 
 FULL_BYTES: Final = 64 * 2**20
 AUTHORITY_LEFT_MS: Final = 90 * 24 * 3_600_000
 JOIN_TIME_MS: Final = 10 * 60_000  # by then a new coordinator votes, unless something prevents it
 SILENT_MS: Final = 10_000
 UNREACHABLE_STEP: Final = "start it or check the network; if its disk is lost, remove it and add one with a new id"
+MOVED_STEP: Final = (
+    "a running node on its LAN finds it within a minute; for others, give the coordinator its former address, "
+    "or set coordinators to the new one on the node"
+)
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
@@ -25,6 +29,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
     yield from _leader(facts.coordinators)
     yield from _members(facts.coordinators)
     for status in facts.coordinators:
+        yield from _address(status)
         yield from _disk(status)
         yield from _master_key(status)
     yield from _authority(facts.coordinators)
@@ -64,6 +69,20 @@ def _members(statuses: Sequence[Any]) -> Iterator[Problem]:
             step = "start it with its data directory and check its log"
         step += f"; or remove it: cloudlessctl cluster remove {name}"
         yield Problem(Severity.WARNING, "coordinator", name, "NotVoting", cause, step)
+
+
+def _address(status: Any) -> Iterator[Problem]:
+    if not status.left_behind:
+        return
+    name, nodes = status.coordinator_id, sorted(status.left_behind)
+    now = next((each for view in status.coordinators if view.asked for each in view.coordinator.api_addresses), "")
+    former = ", ".join(sorted(set(status.left_behind.values())))
+    named = ", ".join(nodes[:5]) + ", ..." * (len(nodes) > 5)
+    cause = (
+        f"the address of {name} has changed from {former}, and it advertises {now}; "
+        f"not connected since then: {counted(len(nodes), 'node')} ({named})"
+    )
+    yield Problem(Severity.WARNING, "coordinator", name, "AddressChanged", cause, MOVED_STEP)
 
 
 def _disk(status: Any) -> Iterator[Problem]:

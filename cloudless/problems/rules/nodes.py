@@ -8,6 +8,7 @@ from typing import Any, Final
 from cloudless.api.v1 import types_pb2
 from cloudless.findings import missed
 from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.problems.rules.coordinators import MOVED_STEP
 from cloudless.wording import span
 
 SKEW_MS: Final = 2_000
@@ -16,15 +17,18 @@ SKEW_MS: Final = 2_000
 def problems(facts: Facts) -> Iterator[Problem]:
     if facts.nodes is None:
         return
+    left = {name for status in facts.coordinators for name in status.left_behind}
     if not facts.nodes:
         step = "run the output of `cloudlessctl join` on a machine"
         yield Problem(Severity.WARNING, "nodes", "", "NoNodes", "none has joined", step)
     elif not any(is_ready(view.node) for view in facts.nodes):
         cause, step = f"0 of {len(facts.nodes)} are ready", "check the network between the nodes and the coordinators"
+        if left:
+            cause, step = f"{cause} since the coordinator's address changed", MOVED_STEP
         yield Problem(Severity.CRITICAL, "nodes", "", "NoneReady", cause, step)
     window_ms = max((status.node_readmission_window_ms for status in facts.coordinators), default=0)
     for view in facts.nodes:
-        yield from _of_node(view, now_ms=facts.now_ms, window_ms=window_ms)
+        yield from _of_node(view, now_ms=facts.now_ms, window_ms=window_ms, left_behind=view.node.id in left)
 
 
 def is_ready(node: Any) -> bool:
@@ -35,7 +39,7 @@ def state_of(node: Any) -> str:
     return str(types_pb2.NodeState.Name(node.state)).removeprefix("NODE_STATE_").title().replace("_", "")
 
 
-def _of_node(view: Any, *, now_ms: int, window_ms: int) -> Iterator[Problem]:
+def _of_node(view: Any, *, now_ms: int, window_ms: int, left_behind: bool) -> Iterator[Problem]:
     node, name = view.node, view.node.id
     if node.certificate_expires_at_ms and node.certificate_expires_at_ms + window_ms <= now_ms:
         step = f"if you trust the node and it is running: cloudlessctl node approve {name}"
@@ -44,6 +48,11 @@ def _of_node(view: Any, *, now_ms: int, window_ms: int) -> Iterator[Problem]:
         severity = Severity.ERROR if node.state == types_pb2.NODE_STATE_LOST else Severity.WARNING
         cause = f"is {state_of(node)}" + (f": {node.state_reason}" if node.state_reason else "")
         step = "if the device is on and connected, run on it: cloudless-agent doctor"
+        if left_behind:
+            cause, step = (
+                f"is {state_of(node)}: it has not connected since the coordinator's address changed",
+                MOVED_STEP,
+            )
         yield Problem(severity, "node", name, "NotReady", cause, step)
     connected = view.heartbeat_age_ms >= 0
     if connected and abs(skew_ms := view.clock_skew_ms) > SKEW_MS:

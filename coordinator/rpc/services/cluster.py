@@ -6,6 +6,7 @@ import asyncio
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import unquote
@@ -16,6 +17,7 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.build import version
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.backup import coverage
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster.join import read_identity
@@ -30,7 +32,7 @@ from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.tokens import issue_join_token
 from cloudless.coordinator.rpc.validation import coordinator_violations
 from cloudless.coordinator.workloads.core.views import workload_status
-from cloudless.core.model import Coordinator, JoinToken, NodeState, Severity
+from cloudless.core.model import Coordinator, JoinToken, NodeState, Role, Severity
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
@@ -38,6 +40,7 @@ from cloudless.machine import is_own_address, machine_id
 from cloudless.problems.rules.backups import DOWNLOAD
 
 # Reasons that mean the coordinator is not a member: it never joined, or the engine does not manage members.
+_LEFT_BEHIND_MAX: Final = 1000
 _NO_MEMBER: Final = frozenset({"UnknownMember", "NotReplicated"})
 
 log = structlog.get_logger(__name__)
@@ -96,6 +99,7 @@ class Cluster:
         free_bytes, total_bytes = await asyncio.to_thread(_disk, backend.config.data_dir)
         backups = backend.backups()
         weights, pacer = backend.config.scheduler, backend.hub.pacer
+        sees_nodes = (caller := current().caller).kind == COORDINATOR or caller.may(Role.VIEWER, EVERYWHERE)
         return pb.GetStatusResponse(
             version=version(),
             coordinator_id=backend.config.id,
@@ -133,6 +137,7 @@ class Cluster:
             backup_failure=backups.failure,
             backup_copies=[to_proto(copy, pb.BackupCopy) for copy in (*backups.copies, counts.download) if copy],
             machine_id=machine_id(),
+            left_behind=dict(islice(backend.left_behind().items(), _LEFT_BEHIND_MAX)) if sees_nodes else {},
             fabric_changed_at_ms=counts.fabric_changed_at_ms,
             master_key_source=backend.keyring.source,
             master_key_problem=backend.keyring.problem,

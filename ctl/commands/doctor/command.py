@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
 from dataclasses import dataclass
 from functools import partial
@@ -28,6 +29,7 @@ from cloudless.problems.rules.coordinators import UNREACHABLE_STEP
 SKEW_MS: Final = 2_000
 BEHIND_ENTRIES: Final = 10_000
 ASK_TIMEOUT_MS: Final = 3_000
+_MOVED_STEP: Final = "if its address has changed, correct `coordinators` in the contexts file"
 
 
 @dataclass(frozen=True)
@@ -147,7 +149,7 @@ def _compare(asked: list[StatusReply]) -> list[Finding]:
 def ask_all(app: App) -> list[StatusReply]:
     """Queries each coordinator that the context or another coordinator knows, once."""
     done: dict[str, StatusReply] = {}
-    waiting = list(dict.fromkeys(app.context.coordinators))
+    waiting = list(dict.fromkeys(_addresses(app)))
     while waiting:
         answers = gather([partial(_ask, app, address) for address in waiting])
         done.update(zip(waiting, answers, strict=True))
@@ -169,6 +171,16 @@ def ask_all(app: App) -> list[StatusReply]:
     return [one for one in found.values() if one.status is not None or one.address not in reached]
 
 
+def _addresses(app: App) -> tuple[str, ...]:
+    """The context's addresses, or the current ones if the coordinators have moved."""
+    app.client.locate()
+    if not app.client.moved_from:
+        return app.context.coordinators
+    with contextlib.suppress(CloudlessError):  # any response names the current addresses
+        app.client.call("Cluster", "ListCoordinators", control_pb2.ListCoordinatorsRequest())
+    return app.client.addresses
+
+
 def _ask(app: App, address: str) -> StatusReply:
     client = app.client_at((address,), timeout_ms=ASK_TIMEOUT_MS)
     try:
@@ -187,7 +199,7 @@ def _reachable(asked: list[StatusReply]) -> list[Finding]:
     ids = {address: known.id for known in views for address in known.api_addresses}
     for one in asked:
         if one.error is not None:
-            remedy = UNREACHABLE_STEP
+            remedy = UNREACHABLE_STEP if views else f"{UNREACHABLE_STEP}; {_MOVED_STEP}"
             if one.error.reason == "CoordinatorCertificateInvalid":  # the coordinator is running, but a clock is wrong
                 remedy = one.error.remedy
             cause = one.error.message

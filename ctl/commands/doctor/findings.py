@@ -21,6 +21,7 @@ _OF_COORDINATORS: Final = {
     "NoLeader": "leader",
     "Silent": "members",
     "NotVoting": "members",
+    "AddressChanged": "address",
     "DiskLow": "disk",
     "MasterKey": "master key",
     "AuthorityExpiring": "authority",

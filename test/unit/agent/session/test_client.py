@@ -16,6 +16,7 @@ import pytest
 import structlog
 
 from cloudless.agent.session.client import Session
+from cloudless.agent.session.finder import Finder
 from cloudless.agent.session.stream import Link, LinkServices
 from cloudless.agent.state.status import StatusReports
 from cloudless.api.v1 import session_pb2 as pb
@@ -669,3 +670,70 @@ def test_heavy_loss_does_not_cause_coordinator_flapping(on_world, seed: int) -> 
             assert lost < 100  # disconnected for less than 10 s of the 300 s
 
     on_world(story, quality=LinkQuality(loss=0.3))
+
+
+def finding(w: World, sources: dict[str, Any], *, genuine: set[str]) -> tuple[Finder, list[str]]:
+    """Gives the session a finder. Returns it, and the addresses that it verifies. A forged one takes 3 s."""
+    verified: list[str] = []
+
+    async def verify(address: str) -> bool:
+        verified.append(address)
+        await asyncio.sleep(0.01 if address in genuine else 3)
+        return address in genuine
+
+    finder = Finder(configured=(), learnt=lambda: w.addresses, verify=verify, sources=sources, jitter=lambda: 0.5)
+    w.session.addresses, w.session.on_established = finder.addresses, finder.established
+    return finder, verified
+
+
+@asynccontextmanager
+async def searching(w: World, finder: Finder) -> AsyncIterator[None]:
+    async with w.running(), asyncio.TaskGroup() as group:
+        task = group.create_task(finder.run(w.session))
+        yield
+        task.cancel()
+
+
+def test_forged_hints_are_never_dialled_and_a_call_ends_the_backoff(on_world) -> None:
+    async def forged() -> list[str]:
+        return [f"forged{number}" for number in range(100)]
+
+    async def broken() -> list[str]:
+        raise OSError("no multicast")
+
+    async def story(w: World) -> None:
+        w.down = {"a"}
+        finder, verified = finding(w, {"mdns": forged, "peers": broken}, genuine={"new"})
+        async with searching(w, finder):
+            await asyncio.sleep(300)
+            assert verified
+            assert {address for _, address in w.attempts} == {"a"}
+            finder.called("new")
+            await w.until(lambda: w.session.connected, limit_s=0.5)
+            assert finder.addresses() == ("a", "new")
+
+    on_world(story)
+
+
+def test_a_search_runs_only_without_a_session_and_its_finds_do_not_pile_up(on_world) -> None:
+    hints: list[str] = []
+    searches: list[float] = []
+
+    async def source() -> list[str]:
+        searches.append(asyncio.get_running_loop().time())
+        return hints
+
+    async def story(w: World) -> None:
+        finder, _ = finding(w, {"mdns": source}, genuine={"second", "third"})
+        async with searching(w, finder):
+            await asyncio.sleep(100)
+            assert not searches
+            for old, new in (("a", "second"), ("second", "third")):
+                w.down.add(old)
+                hints[:] = [new]
+                w.peers[-1].stream.break_off()
+                await w.until(lambda new=new: w.session.connected and w.peers[-1].host == new, limit_s=5)
+                await asyncio.sleep(100)
+            assert (finder.addresses(), len(searches)) == (("a", "third"), 2)
+
+    on_world(story)

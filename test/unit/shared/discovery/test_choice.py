@@ -92,3 +92,17 @@ def test_calls_are_bounded_reach_every_node_and_slow_down():
     assert max(times[name][0] for name in names) < 10
     assert {each[-1] - each[-2] for each in times.values()} == {60}
     assert calls.due([], called, now_s=600) == ([], {})
+
+
+@pytest.mark.parametrize(
+    ("current", "outbound", "still_own", "expected"),
+    [
+        ("192.168.1.10", "192.168.1.77", False, True),  # a new lease
+        ("192.168.1.10", "127.0.0.1", False, False),  # the link is down
+        ("192.168.1.10", "10.8.0.2", True, False),  # a VPN has the default route
+        ("127.0.0.1", "192.168.1.10", True, True),  # it started before its network
+        ("2001:db8::5", "192.168.1.10", True, True),  # or before DHCP
+    ],
+)
+def test_the_advertised_host_changes_only_when_it_must(current, outbound, still_own, expected):
+    assert choice.moves(current, outbound=outbound, still_own=still_own) is expected

@@ -240,3 +240,17 @@ def test_a_service_and_an_autoscaler_that_outlive_the_last_workload() -> None:
         "service/shop/db/WorkloadMissing": "warning",
         "autoscaler/shop/db/WorkloadMissing": "warning",
     }
+
+
+def test_a_changed_address_is_named_instead_of_the_devices() -> None:
+    own = {"asked": True, "coordinator": {"id": "c1", "api_addresses": ["192.168.1.77:8443"]}}
+    status = control_pb2.GetStatusResponse(
+        coordinator_id="c1", leader_id="c1", coordinators=[own], left_behind={"pi": "192.168.1.10:8443"}
+    )
+    away = [{"node": {"id": name, "state": "NODE_STATE_UNREACHABLE"}, "heartbeat_age_ms": -1} for name in ("pi", "off")]
+    nodes = control_pb2.ListNodesResponse(nodes=away).nodes
+    problems = {(each.reason, each.name): each for each in find_problems(Facts(NOW_MS, [status], nodes=nodes))}
+    assert "from 192.168.1.10:8443, and it advertises 192.168.1.77:8443" in problems["AddressChanged", "c1"].cause
+    assert "address changed" in problems["NoneReady", ""].cause
+    assert "address changed" in problems["NotReady", "pi"].cause
+    assert "cloudless-agent doctor" in problems["NotReady", "off"].next_step

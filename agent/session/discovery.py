@@ -1,0 +1,125 @@
+"""Connects the `Finder` to this device's network, as `discovery.methods` allows."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import Final
+
+import structlog
+
+from cloudless.agent.node_network import NodeNetwork
+from cloudless.agent.overlay.service import bind
+from cloudless.agent.session.client import Session
+from cloudless.agent.session.finder import Finder, Source
+from cloudless.aio.datagrams import UdpSocket
+from cloudless.config import AgentConfig
+from cloudless.core.overlay.paths import Endpoint
+from cloudless.discovery import calls, choice
+from cloudless.discovery.probe import coordinator_at
+from cloudless.errors import Unavailable
+from cloudless.identity.credentials import Credentials
+from cloudless.identity.keys import load_key_pem, public_key_sha256
+
+log = structlog.get_logger(__name__)
+
+_QUERY_TIMEOUT_S: Final = 60.0
+_BATCH: Final = 64
+
+
+class Discovery:
+    """Event loop only. `learnt` returns the addresses that a coordinator last advertised."""
+
+    def __init__(
+        self,
+        config: AgentConfig,
+        network: NodeNetwork,
+        *,
+        credentials: Callable[[], Credentials],
+        learnt: Callable[[], Sequence[str]],
+        jitter: Callable[[], float],
+    ) -> None:
+        self._config, self._network, self._credentials = config, network, credentials
+        self._methods = config.discovery.methods
+        self._socket: UdpSocket | None = None  # for calls, on a node without the overlay
+        sources: dict[str, Source] = {
+            choice.LOCALHOST: self._on_localhost,
+            choice.MDNS: self._over_mdns,
+            choice.PEERS: self._from_peers,
+        }
+        self.finder = Finder(
+            configured=config.coordinators,
+            learnt=learnt,
+            verify=self._verify,
+            sources={method: source for method, source in sources.items() if method in self._methods},
+            jitter=jitter,
+        )
+
+    def call_port(self) -> int:
+        """The UDP port at which this node takes a coordinator's calls; 0: none."""
+        if choice.CALLS not in self._methods:
+            return 0
+        return self._socket.port if self._socket is not None else self._network.membership.port
+
+    async def run(self, session: Session) -> None:
+        """Runs until cancelled. Start it, and the overlay, before the session: Hello names the port."""
+        overlay = self._network.overlay
+        with contextlib.ExitStack() as stack:
+            if overlay is not None and choice.PEERS in self._methods:
+                overlay.directions.known = lambda: self.finder.addresses() if session.connected else ()
+            if choice.CALLS in self._methods and overlay is not None and overlay.available:
+                overlay.on_call = self._take
+            elif choice.CALLS in self._methods and self._config.mesh.listen:
+                self._listen(stack)
+            await self.finder.run(session)
+
+    def _listen(self, stack: contextlib.ExitStack) -> None:
+        try:
+            socket = self._socket = bind(self._config.mesh.listen)
+        except OSError as error:
+            log.warning("discovery.failed", method=choice.CALLS, cause=str(error), remedy="check mesh.listen")
+            return
+        stack.callback(socket.close)
+        loop = asyncio.get_running_loop()
+        loop.add_reader(socket.fileno(), lambda: [self._take(*each) for each in socket.receive(_BATCH)])
+        stack.callback(loop.remove_reader, socket.fileno())
+
+    def _take(self, datagram: bytes, source: Endpoint) -> None:
+        if calls.is_call(datagram) and (hint := calls.hint(datagram, source=source[0], key_sha256=self._key_sha256)):
+            self.finder.called(hint)
+
+    @cached_property
+    def _key_sha256(self) -> str:
+        return public_key_sha256(load_key_pem(self._credentials().key_pem).public_key())
+
+    async def _verify(self, address: str) -> bool:
+        own = self._credentials()
+        return bool(await coordinator_at(address, roots_pem=own.bundle_pem, trust_domain=own.trust_domain))
+
+    async def _on_localhost(self) -> Sequence[str]:
+        return choice.on_localhost(self.finder.addresses())
+
+    async def _from_peers(self) -> Sequence[str]:
+        overlay = self._network.overlay
+        return () if overlay is None else await overlay.ask_for_coordinators()
+
+    async def _over_mdns(self) -> Sequence[str]:
+        """In a child process, because the agent would never get the memory of the library back."""
+        if not choice.any_on_lan(self.finder.addresses()):
+            return ()
+        command = ("-P", "-m", "cloudless.discovery.mdns", *choice.fabric_tags(self._credentials().history_pem))
+        pipe = asyncio.subprocess.PIPE
+        child = await asyncio.create_subprocess_exec(sys.executable, *command, stdout=pipe, stderr=pipe)
+        try:
+            out, errors = await asyncio.wait_for(child.communicate(), _QUERY_TIMEOUT_S)
+        finally:
+            if child.returncode is None:
+                with contextlib.suppress(ProcessLookupError):
+                    child.kill()
+                await child.wait()
+        if child.returncode:
+            raise Unavailable(errors.decode(errors="replace").strip().rpartition("\n")[2] or "the query was killed")
+        return out.decode().split()

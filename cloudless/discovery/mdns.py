@@ -1,0 +1,102 @@
+"""Announces and finds coordinators on a LAN with DNS-SD over multicast DNS (RFC 6762, RFC 6763).
+
+A record holds an address, a port and the fabric's tags (`choice.fabric_tags`). Import this module only when it is
+needed: zeroconf is large. `python -m cloudless.discovery.mdns TAG...` prints the addresses that it finds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import sys
+from collections.abc import AsyncIterator, Collection, Sequence
+from typing import Any, Final, cast
+
+import ifaddr
+from zeroconf import DNSQuestionType, ServiceStateChange
+from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
+
+from cloudless.discovery.choice import is_on_lan
+
+SERVICE: Final = "_cloudless._tcp.local."
+LISTEN_S: Final = 1.5  # a responder may wait for a second before it repeats a record
+_SERVICES_MAX: Final = 256
+_ADDRESSES_MAX: Final = 4  # of one service
+
+
+def lan_hosts() -> list[str]:
+    """This machine's private IPv4 addresses. Raises OSError."""
+    every = (each.ip for adapter in ifaddr.get_adapters() for each in adapter.ips)
+    return list(dict.fromkeys(host for host in every if isinstance(host, str) and is_on_lan(host)))
+
+
+@contextlib.asynccontextmanager
+async def announced(
+    coordinator_id: str, *, hosts: Sequence[str], port: int, tags: Sequence[str]
+) -> AsyncIterator[None]:
+    """Answers queries on the interfaces with these addresses during the block. Raises OSError."""
+    name = "cloudless-" + hashlib.sha256(f"{tags[-1]} {coordinator_id}".encode()).hexdigest()[:12]
+    service = AsyncServiceInfo(
+        SERVICE,
+        f"{name}.{SERVICE}",
+        port=port,
+        properties={"fabric": ",".join(tags)},
+        server=f"{name}.local.",
+        parsed_addresses=list(hosts),
+    )
+    async with AsyncZeroconf(interfaces=list(hosts)) as responder:
+        await responder.zeroconf.async_wait_for_start()
+        for reader in responder.zeroconf.engine.readers:
+            reader.transport.set_protocol(_OnlyFromLan(cast(Any, reader.transport.get_protocol())))
+        # Without probing for conflicts, another machine cannot prevent the announcement by claiming the name.
+        await responder.async_register_service(service, cooperating_responders=True)
+        yield
+
+
+class _OnlyFromLan(asyncio.DatagramProtocol):
+    """zeroconf answers unicast queries from any source, which RFC 6762 (5.5) advises against: on a cloud server, the
+    internet could use it as a reflector."""
+
+    def __init__(self, inner: asyncio.DatagramProtocol) -> None:
+        self._inner = inner
+
+    def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
+        if is_on_lan(addr[0]):
+            self._inner.datagram_received(data, addr)
+
+
+async def query(tags: Collection[str]) -> list[str]:
+    """The addresses (host:port) that are announced under one of these tags; not verified. Takes `LISTEN_S`. Raises
+    OSError."""
+    if not (hosts := lan_hosts()):
+        return []
+    services: dict[str, AsyncServiceInfo] = {}
+    requests: list[asyncio.Task[bool]] = []
+    async with AsyncZeroconf(interfaces=hosts) as querier:
+        # Multicast answers, because a host's firewall does not relate a unicast answer to a multicast query.
+        question = DNSQuestionType.QM
+
+        def seen(name: str, state_change: ServiceStateChange, **_: object) -> None:
+            if state_change is ServiceStateChange.Added and name not in services and len(services) < _SERVICES_MAX:
+                with contextlib.suppress(Exception):  # untrusted input: a malformed name hides only its own service
+                    service = services[name] = AsyncServiceInfo(SERVICE, name)
+                    request = service.async_request(querier.zeroconf, LISTEN_S * 1000, question)
+                    requests.append(asyncio.ensure_future(request))
+
+        async with AsyncServiceBrowser(querier.zeroconf, SERVICE, handlers=[seen], question_type=question):
+            await asyncio.sleep(LISTEN_S)
+        for request in requests:
+            request.cancel()
+        await asyncio.gather(*requests, return_exceptions=True)
+    return [
+        f"{host}:{service.port}"
+        for service in services.values()
+        if service.port and set(tags) & set((service.decoded_properties.get("fabric") or "").split(","))
+        for host in service.parsed_addresses()[:_ADDRESSES_MAX]
+        if is_on_lan(host)
+    ]
+
+
+if __name__ == "__main__":
+    sys.stdout.write("\n".join(asyncio.run(query(sys.argv[1:]))))
