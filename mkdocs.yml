@@ -70,6 +70,7 @@ nav:
           - Find problems: problems.md
           - Configure and troubleshoot nodes: operations.md
           - Replicate, back up and upgrade: cluster.md
+          - Change a coordinator's IP address: discovery.md
           - Monitor: monitoring.md
       - Control access:
           - Issue tokens: authentication.md

@@ -181,8 +181,7 @@ class Overlay:
     async def _serve(self) -> None:
         socket, loop = bind(self._config.listen), asyncio.get_running_loop()
         self._membership.listen(socket.port)
-        # Until the mesh reads the socket.
-        loop.add_reader(socket.fileno(), lambda: [self.on_call(*each) for each in socket.receive(_BATCH)])
+        loop.add_reader(socket.fileno(), read_into, socket, self._called)  # until the mesh reads the socket
         try:
             while not self._membership.peers:
                 self._members_changed.clear()
@@ -192,6 +191,9 @@ class Overlay:
             loop.remove_reader(socket.fileno())
             self._membership.listen(0)
             socket.close()
+
+    def _called(self, datagram: bytes, source: Endpoint) -> None:
+        self.on_call(datagram, source)
 
     async def _carry(self, socket: UdpSocket, mesh_module: ModuleType) -> None:
         loop = asyncio.get_running_loop()
@@ -236,7 +238,7 @@ class Overlay:
             ipv6=ipv6,
             relay=relay,
             directions=self.directions,
-            other=lambda datagram, source: self.on_call(datagram, source),
+            other=self._called,
         )
         self._mesh = mesh
         loop.add_reader(socket.fileno(), mesh.read)
@@ -324,6 +326,11 @@ def bind(listen: str) -> UdpSocket:
     socket = UdpSocket(host, 0)
     log.warning("mesh.port_in_use", port=int(port), used=socket.port)
     return socket
+
+
+def read_into(socket: UdpSocket, take: Callable[[bytes, Endpoint], None]) -> None:
+    for datagram, source in socket.receive(_BATCH):
+        take(datagram, source)
 
 
 def _load() -> ModuleType:

@@ -12,7 +12,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.node_network import NodeNetwork
-from cloudless.agent.overlay.service import bind
+from cloudless.agent.overlay.service import bind, read_into
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.finder import Finder, Source
 from cloudless.aio.datagrams import UdpSocket
@@ -27,7 +27,6 @@ from cloudless.identity.keys import load_key_pem, public_key_sha256
 log = structlog.get_logger(__name__)
 
 _QUERY_TIMEOUT_S: Final = 60.0
-_BATCH: Final = 64
 
 
 class Discovery:
@@ -84,7 +83,7 @@ class Discovery:
             return
         stack.callback(socket.close)
         loop = asyncio.get_running_loop()
-        loop.add_reader(socket.fileno(), lambda: [self._take(*each) for each in socket.receive(_BATCH)])
+        loop.add_reader(socket.fileno(), read_into, socket, self._take)
         stack.callback(loop.remove_reader, socket.fileno())
 
     def _take(self, datagram: bytes, source: Endpoint) -> None:

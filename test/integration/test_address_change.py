@@ -82,7 +82,7 @@ def test_a_running_coordinator_calls_its_nodes_and_advertises_its_new_address(tm
     plans = node("n1"), node("n2", overlay=True), node("n3", overlay=True)
     with running(tmp_path, "calls", *plans, hosts=["n4"]) as fabric:
         fabric.stop("agent-n3")
-        new = fabric.lan.lease("c1")
+        old, new = fabric.lan.address("c1"), fabric.lan.lease("c1")
         fabric.start_agent(plans[2])
         for plan in plans:
             fabric.wait_session(plan.name, at=[new])
@@ -90,6 +90,7 @@ def test_a_running_coordinator_calls_its_nodes_and_advertises_its_new_address(tm
         set_context(fabric, f"{new}:8443")
         token = json.loads(fabric.ctl("token", "create", "-o", "json").stdout)["jwt"]
         assert peek(token).endpoints == (f"{new}:8442",)
+        assert old not in fabric.ctl("join").stdout
         fabric.join(node("n4"))
         fabric.kill("agent-n4")
         fabric.purge_agent(node("n4"))
@@ -205,6 +206,7 @@ def test_three_coordinators_survive_a_move_of_each_and_then_a_new_router(tmp_pat
 
 _WITH_AVAHI = """
 mount -t tmpfs none /run; mkdir /run/dbus /run/avahi-daemon
+for f in passwd group; do (cat /etc/$f; echo avahi:x:70:70::/:) >/run/$f; mount --bind /run/$f /etc/$f; done
 dbus-daemon --config-file="$1/bus.conf" --fork --print-pid >/dev/null
 "$2/usr/sbin/avahi-daemon" -f "$1/avahi.conf" --no-drop-root --no-chroot --no-rlimits &
 until "$2/usr/bin/avahi-browse" -t _none._tcp; do sleep 0.2; done
