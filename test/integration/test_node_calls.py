@@ -40,7 +40,7 @@ async def test_a_coordinator_calls_the_source_of_a_nodes_last_session_after_it_m
                     hello = session_pb2.Hello(instance_id="one", call_port=listening.getsockname()[1])
                     await session.write(session_pb2.ConnectRequest(hello=hello))
                     await session.read()
-                    while not file.exists():  # noqa: ASYNC110
+                    while not file.exists():
                         await asyncio.sleep(0.01)
             async with running_coordinator(tmp_path, listen__api="127.0.0.2:0") as c:
                 datagram, (source, _) = await loop.sock_recvfrom(listening, 100)
