@@ -59,6 +59,8 @@ from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 from cloudless.host.files import write_private
 from cloudless.identity.signing import Signer
 from cloudless.observe import lateness, metrics
+from cloudless.release.installation import COORDINATOR
+from cloudless.release.staging import Staging
 
 STOP_GRACE_S: Final = 5.0
 HAND_OVER_S: Final = 1.0
@@ -174,6 +176,8 @@ class Coordinator:
             backups=lambda: backups.status,
             peer_statuses=peers.statuses,
             peers=peers,
+            ready=lambda: self._serving and self.presence.ready,
+            staging=Staging(COORDINATOR),
             take_backup=backups.take_now,
             left_behind=caller.left_behind,
             audit_recorder=recorder,
@@ -196,6 +200,7 @@ class Coordinator:
             trust_domain=identity.authority.trust_domain,
             log_schema=self.machine.schema,
             on_ready=self._on_ready,
+            on_trial=backend.staging.on_trial,
         )
         stack.push_async_callback(self._stop_tasks)
         self._stay_findable(caller, relay)

@@ -51,6 +51,7 @@ class Facts:
     tasks: Sequence[Any] = ()  # HumanTask
     pipelines: Sequence[Any] = ()
     apps: Sequence[Any] = ()
+    upgrade: Any = None  # GetUpgradeResponse
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,5 +87,6 @@ SOURCES: Final = (
     Source("tasks", "HumanTask", "ListHumanTasks", "tasks", pages_max=20, only="undelivered"),
     Source("pipelines", "Trigger", "ListPipelines", "pipelines"),
     Source("apps", "App", "ListApps", "apps"),
+    Source("upgrade", "Upgrade", "GetUpgrade", only="omit_machines"),
     Source("storage", "Repair", "GetStorageStatus"),
 )

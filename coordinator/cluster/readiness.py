@@ -19,6 +19,7 @@ from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
+from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 READY = Gauge("cloudless_coordinator_ready", "1 while this coordinator has caught up and knows a leader.")
@@ -33,7 +34,7 @@ log = structlog.get_logger(__name__)
 
 class Readiness:
     """`log_schema` is the newest log schema that this coordinator understands. `on_ready` is called whenever readiness
-    changes. Event loop only."""
+    changes. `on_trial`: whether the updater may still go back to the previous release. Event loop only."""
 
     def __init__(
         self,
@@ -44,7 +45,9 @@ class Readiness:
         trust_domain: str,
         log_schema: int,
         on_ready: Callable[[bool], Awaitable[None]],
+        on_trial: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._on_trial = on_trial
         self._store = store
         self._directory = directory
         self._clock = clock
@@ -136,6 +139,9 @@ class Readiness:
         known = self._store.snapshot.state.coordinators.get(directory.coordinator_id)
         if known is None:
             return wanted
+        if known.schema < wanted.log_schema and self._on_trial():
+            # The fabric's schema never falls, and the previous release could not start with a higher one.
+            wanted = replace(wanted, log_schema=known.schema)
         recorded = AnnounceCoordinator(
             known.id,
             known.version,

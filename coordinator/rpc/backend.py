@@ -30,6 +30,7 @@ from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
+from cloudless.release.staging import Staging
 
 _ATTEMPTS: Final = 5
 
@@ -56,6 +57,8 @@ class Backend:
     backups: Callable[[], BackupStatus] = BackupStatus
     peer_statuses: Callable[[], Awaitable[Sequence[Any]]] = _no_peers
     peers: GrpcPeers = field(kw_only=True)
+    ready: Callable[[], bool] = field(kw_only=True)
+    staging: Staging = field(kw_only=True)
     take_backup: Callable[[], Awaitable[Path]] = field(kw_only=True)
     left_behind: Callable[[], Mapping[str, str]] = dict  # nodes not seen since it moved, with the address they used
     audit_recorder: Recorder = field(kw_only=True)

@@ -68,6 +68,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "audit": ("audit.command:audit", "List, verify and export the audit log."),
     "user": ("user:user", "Manage users and role bindings."),
     "cluster": ("cluster:cluster", "Manage coordinators: membership, backup and restore."),
+    "upgrade": ("upgrade.command:upgrade", "Upgrade the coordinators and nodes to a release."),
     "config": ("config:config", "Manage contexts: fabric addresses and credentials."),
     "explain": ("explain:explain", "Explain a manifest field or a placement decision."),
     "version": ("version:version", "Show the client and coordinator versions."),

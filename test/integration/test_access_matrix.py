@@ -63,13 +63,14 @@ EXPECTED = {
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """
         GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus ListReleases
+        GetUpgrade
     """,
     "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection
-        UploadRelease DownloadRelease CreateToken
+        UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation

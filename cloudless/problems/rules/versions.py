@@ -12,6 +12,11 @@ _NAMED_MAX: Final = 5
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    upgrade = facts.upgrade.status.upgrade if facts.upgrade is not None else None
+    if upgrade is not None and upgrade.stop.reason not in ("", "Cancelled"):
+        cause = f"the upgrade to {upgrade.release} stopped: {upgrade.stop.message.strip().splitlines()[0]}"
+        step = "see `cloudlessctl upgrade --status`; then upgrade to a fixed release, or use --retry or --cancel"
+        yield Problem(Severity.ERROR, "upgrade", "", "UpgradeStopped", cause, step)
     members = _coordinator_versions(facts)
     versions = sorted(set(members.values()), key=lambda version: (release(version), version))
     if len(versions) > 1:
@@ -24,7 +29,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         if any(release(own) > release(versions[-1]) for own in skewed.values()):
             step = "upgrade the coordinators first, then the other agents"
         else:
-            step = "install the coordinators' version on these nodes; replicas keep running"
+            step = "install the coordinators' version on these nodes with `cloudlessctl upgrade`; replicas keep running"
         yield Problem(Severity.WARNING, "agents", "", "VersionSkew", cause, step)
 
 

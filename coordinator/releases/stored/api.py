@@ -10,6 +10,7 @@ from cloudless.api.v1 import release_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.catalog import Release
+from cloudless.coordinator.releases.core.upgrade import Upgrade, upgrade_of
 from cloudless.coordinator.releases.stored.admission import admit
 from cloudless.coordinator.releases.stored.state import PutRelease, refuse_other
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_VIEWER, MEMBER
@@ -43,7 +44,9 @@ class Releases:
             raise Unavailable(what, reason="ReleaseBusy", remedy="retry when it has finished")
         async with self._uploading:
             await self._receive(release, stream)
-            await backend.write(PutRelease(release, start.current, catalog.surplus(backend.state, adding=release.id)))
+            target = (upgrade_of(backend.state) or Upgrade()).release
+            surplus = catalog.surplus(backend.state, adding=release.id, in_use=[target])
+            await backend.write(PutRelease(release, start.current, surplus))
             await asyncio.to_thread(backend.releases.prune, catalog.listed(backend.state))
         stored = catalog.find(backend.state, release.id)
         await stream.send(pb.UploadReleaseResponse(release=to_proto(stored, pb.Release)))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
+from pathlib import Path
 from typing import Final
 
 import structlog
@@ -20,7 +21,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.errors import CloudlessError, DiskFull, Unavailable
 
 _POLL_S: Final = 1.0
-_RECHECK_S: Final = 3600.0
+_RECHECK_S: Final = 300.0
 _RESUMABLE_S: Final = 6 * 3600.0  # how long the files of an unfinished upload are kept
 _SILENCE_S: Final = 60.0
 
@@ -28,19 +29,30 @@ log = structlog.get_logger(__name__)
 
 
 class Replication:
-    """Runs on every coordinator. `problem` is the cause of the last failure, or empty."""
+    """Runs on every coordinator. `stored`: the complete releases, or None before the first check. `problem`: why
+    others are missing."""
 
     def __init__(self, store: Store[State], files: ReleaseFiles, peers: GrpcPeers) -> None:
         self._store, self._files, self._peers = store, files, peers
+        self._due_s = 0.0
+        self.stored: tuple[str, ...] | None = None
         self.problem = ""
+
+    def directory(self, release: Release) -> Path:
+        return self._files.directory(release)
+
+    async def repair(self, release: Release) -> None:
+        """Copies the files again that were damaged or deleted."""
+        await asyncio.to_thread(self._files.discard_damaged, release)
+        self._due_s = 0.0
 
     async def run(self) -> None:
         backoff, now_s = Backoff(first_s=_POLL_S, max_s=30.0), asyncio.get_running_loop().time
-        seen, due_s = None, 0.0
+        seen = None
         while True:
             await asyncio.sleep(_POLL_S)
             table = self._store.snapshot.state.table(Release)
-            if (table is seen and now_s() < due_s) or not self._store.leader_id:
+            if (table is seen and now_s() < self._due_s) or not self._store.leader_id:
                 continue
             try:
                 await self._reconcile()
@@ -51,15 +63,16 @@ class Replication:
             else:
                 self.problem, delay_s = "", _RECHECK_S
                 backoff.reset()
-            seen, due_s = table, now_s() + delay_s
+            seen, self._due_s = table, now_s() + delay_s
 
     async def _reconcile(self) -> None:
         await self._store.read_barrier()  # an outdated list would delete the newer releases
         releases = catalog.listed(self._store.snapshot.state)
         await asyncio.to_thread(self._files.prune, releases, spare_since_s=self._store.now_ms() / 1000 - _RESUMABLE_S)
-        failures = [error for release in reversed(releases) if (error := await self._complete(release))]
-        if failures:
-            raise failures[0]
+        failures = {release.id: await self._complete(release) for release in reversed(releases)}
+        self.stored = tuple(sorted(name for name, error in failures.items() if error is None))
+        if error := next(filter(None, failures.values()), None):
+            raise error
 
     async def _complete(self, release: Release) -> CloudlessError | None:
         files, peers = self._files, list(self._peers.ids())

@@ -10,6 +10,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.catalog import Release
+from cloudless.coordinator.releases.core.upgrade import Upgrade, upgrade_of
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.errors import AlreadyExists
@@ -43,8 +44,9 @@ def put_release(t: Transition, command: PutRelease) -> ApplyResult:
         t.emit("release.uploaded", f"release/{release.id}", f"version {release.version} was uploaded")
     if command.current and catalog.current(t.state) != known:
         t.put(TABLE, replace(known, current_index=t.index))
+    in_use = (release.id, (upgrade_of(t.state) or Upgrade()).release)
     for name in command.drop:
-        if name != release.id and ("", name) in t.state.table(Release):
+        if name not in in_use and ("", name) in t.state.table(Release):
             t.remove(TABLE, ("", name))
     return t.outcome(before, revision=known.revision)
 

@@ -21,6 +21,7 @@ from cloudless.core.spec import AUTO, Disruption
 # first node of a mass disconnect would look like a single failure.
 CORRELATION_MS: Final = 1_500
 RETURN_MS: Final = 30_000  # the grace period of a node that is expected back
+UPGRADE_MS: Final = 300_000  # of a node that tries a release: its replicas run on, even while it rolls back
 STABLE_AFTER_MS: Final = 60_000  # a node counts as new for this long after it was first ready
 FLAPPING_MILLI: Final = 1_500  # the score of two short absences, if the older is within the half-life
 MASS_WINDOW_MS: Final = 10_000  # absences that begin this close to each other have one cause
@@ -39,6 +40,12 @@ class _Absences:
 def grace_ms(disruption: Disruption, node: Node, nodes: Map[str, Node]) -> int | None:
     """The wait, counted from `node.state_since_ms`, for a node that is not ready. None during a mass disconnect:
     nothing is replaced until it ends or the node is lost."""
+    wait_ms = _usual_grace_ms(disruption, node, nodes)
+    is_upgrading = node.device.release is not None and bool(node.device.release.installing)
+    return max(wait_ms, UPGRADE_MS) if is_upgrading and wait_ms is not None else wait_ms
+
+
+def _usual_grace_ms(disruption: Disruption, node: Node, nodes: Map[str, Node]) -> int | None:
     if disruption.offline_grace_ms != AUTO:
         return disruption.offline_grace_ms
     absences, since_ms = _absences(nodes), node.state_since_ms

@@ -1,0 +1,72 @@
+"""The next state of the upgrade while it is being decided, with the events that explain it."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.coordinator.releases.core import catalog
+from cloudless.coordinator.releases.core.catalog import Release
+from cloudless.coordinator.releases.core.machines import Facts, Machine, Standing, machines, standing
+from cloudless.coordinator.releases.core.upgrade import (
+    AdvanceUpgrade,
+    Upgrade,
+    UpgradePhase,
+    UpgradeSetback,
+    UpgradeTurn,
+    upgrade_of,
+)
+from cloudless.core.model import Event, Severity
+from cloudless.core.replacing import replace
+
+_CAUSE_MAX: Final = 2500
+
+
+class Draft:
+    def __init__(self, facts: Facts, upgrade: Upgrade, release: Release | None = None) -> None:
+        self.facts, self.upgrade = facts, upgrade
+        self.release = release or catalog.find(facts.state, upgrade.release)
+        self.machines = {each.name: each for each in machines(facts)}
+        self.current = False  # whether the release becomes the one for new devices
+        self.waiting_for = ""
+        self.transfer_leadership = False
+        self._events: list[Event] = []
+
+    def standing(self, machine: Machine) -> Standing:
+        return standing(machine, self.release, self.upgrade)
+
+    def change(self, **fields: Any) -> None:
+        self.upgrade = replace(self.upgrade, **fields)
+
+    def emit(self, name: str, description: str, *, machine: str = "", severity: Severity = Severity.INFO) -> None:
+        resource = machine or f"release/{self.release.id}"
+        self._events.append(
+            Event(type=f"upgrade.{name}", severity=severity, resource=resource, description=description)
+        )
+
+    def set_turn(self, machine: str, turn: UpgradeTurn | None) -> None:
+        others = (each for each in self.upgrade.turns if each.machine != machine)
+        self.change(turns=(*others, *filter(None, [turn])))
+
+    def set_setback(self, machine: str, setback: UpgradeSetback | None) -> None:
+        others = (each for each in self.upgrade.setbacks if each.machine != machine)
+        self.change(setbacks=(*others, *filter(None, [setback])))
+
+    def stop(self, reason: str, message: str, *, machine: str = "") -> None:
+        """Does nothing to a cancelled upgrade."""
+        if self.upgrade.phase is not UpgradePhase.CANCELLED:
+            self._end(UpgradePhase.STOPPED, UpgradeSetback(machine, reason, message[:_CAUSE_MAX]))
+            what = f"the upgrade to {self.release.id} stopped: {message[:_CAUSE_MAX]}"
+            self.emit("stopped", what, machine=machine, severity=Severity.WARNING)
+
+    def cancel(self, message: str) -> None:
+        self._end(UpgradePhase.CANCELLED, UpgradeSetback(reason="Cancelled", message=message))
+        self.emit("cancelled", message)
+
+    def _end(self, phase: UpgradePhase, cause: UpgradeSetback) -> None:
+        self.change(phase=phase, stop=cause, turns=tuple(each for each in self.upgrade.turns if each.installing))
+
+    def command(self) -> AdvanceUpgrade | None:
+        """None if nothing changed."""
+        if self.upgrade == upgrade_of(self.facts.state):
+            return None
+        return AdvanceUpgrade(self.upgrade, tuple(self._events), self.current)

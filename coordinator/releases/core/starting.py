@@ -1,0 +1,81 @@
+"""Starts, resumes and cancels the upgrade for a user."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from cloudless.coordinator.releases.core.catalog import Release
+from cloudless.coordinator.releases.core.draft import Draft
+from cloudless.coordinator.releases.core.machines import Facts, Stage
+from cloudless.coordinator.releases.core.turns import SILENT
+from cloudless.coordinator.releases.core.upgrade import Upgrade, UpgradePhase, upgrade_of
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+
+SKIPPED_MAX: Final = 200
+
+
+def start(facts: Facts, release: Release, skip: Iterable[str] = ()) -> Draft:
+    """Raises NotFound (NodeUnknown), InvalidArgument, and FailedPrecondition: UpgradeInProgress, ReleaseOlder, or the
+    reason for which a coordinator cannot install the release."""
+    last, skipped = upgrade_of(facts.state) or Upgrade(), _checked(facts, skip)
+    if last.in_progress and last.release != release.id:
+        raise FailedPrecondition(
+            f"the upgrade to {last.release} is in progress",
+            reason="UpgradeInProgress",
+            remedy="wait for it, or end it: cloudlessctl upgrade --cancel",
+        )
+    if last.in_progress:
+        draft = Draft(facts, last, release)
+        draft.change(skipped=tuple(sorted({*last.skipped, *skipped}))[:SKIPPED_MAX])
+        return draft
+    # Installations that are under way keep their turn, except a silent one: the user chooses to go on without it.
+    silent = last.stop.machine if last.stop is not None and last.stop.reason == SILENT else ""
+    turns = tuple(each for each in last.turns if each.installing and each.machine != silent)
+    upgrade = Upgrade(revision=last.revision, release=release.id, started_at_ms=facts.now_ms, skipped=skipped)
+    draft = Draft(facts, upgrade, release)
+    needs_backup = _check_coordinators(draft)
+    draft.change(phase=UpgradePhase.BACKING_UP if needs_backup else UpgradePhase.RUNNING, turns=turns)
+    if last.release == release.id:
+        draft.change(backup=last.backup, proven=last.proven)
+        draft.emit("resumed", f"the upgrade to {release.id} was resumed")
+    else:
+        draft.emit("started", f"the upgrade to {release.id} has started")
+    return draft
+
+
+def _checked(facts: Facts, skip: Iterable[str]) -> tuple[str, ...]:
+    skipped = tuple(sorted(set(skip)))
+    if len(skipped) > SKIPPED_MAX:
+        raise InvalidArgument(f"at most {SKIPPED_MAX} nodes can be skipped", reason="TooManySkipped")
+    for name in skipped:
+        if name not in facts.state.nodes:
+            raise NotFound(f"node {name[:100]!r} does not exist", reason="NodeUnknown", remedy="see `get nodes`")
+    return skipped
+
+
+def _check_coordinators(draft: Draft) -> bool:
+    """Returns whether any coordinator needs the release. No node may get ahead of them."""
+    found = [(each, draft.standing(each)) for each in draft.machines.values() if not each.is_node]
+    for machine, standing in found:
+        if standing.reason == "Newer":
+            own = f"{machine.status.version}-{machine.status.serial}" if machine.status.version else machine.build
+            raise FailedPrecondition(
+                f"release {draft.release.id} is older than {own}, which {machine.name} runs",
+                reason="ReleaseOlder",
+                remedy="a downgrade must be signed as one; see docs/releases.md",
+            )
+    for machine, standing in found:
+        if standing.stage is Stage.EXCLUDED:
+            raise FailedPrecondition(f"{machine.name} cannot be upgraded; {standing.message}", reason=standing.reason)
+    return any(standing.stage is not Stage.DONE for _, standing in found)
+
+
+def cancel(facts: Facts, *, actor: str) -> Draft:
+    """Raises NotFound (NoUpgrade)."""
+    if (upgrade := upgrade_of(facts.state)) is None:
+        raise NotFound("this fabric has no upgrade to cancel", reason="NoUpgrade")
+    draft = Draft(facts, upgrade)
+    if upgrade.phase is not UpgradePhase.CANCELLED:
+        draft.cancel(f"{actor} cancelled the upgrade to {upgrade.release}")
+    return draft

@@ -1,0 +1,1 @@
+"""Runs the upgrade: its commands and RPCs, the leader's loop, and each coordinator's own turn."""

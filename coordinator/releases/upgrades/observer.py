@@ -1,0 +1,46 @@
+"""Gathers the facts on which an upgrade is decided."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.releases.core import catalog
+from cloudless.coordinator.releases.core.machines import Facts, Stage, coordinators, standing
+from cloudless.coordinator.releases.core.upgrade import Upgrade
+from cloudless.coordinator.store.store import Store
+from cloudless.core.model import NodeUsage
+
+_BEHIND_MAX: Final = 1000  # entries; a member under load is always a little behind
+
+
+@dataclass(frozen=True, slots=True)
+class Observer:
+    """`peer_statuses` returns the GetStatusResponse of each other coordinator that responds."""
+
+    coordinator_id: str
+    store: Store[State]
+    peer_statuses: Callable[[], Awaitable[Sequence[Any]]]
+    usages: Callable[[], Mapping[str, NodeUsage]]
+
+    async def healthy(self, upgrade: Upgrade | None = None) -> frozenset[str]:
+        """The coordinators that respond, know a leader and have caught up. None is asked if all have finished
+        `upgrade`, whose decisions then do not depend on it."""
+        if upgrade is not None:
+            facts = self.facts(frozenset())
+            release = catalog.find(facts.state, upgrade.release)
+            if all(standing(each, release, upgrade).stage is Stage.DONE for each in coordinators(facts)):
+                return frozenset()
+        index, statuses = self.store.snapshot.index, await self.peer_statuses()
+        peers = (
+            each.coordinator_id for each in statuses if each.leader_id and each.applied_index >= index - _BEHIND_MAX
+        )
+        return frozenset((*peers, *([self.coordinator_id] if self.store.leader_id else [])))
+
+    def facts(self, healthy: frozenset[str]) -> Facts:
+        store = self.store
+        return Facts(
+            store.snapshot.state, store.snapshot.index, store.now_ms(), store.leader_id, healthy, self.usages()
+        )

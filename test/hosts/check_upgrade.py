@@ -1,0 +1,236 @@
+"""One command upgrades three booted hosts under load, and a release that fails goes no further than one machine.
+
+Runs as root in `make test-hosts`. The tests build on each other, in the order of this file.
+"""
+
+import json
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.release import checkout, metadata, signing
+from cloudless.testing import releases
+from cloudless.testing.fixtures import fleet as hosts
+from cloudless.testing.fixtures.fleet import Fleet
+from cloudless.testing.fixtures.registry import DebianRegistry, make_image, shell_layer
+
+pytestmark = pytest.mark.timeout(1800)
+
+# Each replica serves its node's name, and calls the service by name.
+COMPOSE = """
+name: hello
+services:
+  web:
+    image: {image}
+    command:
+      - sh
+      - -c
+      - |
+        echo $$CLOUDLESS_NODE >/dev/shm/index.html
+        while sleep 0.1; do
+          said=$$(busybox timeout 20 busybox wget -qO- http://web:8080/ 2>&1) && echo ok ||
+            echo "$$(busybox date +%T) $$said"
+        done >>/dev/shm/calls &
+        exec httpd -f -p 8080 -h /dev/shm
+    restart: always
+    expose: ["8080"]
+    deploy: {{mode: global}}
+    labels: ["traefik.http.routers.web.rule=Host(`hello.test`)"]
+"""
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture(scope="module")
+def release() -> Path:
+    return checkout.ensure_release(ROOT, [metadata.this_architecture()], progress=print)
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory, release: Path) -> Iterator[Fleet]:
+    assert not hosts.missing()
+    with ExitStack() as stack:
+        fleet = stack.enter_context(hosts.fresh_hosts(tmp_path_factory.mktemp("fleet")))
+        registry = DebianRegistry(tmp_path_factory.mktemp("registry"), tls=True, host=fleet.net.gateway)
+        stack.callback(registry.stop)
+        registry.start()
+        for name in hosts.HOSTS:
+            fleet[name].run("tee", "-a", "/etc/ssl/certs/ca-certificates.crt", stdin=registry.authority.read_text())
+        fleet.form(release)
+        file = fleet.directory / "compose.yaml"
+        file.write_text(COMPOSE.format(image=registry.push("hello", "1", make_image([shell_layer()]))))
+        fleet.ctl("compose", "-f", str(file), "up", "-d")
+        settle(fleet, *hosts.HOSTS)
+        yield fleet
+
+
+def variant(release: Path, directory: Path, version: str, files: dict[str, bytes] | None = None) -> str:
+    releases.variant(release, directory / version, signing.load_key(signing.key_path()), version=version, files=files)
+    return str(directory / version)
+
+
+def until(what: str, condition: Callable[[], object]) -> None:
+    end_s = time.monotonic() + 300
+    while not condition():
+        assert time.monotonic() < end_s, f"still waiting for {what}"
+        time.sleep(1)
+
+
+def get(fleet: Fleet) -> str:
+    """The node that answered through the ingress, or the failure."""
+    url = f"http://{fleet.net.address('vps')}/"
+    try:
+        response = httpx.get(url, headers={"Host": "hello.test"}, trust_env=False, verify=False, timeout=20)
+    except httpx.TransportError as error:
+        return f"{time.strftime('%T')} {error!r}"
+    return response.text.strip() if response.status_code == 200 else f"{time.strftime('%T')} {response.status_code}"
+
+
+def server(fleet: Fleet, name: str) -> str:
+    return fleet[name].run("pgrep", "-x", "httpd", "--oldest").stdout.strip()
+
+
+def calls(fleet: Fleet, name: str) -> list[str]:
+    return fleet[name].run("cat", f"/proc/{server(fleet, name)}/root/dev/shm/calls").stdout.splitlines()
+
+
+def settle(fleet: Fleet, *names: str) -> None:
+    until(f"answers from {names}", lambda: {get(fleet) for _ in range(12)} == set(names))
+    until("calls by name", lambda: all(calls(fleet, name)[-20:] == ["ok"] * 20 for name in names))
+
+
+@contextmanager
+def under_load(fleet: Fleet, *names: str) -> Iterator[None]:
+    """Fails if a request fails, or if a container on these hosts restarts."""
+    servers, skipped = [server(fleet, name) for name in names], {name: len(calls(fleet, name)) for name in names}
+    answers, stop = [], threading.Event()
+
+    def load() -> None:
+        while not stop.wait(0.05):
+            answers.append(get(fleet))
+
+    thread = threading.Thread(target=load)
+    thread.start()
+    try:
+        yield
+        time.sleep(3)
+    finally:
+        stop.set()
+        thread.join()
+    assert [server(fleet, name) for name in names] == servers
+    by_name = [f"{name}: {line}" for name in names for line in calls(fleet, name)[skipped[name] :]]
+    print(f"{len(answers)} requests through the ingress, {len(by_name)} by name")
+    assert [each for each in answers if each not in names] + [e for e in by_name if not e.endswith(": ok")] == []
+    assert min(len(answers), len(by_name)) > 50
+
+
+def status(fleet: Fleet) -> dict[str, Any]:
+    return json.loads(fleet.ctl("upgrade", "--status", "-o", "json", check=False).stdout)
+
+
+def states(status: dict[str, Any]) -> dict[str, str]:
+    return {each["machine"].replace("node/", ""): each["state"] for each in status["machines"]}
+
+
+def installed(fleet: Fleet) -> dict[str, str]:
+    """Read from the hosts themselves."""
+    read = {name: fleet[name].run("cat", "/opt/cloudless/current/targets.json").stdout for name in hosts.HOSTS}
+    return {name: json.loads(text)["signed"][metadata.FIELD]["version"] for name, text in read.items()}
+
+
+def agents(fleet: Fleet) -> dict[str, str]:
+    show = ("systemctl", "show", "-P", "InvocationID", "cloudless-agent")
+    return {name: fleet[name].run(*show).stdout for name in hosts.HOSTS}
+
+
+def test_one_command_upgrades_under_load_and_a_node_that_was_off_follows(
+    fleet: Fleet, release: Path, tmp_path: Path
+) -> None:
+    new = variant(release, tmp_path, "90.1.0")
+    fleet.power_off("pi")
+    until("pi to be missed", lambda: "Unreachable" in fleet.ctl("get", "node", "pi").stdout)
+    settle(fleet, "vps", "pc")
+    with under_load(fleet, "vps", "pc"):
+        done = fleet.ctl("upgrade", new, "--yes")
+        print(done.stdout, done.stderr)
+    found = status(fleet)
+    assert {name for name, state in states(found).items() if state != "Done"} == {"pi"}
+    assert fleet["vps"].run("stat", found["upgrade"]["backup"].partition(":")[2])
+
+    fleet.power_on("pi")
+    until("pi to follow", lambda: states(status(fleet))["pi"] == "Done")
+    assert installed(fleet) == dict.fromkeys(hosts.HOSTS, "90.1.0")
+    assert "version skew" not in fleet.ctl("doctor", check=False).stdout
+    settle(fleet, *hosts.HOSTS)
+
+
+def test_unsigned_altered_and_older_releases_are_refused(fleet: Fleet, release: Path, tmp_path: Path) -> None:
+    before = status(fleet), agents(fleet)
+    for name in ("unsigned", "altered"):
+        signed = releases.tiny_release(tmp_path / name, signing.load_key(signing.key_path()), "99.0.0")
+    (tmp_path / "altered" / signed.bundle("amd64").name).write_bytes(b"other")
+    targets = tmp_path / "unsigned/targets.json"
+    targets.write_text(json.dumps(json.loads(targets.read_text()) | {"signatures": []}))
+    releases.tiny_release(tmp_path / "foreign", releases.new_key(tmp_path), "99.0.0")
+    for directory, cause in (
+        (tmp_path / "unsigned", "has no signature"),
+        (tmp_path / "altered", "does not have its signed size"),
+        (tmp_path / "foreign", "not signed by the pinned key"),
+        (release, "is older than 90.1.0"),
+    ):
+        refused = fleet.ctl("upgrade", str(directory), "--yes", check=False)
+        assert (refused.returncode, cause in refused.stderr) == (1, True), refused.stderr
+    assert (status(fleet), agents(fleet)) == before
+
+
+def failing(module: str, unless_on: str = "") -> dict[str, bytes]:
+    check = f"\nif __import__('socket').gethostname() != {unless_on!r}:\n    raise SystemExit('broken on purpose')\n"
+    return {f"cloudless/{module}": (ROOT / module).read_bytes() + check.encode()}
+
+
+def with_the_next_schema() -> dict[str, bytes]:
+    """If its coordinator announced that schema during the trial, the previous release could not start again."""
+    source, line = (ROOT / "coordinator/core/schemas.py").read_text(), "\nSCHEMA: Final = {}"
+    assert line.format(SCHEMA) in source
+    return {
+        "cloudless/coordinator/core/schemas.py": source.replace(line.format(SCHEMA), line.format(SCHEMA + 1)).encode()
+    }
+
+
+@pytest.mark.parametrize(
+    ("version", "files", "first", "kept"),
+    [
+        ("90.2.0", failing("coordinator/main.py"), "coordinator/", ()),
+        ("90.3.0", failing("agent/main.py") | with_the_next_schema(), "coordinator/", ()),
+        ("90.4.0", failing("agent/main.py", unless_on="vps"), "node/pc", ("vps",)),
+    ],
+    ids=["coordinator", "agent", "agent-of-other-nodes"],
+)
+def test_a_release_that_does_not_start_goes_back_and_no_further(
+    fleet: Fleet, release: Path, tmp_path: Path, version: str, files: dict[str, bytes], first: str, kept: tuple[str]
+) -> None:
+    broken, versions, before = variant(release, tmp_path, version, files), installed(fleet), agents(fleet)
+    with under_load(fleet, *hosts.HOSTS):
+        done = fleet.ctl("upgrade", broken, "--yes", check=False)
+        print(done.stdout, done.stderr)
+        time.sleep(12)  # a further turn would have begun by now
+    assert (done.returncode, "broken on purpose" in done.stderr) == (1, True)
+    assert status(fleet)["upgrade"]["stop"]["machine"].startswith(first)
+    assert installed(fleet) == versions | dict.fromkeys(kept, version)
+    assert {name for name, now in agents(fleet).items() if now != before[name]} <= {"vps", first.partition("/")[2]}
+    assert f"the upgrade to {version}" in fleet.ctl("doctor", check=False).stdout
+
+
+def test_a_fixed_release_upgrades_every_host_under_load(fleet: Fleet, release: Path, tmp_path: Path) -> None:
+    fixed = variant(release, tmp_path, "90.5.0", with_the_next_schema())
+    with under_load(fleet, *hosts.HOSTS):
+        fleet.ctl("upgrade", fixed, "--yes")
+    assert installed(fleet) == dict.fromkeys(hosts.HOSTS, "90.5.0")
+    members = json.loads(fleet.ctl("cluster", "status", "-o", "json").stdout)["coordinators"]
+    assert [each["coordinator"]["schema"] for each in members] == [SCHEMA + 1]
