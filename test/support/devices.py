@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import tarfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -17,10 +18,11 @@ from cloudless.testing.releases import tiny_release
 SERVICES = (*ROLES, "updater")
 
 
-def release(directory: Path, key: signing.Key, version: str, *, behaviour: str = "confirms", **options: object) -> Path:
+def release(directory: Path, key: signing.Key, version: str, *, behaviour: str = "confirms", padding_bytes: int = 1, **options: object) -> Path:
     """A tiny release whose agent `confirms`, `exits`, `hangs`, or `flaps` by exiting after each confirmation."""
     files = {f"units/cloudless-{name}.service": f"# {version}\n".encode() for name in SERVICES}
     files["behaviour"] = behaviour.encode()
+    files["padding"] = os.urandom(padding_bytes)
     tiny_release(directory, key, version, files=files, **options)  # type: ignore[arg-type]
     return directory
 
