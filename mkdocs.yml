@@ -71,6 +71,7 @@ nav:
           - Configure and troubleshoot nodes: operations.md
           - Replicate, back up and upgrade: cluster.md
           - Change a coordinator's IP address: discovery.md
+          - The updater: updater.md
           - Monitor: monitoring.md
       - Control access:
           - Issue tokens: authentication.md

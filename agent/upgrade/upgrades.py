@@ -19,7 +19,7 @@ from cloudless.release.staging import Staging
 log = structlog.get_logger(__name__)
 
 _BUSY_INTERVAL_S: Final = 0.5
-_IDLE_INTERVAL_S: Final = 5.0
+_IDLE_INTERVAL_S: Final = 2.0  # reports a request of the coordinator on this machine before the updater has unpacked it
 
 
 class Upgrades:

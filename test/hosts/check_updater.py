@@ -19,11 +19,11 @@ import pytest
 
 from cloudless.core.model import UpgradeResult
 from cloudless.dev.image import build_image
+from cloudless.host.files import opened
 from cloudless.release import checkout, metadata, signing
 from cloudless.release.installation import Record
-from cloudless.testing.fixtures.fleet import Fleet, fresh_hosts, missing
-from cloudless.host.files import opened
 from cloudless.testing import devices, power_cuts
+from cloudless.testing.fixtures.fleet import Fleet, fresh_hosts, missing
 from cloudless.testing.releases import new_key, tiny_release, variant
 
 pytestmark = pytest.mark.timeout(1800)
@@ -78,7 +78,7 @@ def test_a_power_cut_at_every_step(tmp_path: Path, mode: int, behaviour: str, ou
             power_cuts.check_recovery(root, second, outcome=outcome, version=version)
         if not was_cut:
             break
-    print(f"cut the power at {step + 1} steps")  # noqa: T201
+    print(f"cut the power at {step + 1} steps")
     assert step > 50
 
 
@@ -152,7 +152,10 @@ class Hosts:
     def with_agent(self, script: str) -> Path:
         """A newer release with another agent and unit."""
         directory, unit = self.new_directory(), self.fleet["pi"].run("cat", AGENT_UNIT).stdout + "# changed\n"
-        files = {"bin/cloudless-agent": f"#!/bin/sh\n{script}\n".encode(), f"units/{Path(AGENT_UNIT).name}": unit.encode()}
+        files = {
+            "bin/cloudless-agent": f"#!/bin/sh\n{script}\n".encode(),
+            f"units/{Path(AGENT_UNIT).name}": unit.encode(),
+        }
         variant(self.first, directory, self.key, version=metadata.load(self.first).version, files=files)
         return directory
 
@@ -290,7 +293,9 @@ def test_a_trial_without_the_coordinator_can_be_retried(hosts: Hosts) -> None:
     assert hosts.result("pi", request_id).outcome == "Installed"
 
 
-@pytest.mark.parametrize(("script", "outcome"), [("", "Installed"), ("exec sleep 9999", "RolledBack")], ids=["good", "bad"])
+@pytest.mark.parametrize(
+    ("script", "outcome"), [("", "Installed"), ("exec sleep 9999", "RolledBack")], ids=["good", "bad"]
+)
 def test_power_cuts_while_unpacking_and_in_the_trial(hosts: Hosts, script: str, outcome: str) -> None:
     fleet = hosts.fleet
     release = hosts.with_agent(script) if script else hosts.signed_again(hosts.first)

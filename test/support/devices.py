@@ -18,7 +18,15 @@ from cloudless.testing.releases import tiny_release
 SERVICES = (*ROLES, "updater")
 
 
-def release(directory: Path, key: signing.Key, version: str, *, behaviour: str = "confirms", padding_bytes: int = 1, **options: object) -> Path:
+def release(
+    directory: Path,
+    key: signing.Key,
+    version: str,
+    *,
+    behaviour: str = "confirms",
+    padding_bytes: int = 1,
+    **options: object,
+) -> Path:
     """A tiny release whose agent `confirms`, `exits`, `hangs`, or `flaps` by exiting after each confirmation."""
     files = {f"units/cloudless-{name}.service": f"# {version}\n".encode() for name in SERVICES}
     files["behaviour"] = behaviour.encode()

@@ -81,6 +81,7 @@ from cloudless.testing.golden import certificates as golden_certificates
 from cloudless.testing.golden import image_digests as golden_image_digests
 from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import node_ports as golden_node_ports
+from cloudless.testing.golden import node_releases as golden_node_releases
 from cloudless.testing.golden import objects as golden_objects
 from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
@@ -201,6 +202,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "app_networks": lambda: _encoded(golden_app_networks.commands()),
     "thin_volumes": lambda: _encoded(golden_thin_volumes.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
+    "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),

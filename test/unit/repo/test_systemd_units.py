@@ -19,7 +19,7 @@ def analyze(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["systemd-analyze", *arguments], capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("role", ["coordinator", "agent"])
+@pytest.mark.parametrize("role", ["coordinator", "agent", "updater"])
 def test_systemd_understands_every_line(role: str, tmp_path: Path) -> None:
     unit = tmp_path / f"cloudless-{role}.service"
     text, programs = re.subn(r"^ExecStart=\S+", "ExecStart=/bin/true", (UNITS / unit.name).read_text(), flags=re.M)
