@@ -185,10 +185,10 @@ class Hosts:
         """Until the coordinator knows the node as ready, on this release, and done with this request."""
 
         def reported() -> bool:
-            node = json.loads(self.fleet.ctl("get", "node", host, "-o", "json", check=False).stdout or "{}")
-            release = node.get("device", {}).get("release", {})
-            found = node.get("state"), int(release.get("serial", 0)), (release.get("result") or {}).get("requestId", "")
-            return "ready" in str(found[0]).lower() and found[1:] == (metadata.load(source).serial, request_id)
+            node = json.loads(self.fleet.ctl("get", "node", host, "-o", "json").stdout)["items"][0]["node"]
+            release = node["device"]["release"]
+            found = node["state"], release["serial"], (release.get("result") or {}).get("requestId", "")
+            return found == ("Ready", metadata.load(source).serial, request_id)
 
         wait(reported)
 
@@ -197,7 +197,7 @@ class Hosts:
 
 
 def wait(condition: Callable[[], object], *, interval_s: float = 1) -> None:
-    deadline = time.monotonic() + 600
+    deadline = time.monotonic() + 240
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(interval_s)
