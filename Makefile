@@ -18,6 +18,8 @@ SOAK_VOLUME_SEEDS ?= 1000
 SOAK_APP_SEEDS ?= 500
 SOAK_STORAGE_SEEDS ?= 2000
 SOAK_WORKFLOW_SEEDS ?= 2000
+YEAR_SEEDS ?= 10
+SOAK_YEAR_SEEDS ?= 100
 SOAK_ROUNDS ?= 5
 PARSERS := audit bpmn codec manifest compose expressions registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot steps ingress_proxy
 COORDINATORS ?= 1
@@ -62,6 +64,7 @@ sim: setup-dev ## Deterministic simulation: the replicated log, the fabric and t
 	@$(PY) -m cloudless.testing.sim --apps --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_workflow --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_year --jobs 2 --seeds $(YEAR_SEEDS) $(if $(SEED),--seed $(SEED))
 
 fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds of CPU [FUZZ_SECONDS=n] [ONLY=name]
 	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n 2 --dist worksteal --hypothesis-profile=ci \
@@ -79,6 +82,7 @@ soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests
 	@$(PY) -m cloudless.testing.sim --apps --jobs 2 --seeds $(SOAK_APP_SEEDS) --keep-going
 	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SOAK_STORAGE_SEEDS)
 	@$(PY) -m cloudless.testing.sim_workflow --jobs 2 --seeds $(SOAK_WORKFLOW_SEEDS)
+	@$(PY) -m cloudless.testing.sim_year --jobs 2 --seeds $(SOAK_YEAR_SEEDS)
 	@CHAOS_ROUNDS=$(SOAK_ROUNDS) $(PY) -m pytest -q test/chaos --ignore test/chaos/test_store_kill.py --timeout 1200
 
 chaos: setup-dev ## Real processes and containers: kill -9, full disks, broken logs, devices without power, cable or a third of their packets

@@ -37,8 +37,9 @@ class LongAgo(SystemClock):
 
 
 @pytest.fixture
-async def fabric(tmp_path: Path) -> AsyncIterator[RunningCoordinator]:
+async def fabric(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[RunningCoordinator]:
     """Has default settings, and a CA that is old enough to have signed any expired certificate."""
+    monkeypatch.setattr("cloudless.agent.identity.trust.LOOK_INTERVAL_S", 0.1)
     CertificateAuthority.create(tmp_path / "coordinator/ca", "fabric.example", LongAgo())
     async with running_coordinator(tmp_path, clock=SystemClock()) as running:
         yield running
