@@ -87,6 +87,7 @@ nav:
       - runtimes.md
       - network.md
       - data-safety.md
+      - lifetimes.md
       - security.md
   - Reference:
       - cli.md

@@ -36,6 +36,7 @@ def renew_or_explain(app: App) -> str:
     """As `renew_if_due`, but returns why a due certificate was not renewed, or ""."""
     if app.context.has_token:
         return ""
+    save_rotated(app)  # the command's calls may have replaced an expired certificate
     try:
         _learn_times(app)
     except CloudlessError as error:
@@ -89,8 +90,8 @@ def save_learnt(app: App) -> None:
 
 
 def save_rotated(app: App) -> None:
-    """Saves the trust bundle and the certificate that the client obtained after a CA rotation. Like a renewal, it skips
-    a file that is not ours and fails silently."""
+    """Saves the trust bundle and the certificate that the client obtained after a CA rotation or an expiry. Like a
+    renewal, it skips a file that is not ours and fails silently."""
     if app.rotated is None:
         return
     from cloudless import contexts
