@@ -7,6 +7,7 @@ RAFT_SEEDS ?= 1000
 TABLE_SEEDS ?= 200
 SEED ?=
 ONLY ?=
+ARCH :=
 ALL ?=
 COVERAGE ?=
 FUZZ_SECONDS ?= 60
@@ -27,7 +28,7 @@ COORDINATORS ?= 1
 CONTAINERD ?= $(CONTAINERD_SERIES)
 export CONTAINERD_SERIES := $(CONTAINERD)
 
-.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs site console proto clean setup-dev
+.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs site console proto release clean setup-dev
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-10s\033[0m %s\n", $$1, $$2}'
@@ -49,6 +50,10 @@ test: ## Lint, the fast tests and one real fabric (root) [ALL=1: every test, as 
 
 test-hosts: setup-dev ## A node on Debian's kernel under QEMU, and the unit tests on the newest Python (root) [ONLY="kernel no-memory python"]
 	@scripts/test-hosts $(ONLY)
+
+release: ## Build and sign a release in dist/latest: bundles, wheel, sdist, SBOM [ARCH="amd64 arm64"]
+	@scripts/setup
+	@$(PY) -m cloudless.release build $(ARCH)
 
 test-pipeline: setup-dev ## examples/pipeline on a real fabric; installs its packages, some 600 MB, into an image (root)
 	@$(PY) -m pytest -q test/examples/check_pipeline.py

@@ -112,7 +112,7 @@ class Release:
         raise ReleaseRefused(
             f"release {self.version} is not signed by the pinned key {key_id(pinned_root)}",
             reason="ReleaseForeignKey",
-            remedy="sign it with that key, or run the installer on the device to pin another; see docs/releases.md",
+            remedy="sign it with that key, or run the installer on the device with --replace-key; see docs/releases.md",
         )
 
     def may_replace(self, installed: Release) -> bool:

@@ -59,9 +59,10 @@ class Suite:
         self._graphs: dict[str, Graph] = {}
         self._namespaces: dict[str, str] = {}
         for each in manifests:
-            definition = compile_workflow(each.metadata, each.spec).definition
-            assert definition is not None
-            self._graphs[each.metadata.name] = Graph(definition)
+            compiled = compile_workflow(each.metadata, each.spec)
+            if compiled.definition is None:  # this installation cannot check its expressions
+                raise InvalidArgument(f"cannot test workflow/{each.metadata.name}: {compiled.violations[0]}")
+            self._graphs[each.metadata.name] = Graph(compiled.definition)
             self._namespaces[each.metadata.name] = defaults.metadata_of(each.metadata).namespace
         if not self._graphs:
             raise InvalidArgument("there is no workflow to test", remedy="give a Workflow manifest or a BPMN file")

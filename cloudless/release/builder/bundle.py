@@ -99,6 +99,7 @@ class Bundler:
             for unused in (
                 *(each for each in (tree / PACKAGES).glob("botocore/data/*/") if each.name not in _AWS_SERVICES),
                 *(tree / PACKAGES).glob("numpy/**/tests/"),
+                tree / PACKAGES / "bazel-project",  # a copy of cel-expr-python's build directory
             ):
                 if unused.is_dir():
                     shutil.rmtree(unused)
@@ -106,7 +107,7 @@ class Bundler:
             (directory / "components.json").write_text(json.dumps(sbom.components(used, tree / PACKAGES)))
 
         project = tomllib.loads((self.root / "pyproject.toml").read_text())["project"]
-        wanted = [project["dependencies"], *(project["optional-dependencies"][name] for name in _EXTRAS)]
+        wanted = [project["dependencies"], project["optional-dependencies"] | {"dev": []}]
         inputs = [*(self.root / "constraints").iterdir(), *Path(__file__).parent.glob("*.py")]
         return self._cached(f"runtime-{architecture}", inputs, make, also=repr(wanted))
 

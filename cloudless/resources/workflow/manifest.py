@@ -25,5 +25,8 @@ class WorkflowManifest(Document):
 
     def violations(self) -> Iterable[Violation]:
         from cloudless.resources.workflow.compiler import compile_workflow  # other manifests need not wait for it
+        from cloudless.workflow.expressions.context import INSTALL_LIBRARIES
 
-        return compile_workflow(self.metadata, self.spec).violations
+        violations = compile_workflow(self.metadata, self.spec).violations
+        # A client without those libraries leaves the check to the coordinator, which compiles every workflow.
+        return () if any(INSTALL_LIBRARIES in str(each) for each in violations) else violations

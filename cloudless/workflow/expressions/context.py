@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
+
+# Ends the error of an installation without the libraries for expressions.
+INSTALL_LIBRARIES: Final = "install the extra cloudless[expressions], which needs a 64-bit system without musl"
 
 
 class ExpressionError(ValueError):

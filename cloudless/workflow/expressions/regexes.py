@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.context import INSTALL_LIBRARIES, ExpressionError
 from cloudless.workflow.expressions.meter import Meter
 
 CHARS_MAX: Final = 1024
@@ -22,7 +22,7 @@ def compiled(pattern: str, meter: Meter) -> Any:
     try:
         import re2
     except ImportError:
-        raise ExpressionError("regular expressions need the package google-re2; install it") from None
+        raise ExpressionError(f"regular expressions need the package google-re2; {INSTALL_LIBRARIES}") from None
     options = re2.Options()
     options.max_mem, options.log_errors = _MEMORY_MAX, False
     meter.spend(20 + len(pattern) + 300 * pattern.lower().count("\\p"))  # a Unicode class is a large table

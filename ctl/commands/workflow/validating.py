@@ -13,7 +13,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources import manifests
-from cloudless.errors import InvalidArgument
+from cloudless.errors import FailedPrecondition, InvalidArgument
 
 
 @command("validate")
@@ -55,7 +55,8 @@ def validate(
     items: list[dict[str, Any]] = []
     for each in found:
         compiled, name = compile_workflow(each.metadata, each.spec), each.metadata.name
-        assert compiled.definition is not None  # `read_all` has refused the others
+        if compiled.definition is None:  # `read_all` has refused all but those that this installation cannot check
+            raise FailedPrecondition(f"cannot check workflow/{name}: {compiled.violations[0]}", reason="FeatureMissing")
         steps = sum(not node.hidden for node in compiled.definition.nodes[1:])
         items.append({"name": name, "file": each.file, "steps": steps, "warnings": list(map(str, compiled.warnings))})
         items[-1]["requirements"] = list(requirements(compiled.definition)) if each.spec.bpmn else []

@@ -11,7 +11,7 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from cloudless.workflow.expressions.cel.values import UInt
-from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.context import INSTALL_LIBRARIES, ExpressionError
 
 CHARS_MAX: Final = 2048
 _DEPTH_MAX: Final = 100
@@ -34,7 +34,7 @@ def environment() -> Any:
         from cel_expr_python import cel
         from cel_expr_python.ext import ext_math, ext_optional, ext_strings
     except ImportError:
-        raise ExpressionError("expressions need the package cel-expr-python; install it") from None
+        raise ExpressionError(f"expressions need the package cel-expr-python; {INSTALL_LIBRARIES}") from None
     extensions = [ext_strings.ExtStrings(), ext_math.ExtMath(), ext_optional.ExtOptional()]
     return cel.NewEnv(variables=dict.fromkeys("abcd", cel.Type.DYN), extensions=extensions)
 

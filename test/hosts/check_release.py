@@ -1,0 +1,114 @@
+"""A real release of this checkout: `make test-hosts ONLY=release`. Needs PyPI, conda-forge and qemu-user-static."""
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from cloudless.release import checkout, metadata, signing
+from cloudless.testing.releases import variant
+
+pytestmark = pytest.mark.timeout(1800)
+ROOT = Path(__file__).parents[2]
+PROBE = """
+import sqlite3, ssl, sys, zoneinfo
+import cloudless.agent.assembly, cloudless.coordinator.assembly, cloudless.ctl.main
+import cloudless.api.v1._codec, cloudless.coordinator.rpc.http2._http2
+import aioquic.quic.connection, anycrc, blake3, pip, pyeclib.ec_iface, pyfastcdc, re2, uvloop, wasmtime, xxhash
+import botocore.session, ctypes, importlib.util
+from cloudless import build
+from cloudless.agent.overlay import fastpath
+from cloudless.workflow.expressions.cel import syntax
+assert not fastpath.why_unavailable(), fastpath.why_unavailable()
+ctypes.CDLL(importlib.util.find_spec("cloudless.coordinator.wal._syncer").origin).syncer_serve
+assert syntax.parse("1 + 2").kind == "call"
+assert ssl.create_default_context().cert_store_stats()["x509_ca"] > 50
+zoneinfo.ZoneInfo("Europe/Berlin")
+botocore.session.Session().get_service_model("s3")
+mapped = open("/proc/self/maps").read()
+assert all(f"{sys.prefix}/lib/{name}" in mapped for name in ("libcrypto", "libnghttp2")), mapped
+print(build.version())
+"""
+
+
+def output(*command, **options):
+    done = subprocess.run(command, capture_output=True, text=True, **options)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def built():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CLOUDLESS_RELEASE_KEY", str(ROOT / "build/hosts/release-key.json"))
+        yield checkout.ensure_release(ROOT, metadata.ARCHITECTURES, print, sdist=True)
+
+
+@pytest.fixture(scope="module")
+def tools(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("tools")
+    pins = ROOT / "constraints/constraints.txt"
+    output(sys.executable, "-m", "venv", directory)
+    output(directory / "bin/pip", "install", "--no-compile", "-c", pins, "uv", "cyclonedx-python-lib[json-validation]")
+    return directory / "bin"
+
+
+@pytest.fixture
+def unpack(tmp_path):
+    def unpacked(directory, architecture):
+        (tree := tmp_path / "a release").mkdir()
+        output("tar", "-xzf", directory / metadata.load(directory).bundle(architecture).name, "-C", tree)
+        return tree
+
+    yield unpacked
+    shutil.rmtree(tmp_path)
+
+
+def test_the_release_is_complete_and_is_reused(built):
+    release = metadata.load(built)
+    assert sorted(name.removeprefix(f"cloudless-{release.version}") for name in release.files) == [
+        *("-linux-amd64.tar.gz", "-linux-arm64.tar.gz", "-py3-none-any.whl", ".cdx.json", ".tar.gz", "install")
+    ]
+    output("sha256sum", "-c", "SHA256SUMS", cwd=built)
+    assert checkout.ensure_release(ROOT, ["arm64"]) == built
+
+
+@pytest.mark.parametrize("architecture", metadata.ARCHITECTURES)
+def test_a_bundle_loads_its_native_code_and_does_not_change(built, unpack, architecture):
+    tree = unpack(built, architecture)
+    python = [tree / "bin/python"]
+    if architecture == "arm64":
+        python = [shutil.which("qemu-aarch64-static"), "-L", "/usr/aarch64-linux-gnu", tree / "bin/python3.13"]
+    assert output(*python, "-c", PROBE, env={}, cwd="/").strip() == metadata.load(built).build
+    assert output("find", tree, "-type", "f", "-newermt", "2001-01-01") == ""
+
+
+def test_a_variant_reports_its_build_through_a_link(built, unpack, tmp_path):
+    key = signing.ensure_key(tmp_path / "key.json")
+    derived = variant(built, tmp_path / "variant", key, version="9.9.9", files={"cloudless/added.py": b""})
+    (tmp_path / "current").symlink_to(tree := unpack(tmp_path / "variant", "amd64"))
+    assert output(tmp_path / "current/bin/cloudless-agent", "--version").split()[1] == derived.build
+    assert output(tmp_path / "current/bin/python", "-c", "import sys; print(sys.prefix)").strip() == str(tree)
+
+
+def test_the_sbom_is_valid_and_lists_both_bundles(built, tools):
+    [path] = built.glob("*.cdx.json")
+    validate = """
+import sys
+from cyclonedx.schema import SchemaVersion
+from cyclonedx.validation.json import JsonStrictValidator
+sys.exit(JsonStrictValidator(SchemaVersion.V1_6).validate_str(open(sys.argv[1]).read()))
+"""
+    output(tools / "python", "-c", validate, path)
+    listed = {(c["name"], p["value"]) for c in json.loads(path.read_text())["components"] for p in c["properties"]}
+    assert listed >= {(name, each) for name in ("python", "openssl", "grpcio") for each in metadata.ARCHITECTURES}
+
+
+@pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
+def test_the_core_extras_have_wheels_for_musl(tools, machine):
+    resolve = [tools / "uv", "--system-certs", "pip", "compile", "pyproject.toml", "-c", "constraints/constraints.txt"]
+    resolve += ["--extra=agent-core", "--extra=coordinator-core", "--extra=tracing", "--only-binary=:all:"]
+    assert "grpcio==" in output(*resolve, f"--python-platform={machine}-unknown-linux-musl", cwd=ROOT)
