@@ -33,10 +33,7 @@ def at_host(address: str, host: str) -> str:
 
 def is_on_lan(host: str) -> bool:
     """Whether this is a private IPv4 address. Only those are announced, searched for and accepted over mDNS."""
-    try:
-        return any(ip_address(host) in lan for lan in _LANS)
-    except ValueError:
-        return False
+    return _is_ip(host) and any(ip_address(host) in lan for lan in _LANS)
 
 
 def any_on_lan(addresses: Iterable[str]) -> bool:
@@ -45,11 +42,23 @@ def any_on_lan(addresses: Iterable[str]) -> bool:
 
 def is_elsewhere(address: str) -> bool:
     """Whether a peer's address can mean the same on this machine."""
-    try:
-        host = ip_address(host_of(address))
-    except ValueError:
+    if not _is_ip(host_of(address)):
         return host_of(address) not in ("", "localhost")
+    host = ip_address(host_of(address))
     return not (host.is_loopback or host.is_link_local or host.is_unspecified)
+
+
+def are_several(advertised: Sequence[str]) -> bool:
+    """Whether these are more addresses than a single coordinator has by default: its IP address, then its name."""
+    return len(advertised) > 1 and [_is_ip(host_of(address)) for address in advertised] != [True, False]
+
+
+def _is_ip(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
 
 
 def moves(current: str, *, outbound: str, still_own: bool) -> bool:

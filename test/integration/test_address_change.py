@@ -136,6 +136,30 @@ def test_an_agent_and_the_cli_on_the_coordinators_machine_use_localhost(tmp_path
         fabric.purge_agent(node())
 
 
+_CLIENTS = """
+import asyncio, sys
+from cloudless.client import AsyncClient, Client
+
+async def count():
+    async with AsyncClient.from_context(config_file=sys.argv[1]) as client:
+        return len(await client.nodes.list())
+
+with Client.from_context(config_file=sys.argv[1]) as client:
+    print(len(client.nodes.list()), asyncio.run(count()))
+"""
+
+
+@pytest.mark.soak
+def test_the_python_clients_find_the_coordinator_unless_mdns_is_off(tmp_path):
+    with running(tmp_path, "mdns", node()) as fabric:
+        new = fabric.lan.lease("c1")
+        fabric.wait_session("n1", at=[new])
+        program = (sys.executable, "-c", _CLIENTS, str(fabric.context_file))
+        assert fabric.lan.run(USER, "env", "CLOUDLESS_DISCOVERY_METHODS=mdns", *program) == "1 1\n"
+        with pytest.raises(AssertionError, match="no coordinator answers"):
+            fabric.lan.run(USER, "env", "CLOUDLESS_DISCOVERY_METHODS=", *program)
+
+
 @pytest.mark.soak
 def test_doctor_names_the_changed_address_when_nodes_cannot_find_it(tmp_path):
     with running(tmp_path, "mdns", node(**{"discovery-methods": ""})) as fabric:

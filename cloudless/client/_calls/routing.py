@@ -295,7 +295,7 @@ class Router:
                 self._avoid(answered)  # it was found on localhost, which is of no use in a copy of the context
                 answered, others = others[0], others[1:]
         elif answered not in now:
-            others = (*own, *others) if len(now) > 1 else own
+            others = (*own, *others) if choice.are_several(now) else own
         if {answered, *others} != set(self.addresses):
             self._adopt((answered, *others))
 

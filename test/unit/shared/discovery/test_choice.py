@@ -47,6 +47,12 @@ def test_the_enrolment_port_is_tried_on_a_coordinators_new_host():
     )
 
 
+def test_an_address_with_its_host_name_is_one_coordinator():
+    assert not choice.are_several([OLD, "nas:8443"])
+    assert choice.are_several([OLD, NEW])
+    assert choice.are_several(["c1.example.org:8443", "c2.example.org:8443"])
+
+
 def test_searches_slow_down_and_never_stop():
     assert [choice.search_delay_s(count) for count in (0, 1, 2, 3, 4, 10**6)] == [2, 4, 8, 16, 30, 30]
 
