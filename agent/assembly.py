@@ -42,6 +42,9 @@ from cloudless.agent.session.fingerprint import DeviceWatch
 from cloudless.agent.session.stream import LinkServices, Stream
 from cloudless.agent.session.transport import Connection, GrpcStream
 from cloudless.agent.snapshots.tasks import VolumeTasks
+from cloudless.agent.stand_in.link import StandIn
+from cloudless.agent.stand_in.protocol import State
+from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import AssignmentVerifier
 from cloudless.agent.steps.reporter import StepReporter
@@ -70,6 +73,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 LISTEN_FILE: Final = "listen.json"
+_DNS_WAIT_S: Final = 3.0  # below the 5 s after which resolvers give up
 
 
 class Agent:
@@ -84,6 +88,9 @@ class Agent:
         self._storage = StorageLauncher(config, boot_id=boot_id())
         self._device.storage_features = self._storage.features
         self._ingress = IngressRole(config)
+        self._descriptors = self._storage.descriptors = Descriptors()
+        self._stand_in = StandIn(config, self._descriptors)
+        self._restarting = False
 
     def reload(self) -> None:
         if self._owner is not None:
@@ -92,6 +99,11 @@ class Agent:
     def stop(self) -> None:
         """Ends `run` gracefully."""
         self._stopping.set()
+
+    def stop_for_restart(self) -> None:
+        """Like `stop`, and leaves a stand-in that serves the replicas until the next agent does."""
+        self._restarting = self._config.stand_in_ms > 0
+        self.stop()
 
     async def run(self) -> None:
         """Runs until `stop`. Raises a CloudlessError when it cannot start."""
@@ -106,7 +118,11 @@ class Agent:
             )
             name = credentials.spiffe_id.name
             structlog.contextvars.bind_contextvars(node=name)
-            network = await NodeNetwork.open(config, credentials, addresses=lambda: self._device.known.addresses)
+            await self._stand_in.find()
+            network = await NodeNetwork.create(
+                config, credentials, addresses=lambda: self._device.known.addresses, descriptors=self._descriptors
+            )
+            network.open(answer_within_s=config.stand_in_ms / 1000 if self._stand_in.present else _DNS_WAIT_S)
             if network.services is not None:
                 self._storage.subnets = network.subnets
                 self._storage.firewall = StorageFirewall(network.services.isolation)
@@ -130,10 +146,12 @@ class Agent:
                 metrics = serving.address if serving else ""
                 await self._serve(credentials, enrolled_with, runtimes, neighbours, network, metrics=metrics)
             finally:
+                await network.close()
                 runtimes.accounts.close()
                 await runtimes.router.close()
-                await network.close()
         finally:
+            self._stand_in.close()
+            self._descriptors.close()
             if serving is not None:
                 await serving.close()
 
@@ -412,11 +430,21 @@ class Agent:
             runtimes=[runtime.name for runtime in device.known.runtimes if runtime.available],
             metrics=metrics,
         )
+        if self._stand_in.present:
+            await network.preload()
+        network.serve((await self._stand_in.take_over()).paths)
+
+        def handed_over() -> State:
+            residents = network.services.isolation.residents if network.services is not None else {}
+            return State(dict(self._descriptors.kept), residents, network.paths(), addresses())
+
+        network_jobs = [network.membership.run()]  # these stop last
+        if network.overlay is not None:
+            network_jobs.append(_for_ever(network.overlay.run()))
         jobs = [
             supervisor.run(),
             volume_tasks.run(),
             steps.run(supervisor),
-            *([_for_ever(network.overlay.run())] if network.overlay is not None else []),
             discovery.run(session),
             session.run(),
             renewer.run(),
@@ -424,7 +452,6 @@ class Agent:
             renewal.renew_early(renewer, clock, connected=lambda: session.connected, jitter=jitter),
             watcher.run(),
             log_recorder.prune(),
-            network.membership.run(),
             follow_logs(supervisor, router.log_path, watcher),
             device.poll(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
             device.follow_owner(runtimes, session, owner, rules),
@@ -450,18 +477,25 @@ class Agent:
                     relay=lambda: calls.connection().reach_replica(),
                 )
             )
+        carrying = [asyncio.ensure_future(job) for job in network_jobs]
+        following = asyncio.ensure_future(_for_ever(self._stand_in.follow(handed_over)))
         tasks = [asyncio.ensure_future(job) for job in jobs]
         stopping = asyncio.ensure_future(self._stopping.wait())
         try:
-            done, _ = await asyncio.wait([*tasks, stopping], return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait([*carrying, following, *tasks, stopping], return_when=asyncio.FIRST_COMPLETED)
             for task in done - {stopping}:
                 task.result()
         finally:
             log.info("agent.stopping")
+            await cancel_all([following])
+            if self._restarting and (supervisor.running() or self._ingress.running):
+                await self._stand_in.prepare()
             await session.goodbye("the agent is shutting down")
             await channels.close()
             await cancel_all([*tasks, stopping])
             await tunnel.close()
+            await cancel_all(carrying)
+            self._stand_in.close(handed_over())
             log.info("agent.stopped")
 
 

@@ -1,7 +1,7 @@
 """`cloudless-agent`: builds the agent and runs it until it is stopped.
 
-SIGTERM and SIGINT stop it gracefully: it notifies the coordinator, and workloads keep running. SIGHUP reloads the
-owner's terms. `cloudless-agent owner` and `cloudless-agent doctor` are separate programs.
+SIGTERM and SIGINT stop it gracefully: it notifies the coordinator, and workloads keep running. SIGTERM also leaves a
+`stand_in`. SIGHUP reloads the owner's terms. `cloudless-agent owner` and `doctor` are separate programs.
 
 Exit codes: 0 graceful shutdown; 1 failure; 2 invalid settings; 3 the metrics address is in use; 4 the data directory is
 in use; 5 stored data is corrupt; 6 not admitted (the join token is missing or rejected). A restart can help after 1 and
@@ -99,8 +99,8 @@ def _prepare(config: AgentConfig) -> TextIO:
 async def _run(config: AgentConfig) -> None:
     agent = Agent(config)
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, agent.stop)
+    loop.add_signal_handler(signal.SIGTERM, agent.stop_for_restart)
+    loop.add_signal_handler(signal.SIGINT, agent.stop)
     loop.add_signal_handler(signal.SIGHUP, agent.reload)
     try:
         with contextlib.suppress(asyncio.CancelledError):

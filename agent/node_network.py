@@ -7,20 +7,23 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.agent.device.system import System
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
-from cloudless.agent.overlay.service import Overlay
+from cloudless.agent.overlay.service import Overlay, Paths
+from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.state.journal import fabric_of
+from cloudless.aio.waiting import wait_for_event
 from cloudless.config import AgentConfig
 from cloudless.core.overlay.embedded import IPV6_MTU_MIN, Embedding
 from cloudless.identity.credentials import Credentials
 
 if TYPE_CHECKING:
     from cloudless.agent.network.catalogue import CatalogueCache
+    from cloudless.agent.network.isolation import AttachedReplica
     from cloudless.agent.network.services import ServiceNetwork
     from cloudless.agent.proxy.node import NodeProxy
 
@@ -36,8 +39,11 @@ class NodeNetwork:
         *,
         ipv6: Embedding | None,
         addresses: Callable[[], Sequence[str]],
+        descriptors: Descriptors,
     ) -> None:
         self._config = config
+        self._descriptors = descriptors
+        self._serving = asyncio.Event()
         node_id, fabric = credentials.spiffe_id.name, fabric_of(credentials.first_bundle_pem)
         mesh = config.mesh
         self.subnets = Subnets(config.runtime.subnet, mtu=mesh.mtu if mesh.listen else 0, ipv6=ipv6)
@@ -52,21 +58,58 @@ class NodeNetwork:
         self.services = _services(config, node_id=node_id, fabric=fabric, ipv6=ipv6)
         self.proxy = _proxy(config, node_id=node_id, fabric=fabric, services=self.services)
         self.overlay: Overlay | None = None
+        if self.services is not None:
+            self.services.resolver.descriptors = descriptors
 
     @classmethod
-    async def open(
-        cls, config: AgentConfig, credentials: Credentials, *, addresses: Callable[[], Sequence[str]]
+    async def create(
+        cls,
+        config: AgentConfig,
+        credentials: Credentials,
+        *,
+        addresses: Callable[[], Sequence[str]],
+        descriptors: Descriptors,
     ) -> NodeNetwork:
-        """Loads the saved network state and starts serving replicas."""
         ipv6 = await asyncio.to_thread(_ipv6, config, credentials.spiffe_id.trust_domain)
-        network = cls(config, credentials, ipv6=ipv6, addresses=addresses)
-        network.membership.load()
-        if network.services is not None:
-            network.services.open(network.subnets.own)
-            network.subnets.watch(network._listen_on_subnets)
-        if network.proxy is not None:
-            network.proxy.open()
-        return network
+        return cls(config, credentials, ipv6=ipv6, addresses=addresses, descriptors=descriptors)
+
+    def open(self, *, answer_within_s: float) -> None:
+        """Loads the saved network state and opens the sockets for replicas. An answer depends on the replica that asks,
+        so DNS queries wait for `serve`, or for that time."""
+        self._load()
+        if self.services is not None:
+            self.services.resolver.before_answering = lambda: wait_for_event(self._serving, answer_within_s)
+        if self.proxy is not None:
+            self.proxy.open(self._descriptors)
+
+    def stand_in(self, residents: Mapping[str, AttachedReplica]) -> None:
+        """Replaces `open` in a process that serves the replicas of an agent that is away."""
+        self._load()
+        if self.services is not None:
+            self.services.isolation.stand_in(residents)
+            self.subnets.use(frozenset(self.subnets.of(each.address) for each in residents.values()))
+
+    def _load(self) -> None:
+        self.membership.load()
+        if self.services is not None:
+            self.services.open(self.subnets.own)
+            self.subnets.watch(self._listen_on_subnets)
+
+    async def preload(self) -> None:
+        """Imports the overlay's code, so that no packet waits for that."""
+        if self.overlay is not None:
+            await self.overlay.preload()
+
+    def serve(self, paths: Paths) -> None:
+        """Call when the node's replicas are known, before the overlay runs. `paths` are the previous process's."""
+        self._serving.set()
+        if self.services is not None:
+            self.services.isolation.doubt()
+        if self.overlay is not None:
+            self.overlay.resume(paths)
+
+    def paths(self) -> Paths:
+        return self.overlay.paths() if self.overlay is not None else {}
 
     async def close(self) -> None:
         """Leaves the kernel's state in place, so that connections survive."""
@@ -98,6 +141,7 @@ class NodeNetwork:
                 changed=changed,
                 call=call,
                 coordinators=coordinators,
+                descriptors=self._descriptors,
             )
 
     @property

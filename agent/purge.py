@@ -31,6 +31,7 @@ from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
+from cloudless.agent.stand_in import link as stand_in
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.clock import SystemClock
@@ -47,6 +48,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     skipped: list[str] = []
     runtime = config.runtime
     folders = Directories(config.data_dir)
+    await asyncio.to_thread(stand_in.remove, config.data_dir)
     await asyncio.to_thread(proxy.remove, config.data_dir / INGRESS_DIRECTORY)
     fifos = await asyncio.to_thread(AbandonedFifos, folders.fifos)
     client = Client(runtime.containerd_address, runtime.containerd_namespace)

@@ -99,6 +99,18 @@ def named(bridge: str, wanted: Iterable[str], families: Iterable[Family] = (IPV4
     return {host: frozenset(found[_set_of(host)]) for host in wanted if found.get(_set_of(host))}
 
 
+def add_named(bridge: str, found: Mapping[str, frozenset[str]], families: Iterable[Family]) -> None:
+    """Adds addresses to the names of an existing table. Idempotent. Raises as `nft.run` does."""
+    nft.run(
+        "".join(
+            f"add element {family.name} {table_name(bridge)} {_set_of(host)} {{ {', '.join(own)} }}\n"
+            for family in families
+            for host, addresses in found.items()
+            if (own := family.own(addresses))
+        )
+    )
+
+
 def denied(bridge: str, families: Iterable[Family] = (IPV4,)) -> dict[Denial, int]:
     """The denials of the last hour, with their counts. Blocks for about 10 ms per family. Raises OSError if nft
     fails."""

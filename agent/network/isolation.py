@@ -237,6 +237,7 @@ class Isolation:
         self._opening = 0  # DNS responses that wait for a kernel update
         self._written: tuple[Table, ...] | None = None  # None: the kernel's state is unknown
         self._writing = asyncio.Lock()
+        self._standing_in = False
 
     def restore(self, residents: Mapping[str, AttachedReplica]) -> None:
         """Replaces all residents, and treats the kernel's state as unknown."""
@@ -244,6 +245,20 @@ class Isolation:
         for replica_id, resident in residents.items():
             self.put(replica_id, resident)
         self._written = None
+
+    def stand_in(self, residents: Mapping[str, AttachedReplica]) -> None:
+        """Like `restore`, in a process that does not own the tables. `tell` then only adds addresses to them."""
+        self.restore(residents)
+        self._standing_in = True
+
+    def doubt(self) -> None:
+        """Call when another process may have changed the tables. The next `write` rewrites everything."""
+        self._written = None
+
+    @property
+    def residents(self) -> Mapping[str, AttachedReplica]:
+        """A copy, by replica."""
+        return dict(self._residents)
 
     def put(self, replica_id: str, resident: AttachedReplica) -> None:
         self.drop(replica_id)
@@ -301,7 +316,12 @@ class Isolation:
 
     async def _open(self) -> None:
         try:
-            await self.write()
+            if self._standing_in:
+                named = self._named.current(egress.hosts(self._by_name.values()))
+                async with self._writing:
+                    await asyncio.to_thread(egress.add_named, self.bridge, named, self.families)
+            else:
+                await self.write()
         except CloudlessError as error:
             log.warning("isolation.names_not_opened", reason=error.reason, cause=error.message)
         finally:

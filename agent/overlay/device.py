@@ -1,6 +1,6 @@
 """The TUN device: reads the packets that the kernel routes to it, and injects the packets received from peers.
 
-The device exists only while it is open. However the agent exits, the kernel removes it and its routes.
+The device exists only while it is open. The kernel removes it and its routes once the agent and its stand-in exit.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import fcntl
 import os
 import struct
 from collections.abc import Iterable, Iterator
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network, ip_address, ip_network
 from pathlib import Path
 from typing import Final
@@ -18,10 +19,12 @@ from typing import Final
 from cloudless.agent.network.addresses import LINK_GROUP
 from cloudless.agent.network.families import families
 from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.state.descriptors import Descriptors
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.errors import FailedPrecondition
 
 DEVICE: Final = "/dev/net/tun"
+KEPT: Final = "tun"  # its name in `Descriptors`
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI, _IFF_VNET_HDR = 0x400454CA, 0x0001, 0x1000, 0x4000
 _TUNSETOFFLOAD, _TUN_F_CSUM, _TUN_F_TSO4, _TUN_F_TSO6 = 0x400454D0, 0x01, 0x02, 0x04
 _OFFLOAD_BYTES: Final = 10  # struct virtio_net_hdr
@@ -42,20 +45,16 @@ class Tun:
     """`offload`: the kernel delivers unsegmented TCP packets with partial checksums, as `FastPath` expects. Raises
     FailedPrecondition(reason="TunUnavailable")."""
 
-    def __init__(self, name: str, *, mtu: int, offload: bool = False) -> None:
+    def __init__(self, name: str, *, mtu: int, offload: bool = False, descriptors: Descriptors | None = None) -> None:
         self.name = name
         self._head = bytes(_OFFLOAD_BYTES) if offload else b""
         self._mtu = mtu
+        create = partial(_create, name, offload=offload)
         try:
-            self._file = os.open(DEVICE, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+            self._file = create() if descriptors is None else descriptors.open(KEPT, f"{name} {offload}", create)
         except OSError as error:
             raise _unavailable(error) from None
         try:
-            kind = _IFF_TUN | _IFF_NO_PI | (_IFF_VNET_HDR if offload else 0)
-            fcntl.ioctl(self._file, _TUNSETIFF, struct.pack("16sH22x", name.encode(), kind))
-            if offload:
-                with contextlib.suppress(OSError):  # without offload, all packets arrive complete
-                    fcntl.ioctl(self._file, _TUNSETOFFLOAD, _TUN_F_CSUM | _TUN_F_TSO4 | _TUN_F_TSO6)
             with Netlink() as kernel:
                 link = kernel.link(name)
                 if link is None:
@@ -117,6 +116,20 @@ class Tun:
         """Injects a packet into the kernel. It is dropped if the write fails."""
         with contextlib.suppress(OSError):
             os.write(self._file, self._head + packet)
+
+
+def _create(name: str, *, offload: bool) -> int:
+    file = os.open(DEVICE, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+    try:
+        kind = _IFF_TUN | _IFF_NO_PI | (_IFF_VNET_HDR if offload else 0)
+        fcntl.ioctl(file, _TUNSETIFF, struct.pack("16sH22x", name.encode(), kind))
+    except OSError:
+        os.close(file)
+        raise
+    if offload:
+        with contextlib.suppress(OSError):  # without offload, all packets arrive complete
+            fcntl.ioctl(file, _TUNSETOFFLOAD, _TUN_F_CSUM | _TUN_F_TSO4 | _TUN_F_TSO6)
+    return file
 
 
 def _unavailable(error: OSError) -> FailedPrecondition:

@@ -140,20 +140,31 @@ class Membership:
         self._dirty.clear()
 
     async def run(self) -> None:
-        """Saves the map when it changes. Runs until cancelled."""
-        while True:
-            await self._dirty.wait()
-            await asyncio.sleep(_SETTLE_DELAY_S)
-            self._dirty.clear()
-            message = NetworkMap(full=True, peers=self._map.values(), replicas=self._replicas, digest=self._digest)
-            data = frame(message.SerializeToString(), fabric=self._fabric)
-            try:
-                make_private_directory(self._directory)
-                await asyncio.to_thread(write_private, self._directory / FILE, data)
-            except OSError as error:
-                log.warning("network.map_not_written", cause=str(error))
-                self._dirty.set()
-                await asyncio.sleep(_RETRY_DELAY_S)
+        """Saves the map when it changes, and once more on exit. Runs until cancelled."""
+        try:
+            while True:
+                await self._dirty.wait()
+                await asyncio.sleep(_SETTLE_DELAY_S)
+                self._dirty.clear()
+                if not await asyncio.to_thread(self._save, self._serialized()):
+                    self._dirty.set()
+                    await asyncio.sleep(_RETRY_DELAY_S)
+        finally:
+            if self._dirty.is_set():
+                self._save(self._serialized())
+
+    def _serialized(self) -> bytes:
+        message = NetworkMap(full=True, peers=self._map.values(), replicas=self._replicas, digest=self._digest)
+        return frame(message.SerializeToString(), fabric=self._fabric)
+
+    def _save(self, data: bytes) -> bool:
+        try:
+            make_private_directory(self._directory)
+            write_private(self._directory / FILE, data)
+        except OSError as error:
+            log.warning("network.map_not_written", cause=str(error))
+            return False
+        return True
 
     def _is_inside(self, address: IPv4Address | IPv6Address) -> bool:
         """Whether the address is inside the overlay, and so unusable as an endpoint."""

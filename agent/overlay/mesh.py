@@ -58,6 +58,7 @@ _ARRIVING_MAX: Final = 256  # pending inbound handshakes
 _MAINTENANCE_S: Final = 1.0
 _ECHOES: Final = 5
 _PEERS_ASKED: Final = 3
+_RESUMED_MAX: Final = 64  # sessions that are opened again at once; the others open on demand
 _GREETING: Final = b"mesh1"  # followed by 8 random bytes that identify this run of the agent
 
 
@@ -153,6 +154,23 @@ class Mesh:
         return {
             name: found.current.path for name, found in self._roster.neighbours.items() if found.current is not None
         }
+
+    def paths(self) -> dict[str, Endpoint | None]:
+        """The input of the next mesh's `resume`."""
+        peers = self._roster.neighbours
+        current = {name: each.current for name, each in peers.items() if each.current is not None}
+        latest = sorted(current.items(), key=lambda item: -item[1].carried_at)
+        found = {name: None if each.path.alias else each.path.endpoint for name, each in latest}
+        return found | {name: each.worked for name, each in peers.items() if each.trying and name not in found}
+
+    def resume(self, previous: Mapping[str, Endpoint | None]) -> None:
+        """Dials the peers of the previous mesh on this socket. The mapping of a peer's NAT is still open, so this needs
+        no coordinator."""
+        for at, (name, endpoint) in enumerate(previous.items()):
+            if (neighbour := self._roster.neighbours.get(name)) is not None:
+                neighbour.worked = endpoint
+                if at < _RESUMED_MAX:
+                    self._dialler.dial(neighbour, time.monotonic())
 
     async def run(self) -> None:
         """Maintains the sessions until cancelled."""

@@ -7,11 +7,14 @@ the first peer appears, so a single node does not pay for them.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
-from collections.abc import Callable, Collection, Sequence
+import socket as sockets
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from ipaddress import IPv4Network
 from types import ModuleType
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import structlog
 
@@ -23,7 +26,8 @@ from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.directions import Directions
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.port_mapping import PortMapper
-from cloudless.aio.datagrams import UdpSocket
+from cloudless.agent.state.descriptors import Descriptors
+from cloudless.aio.datagrams import UdpSocket, bound
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.config import MeshConfig
 from cloudless.core.model import Feature
@@ -42,6 +46,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
+# The peers that have a session, the busiest first, each with its address; None: the path is relayed.
+Paths: TypeAlias = Mapping[str, Endpoint | None]
+
 REACH, FAST_PATH = FEATURES = "overlay", "overlay.fast-path"
 _RETRY_DELAY_S: Final = 30.0
 _ROUTES_S: Final = 30.0  # how often to check that the routes still exist
@@ -54,7 +61,7 @@ _ASK_TIMEOUT_S: Final = 15.0
 class Overlay:
     """Event loop only. `credentials` returns the current credentials, `own` this device's addresses, and `coordinators`
     the coordinators' addresses. `changed` is called when `features` changes. `call` asks a node, through the
-    coordinators, to `meet` this one."""
+    coordinators, to `meet` this one. The socket and the device are kept in `descriptors`, if given."""
 
     def __init__(
         self,
@@ -67,9 +74,12 @@ class Overlay:
         changed: Callable[[], None],
         call: Callable[[str], None],
         coordinators: Callable[[], Sequence[str]],
+        descriptors: Descriptors | None = None,
     ) -> None:
         self.directions = Directions()
         self.on_call: Callable[[bytes, Endpoint], None] = lambda datagram, source: None  # gets all that is not QUIC
+        self._descriptors = descriptors
+        self._paths: Paths = {}  # those of the last mesh, in this process or the previous one
         self._config = config
         self._membership = membership
         self._bridge, self._name = bridge, mesh_link(bridge)
@@ -103,6 +113,18 @@ class Overlay:
         named = [f"no path to {name}: {why}" for name, why in sorted(lost.items())[:_NAMED_MAX]]
         more = [f"and {len(lost) - _NAMED_MAX} more"] if len(lost) > _NAMED_MAX else []
         return Feature(REACH, True, "; ".join(named + more))
+
+    async def preload(self) -> None:
+        if self.available:
+            with contextlib.suppress(ImportError):  # `run` reports it
+                await asyncio.to_thread(_load)
+
+    def paths(self) -> Paths:
+        return self._paths if self._mesh is None else self._mesh.paths()
+
+    def resume(self, paths: Paths) -> None:
+        """Call before `run`, which then opens these sessions again."""
+        self._paths = paths
 
     def renewed(self) -> None:
         """Call when the credentials change. New sessions use the new credentials."""
@@ -170,6 +192,8 @@ class Overlay:
                     await self._serve()
                 except (CloudlessError, OSError, ImportError) as error:
                     self._why_not = str(error)
+                    if self._descriptors is not None:
+                        self._descriptors.drop(device.KEPT)
                     log.warning("mesh.unavailable", cause=str(error), retry_in_ms=int(_RETRY_DELAY_S * 1000))
                     self._changed()
                     await asyncio.sleep(_RETRY_DELAY_S)
@@ -179,9 +203,13 @@ class Overlay:
             unwatch()
 
     async def _serve(self) -> None:
-        socket, loop = bind(self._config.listen), asyncio.get_running_loop()
+        config, kept, loop = self._config, self._descriptors, asyncio.get_running_loop()
+        # With other settings, the stand-in of the previous run must not resume.
+        settings, create = f"{config.listen} {config.mtu} {config.relay_bytes}", partial(_bound, config.listen)
+        socket = UdpSocket(opened=create() if kept is None else kept.socket("mesh", settings, create))
         self._membership.listen(socket.port)
-        loop.add_reader(socket.fileno(), read_into, socket, self._called)  # until the mesh reads the socket
+        if not self._membership.peers:  # otherwise the queued packets are for the mesh
+            loop.add_reader(socket.fileno(), read_into, socket, self._called)  # until the mesh reads the socket
         try:
             while not self._membership.peers:
                 self._members_changed.clear()
@@ -199,7 +227,7 @@ class Overlay:
         loop = asyncio.get_running_loop()
         ipv6 = self._membership.subnets.ipv6
         slow = mesh_module.why_unavailable() if self._config.fast_path else "disabled: mesh.fast_path"
-        tun = Tun(self._name, mtu=self._config.mtu, offload=not slow)
+        tun = Tun(self._name, mtu=self._config.mtu, offload=not slow, descriptors=self._descriptors)
         fast: FastPath | None = None if slow else mesh_module.FastPath(tun.fileno(), socket, ipv6)
         if slow:
             log.warning("mesh.slow", cause=slow)
@@ -241,6 +269,8 @@ class Overlay:
             other=self._called,
         )
         self._mesh = mesh
+        mesh.update(self._membership.everybody())  # before the packets that are already queued
+        mesh.resume(self._paths)
         loop.add_reader(socket.fileno(), mesh.read)
         gone: asyncio.Future[None] = loop.create_future()
 
@@ -274,6 +304,7 @@ class Overlay:
         finally:
             loop.remove_reader(socket.fileno())
             loop.remove_reader(tun.fileno())
+            self._paths = mesh.paths()
             mesh.close()
             if fast is not None:
                 fast.close()
@@ -316,15 +347,19 @@ class Overlay:
 
 def bind(listen: str) -> UdpSocket:
     """Binds the configured port, or a free one if that is in use. Peers are told the actual port. Raises OSError."""
+    return UdpSocket(opened=_bound(listen))
+
+
+def _bound(listen: str) -> sockets.socket:
     host, _, port = listen.rpartition(":")
     host = host.strip("[]")
     try:
-        return UdpSocket(host, int(port))
+        return bound(host, int(port))
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
             raise
-    socket = UdpSocket(host, 0)
-    log.warning("mesh.port_in_use", port=int(port), used=socket.port)
+    socket = bound(host, 0)
+    log.warning("mesh.port_in_use", port=int(port), used=socket.getsockname()[1])
     return socket
 
 

@@ -13,6 +13,7 @@ from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.proxy.dialer import Address, Dialer, Relay
 from cloudless.agent.proxy.server import ServiceProxy
+from cloudless.agent.state.descriptors import Descriptors
 
 if TYPE_CHECKING:
     from cloudless.agent.network.services import ServiceNetwork
@@ -37,11 +38,11 @@ class NodeProxy:
             self.catalogue.admits_process,
         )
 
-    def open(self) -> None:
+    def open(self, descriptors: Descriptors) -> None:
         """See `ServiceProxy.open`."""
         if self._keeps:
             self.catalogue.load()
-        self._server.open()
+        self._server.open(descriptors)
 
     def close(self) -> None:
         self._server.close()

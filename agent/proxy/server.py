@@ -18,6 +18,7 @@ from cloudless.agent.proxy import protocol
 from cloudless.agent.proxy.credentials import ProxyCredentials
 from cloudless.agent.proxy.dialer import Connection, Dialer
 from cloudless.agent.runtime.variables import HTTP_PROXY, SOCKS_PROXY
+from cloudless.agent.state.descriptors import Descriptors
 from cloudless.aio.tasks import cancel_all
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
 
@@ -45,19 +46,22 @@ class ServiceProxy:
         self._open: Count[str] = Count()  # connections by replica
         self._turns: Count[tuple[tuple[str, str], int]] = Count()  # by service and port
 
-    def open(self) -> None:
+    def open(self, descriptors: Descriptors | None = None) -> None:
         """If the port that replicas were given is in use, another is chosen, and running replicas lose access to the
         proxy. Raises FailedPrecondition (`NoLoopback`)."""
         self._credentials.load()
+        self._listening = self._listen() if descriptors is None else descriptors.socket("proxy", "", self._listen)
+        self._credentials.keep(self._listening.getsockname()[1])
+
+    def _listen(self) -> socket.socket:
         try:
-            self._listening = socket.create_server((ADDRESS, self._credentials.port), backlog=_BACKLOG)
+            return socket.create_server((ADDRESS, self._credentials.port), backlog=_BACKLOG)
         except OSError as error:
             log.warning("proxy.port_taken", port=self._credentials.port, cause=error.strerror)
             try:
-                self._listening = socket.create_server((ADDRESS, 0), backlog=_BACKLOG)
+                return socket.create_server((ADDRESS, 0), backlog=_BACKLOG)
             except OSError as without:
                 raise FailedPrecondition(f"cannot listen on {ADDRESS}: {without}", reason="NoLoopback") from None
-        self._credentials.keep(self._listening.getsockname()[1])
 
     def environment(self, replica_id: str) -> Mapping[str, str]:
         place = f"{replica_id}:{self._credentials.password(replica_id)}@{ADDRESS}:{self._credentials.port}"

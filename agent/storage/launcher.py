@@ -16,6 +16,7 @@ import os
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import structlog
@@ -23,6 +24,7 @@ from prometheus_client import REGISTRY, Counter, Gauge, Metric
 
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.storage import listeners, support
 from cloudless.agent.storage.child import Child
 from cloudless.agent.storage.firewall import StorageFirewall
@@ -68,6 +70,7 @@ class StorageLauncher:
     def __init__(self, config: AgentConfig, *, boot_id: str) -> None:
         self.subnets: Subnets | None = None  # None: replicas here have no networks of their own
         self.firewall: StorageFirewall | None = None
+        self.descriptors: Descriptors | None = None  # keeps the replicas' sockets open while the agent restarts
         self._config = config
         self._machine = hashlib.sha256(boot_id.encode()).hexdigest()[:16] if boot_id else ""
         self._wanted = self._gateway = False
@@ -200,7 +203,10 @@ class StorageLauncher:
         async with self._opening:
             if host not in self._local:
                 address = endpoint(host, self._config.storage.s3_local_port)
-                self._local[host] = await asyncio.to_thread(listeners.listen, self._config.data_dir, role, address)
+                listen = partial(listeners.listen, self._config.data_dir, role, address)
+                if self.descriptors is not None:
+                    listen = partial(self.descriptors.socket, f"s3 {host}", address, listen)
+                self._local[host] = await asyncio.to_thread(listen)
             return self._local[host]
 
     def _public(self, facts: NodeFacts) -> dict[str, str]:

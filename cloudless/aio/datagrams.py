@@ -23,27 +23,33 @@ _ANCILLARY_BYTES: Final = 64
 _SOCKET_BYTES: Final = 4 * 2**20
 
 
+def bound(host: str, port: int) -> socket.socket:
+    """The socket of a `UdpSocket`. Raises OSError."""
+    if host == "::" and not has_ipv6():
+        host = "0.0.0.0"  # noqa: S104 - any peer may send to this socket
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    made = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+    try:
+        if family == socket.AF_INET6:
+            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        for option, forced in ((socket.SO_RCVBUF, _SO_RCVBUFFORCE), (socket.SO_SNDBUF, _SO_SNDBUFFORCE)):
+            made.setsockopt(socket.SOL_SOCKET, option, _SOCKET_BYTES)
+            with contextlib.suppress(OSError):  # a privileged process may exceed the system limit
+                made.setsockopt(socket.SOL_SOCKET, forced, _SOCKET_BYTES)
+        made.bind((host, port))
+    except OSError:
+        made.close()
+        raise
+    return made
+
+
 class UdpSocket:
     """A UDP socket bound to `host:port`; port 0 picks a free port. `::` is dual-stack, or IPv4 only on a host without
-    IPv6. Raises OSError."""
+    IPv6. `opened` replaces them with a result of `bound`. Raises OSError."""
 
-    def __init__(self, host: str, port: int) -> None:
-        if host == "::" and not has_ipv6():
-            host = "0.0.0.0"  # noqa: S104 - any peer may send to this socket
-        family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        self.v6 = family == socket.AF_INET6
-        self._socket = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
-        try:
-            if self.v6:
-                self._socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-            for option, forced in ((socket.SO_RCVBUF, _SO_RCVBUFFORCE), (socket.SO_SNDBUF, _SO_SNDBUFFORCE)):
-                self._socket.setsockopt(socket.SOL_SOCKET, option, _SOCKET_BYTES)
-                with contextlib.suppress(OSError):  # a privileged process may exceed the system limit
-                    self._socket.setsockopt(socket.SOL_SOCKET, forced, _SOCKET_BYTES)
-            self._socket.bind((host, port))
-        except OSError:
-            self._socket.close()
-            raise
+    def __init__(self, host: str = "", port: int = 0, *, opened: socket.socket | None = None) -> None:
+        self._socket = opened or bound(host, port)
+        self.v6 = self._socket.family == socket.AF_INET6
         self.port: int = self._socket.getsockname()[1]
         self.joins = self._can_join()
         self._buffer = bytearray(_BUFFER_BYTES)

@@ -332,6 +332,11 @@ class AgentConfig:
         "Directory in which Linux lists batteries and mains adapters; change it when the agent runs in a container.",
         kinds.FOLDER,
     )
+    stand_in_ms: int = setting(
+        10 * 60_000,
+        "Maximum time that a stand-in process serves DNS and the overlay after the agent is stopped; 0: none starts.",
+        kinds.DURATION_OR_NONE,
+    )
     owner: OwnerConfig = OwnerConfig()
     pressure: PressureConfig = PressureConfig()
     runtime: RuntimeConfig = RuntimeConfig()

@@ -395,7 +395,9 @@ class LocalFabric:
         enter = [] if self._agent_hosts is None else self._agent_hosts.enter(plan.name)
         if not self.alive(f"agent-{plan.name}"):
             (data / "listen.json").unlink(missing_ok=True)
-        self.spawn(f"agent-{plan.name}", [*enter, str(self.programs / "cloudless-agent"), *_flags(flags)])
+        # A stopped agent leaves no process. Earlier releases ignore the variable, and would refuse the flag.
+        command = [*enter, str(self.programs / "cloudless-agent"), *_flags(flags)]
+        self.spawn(f"agent-{plan.name}", command, environment={"CLOUDLESS_STAND_IN": "0s"})
 
     def purge_agent(self, plan: AgentPlan) -> None:
         """Removes everything that this agent left on the machine: containers, images, network, cgroups, volumes."""

@@ -7,6 +7,7 @@ import json
 import signal
 import subprocess
 import sysconfig
+import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ import pytest
 
 from cloudless.agent.ingress import processes
 from cloudless.agent.runtime.process import memory
+from cloudless.aio.tasks import cancel_all
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
@@ -27,7 +29,7 @@ from cloudless.testing.fixtures.routers import SYMMETRIC, Routers
 from cloudless.testing.fixtures.traversal import way
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.images import python_image
-from cloudless.testing.network import echo_server
+from cloudless.testing.network import caller, echo_server
 from cloudless.testing.network.ingress_node import ask, output, require_haproxy
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("ingress"), pytest.mark.timeout(600)]
@@ -35,8 +37,9 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("ingress"), pytest
 IMAGE = "cloudless.local/echo:test"
 LAZY_MODULES = "grpc._utilities, grpc._server, encodings.idna, concurrent.futures.thread"
 HOST = {"Host": "photos.test"}
-VPS = AgentPlan("vps", 1, runtimes=("containerd",), labels={INGRESS_LABEL: "true"})
-LAPTOP = AgentPlan("laptop", 2, runtimes=("containerd",), labels={"home": "yes"})
+STAND_IN = {"stand-in": "10m"}
+VPS = AgentPlan("vps", 1, runtimes=("containerd",), labels={INGRESS_LABEL: "true", "home": "no"}, settings=STAND_IN)
+LAPTOP = AgentPlan("laptop", 2, runtimes=("containerd",), labels={"home": "yes"}, settings=STAND_IN)
 WORKLOAD = """\
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -70,6 +73,31 @@ spec:
   rules:
     - {host: photos.test, path: /echo.Echo, service: photos, port: grpc, protocol: h2c}
     - {host: photos.test, service: photos, port: http}
+"""
+CALLER = """\
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {{name: caller-{node}}}
+spec:
+  replicas: 1
+  placement: {{nodeSelector: {{home: "{home}"}}}}
+  disruption: {{offlineGrace: 10m}}
+  termination: {{gracePeriod: 1s}}
+  containers:
+    - {{name: main, image: {image}, command: {command}}}
+    - name: web
+      image: {image}
+      command: [/bin/busybox, httpd, -f, -p, "8080"]
+      ports: [{{name: http, containerPort: 8080, hostPort: 8088}}]
+---
+"""
+NODE_PORT = """\
+apiVersion: cloudless.dev/v1
+kind: Service
+metadata: {name: photos-outside}
+spec:
+  workload: photos
+  ports: [{name: http, port: 80, targetPort: http, nodePort: 8089}]
 """
 
 
@@ -217,6 +245,85 @@ async def test_no_request_fails_during_a_rollout_a_route_change_and_restarts(
         assert set(seen) == {"v1", "v2"}, seen
         await websocket.send_str("still")
         assert await websocket.receive_str() == "v2: still"
+
+
+@pytest.mark.parametrize(("crashes", "alone"), [(1, True), pytest.param(8, False, marks=pytest.mark.soak)])
+async def test_no_call_fails_while_agents_restart_and_crash(
+    fabric_and_address: tuple[LocalFabric, str], crashes: int, alone: bool, tmp_path: Path
+) -> None:
+    """Each agent is stopped, and its successors die as a bad release would. `alone`: no coordinator runs."""
+    fabric, address = fabric_and_address
+    image, plans = "cloudless.local/caller:test", (VPS, LAPTOP)
+    python_image.build_python_image(tmp_path / "caller.tar", image, program=Path(caller.__file__))
+    command = json.dumps(python_image.command("photos"))
+    callers = [CALLER.format(node=each.name, home=each.labels["home"], image=image, command=command) for each in plans]
+    manifests = "".join(callers) + NODE_PORT
+    fabric.wait_coordinator()
+    await asyncio.to_thread(fabric.ctl, "image", "import", str(tmp_path / "caller.tar"))
+    await asyncio.to_thread(fabric.ctl, "apply", "-f", "-", "--wait", "--timeout", "120s", stdin=manifests)
+    await asyncio.to_thread(
+        fabric.wait_for, lambda: not way(fabric, VPS.name, LAPTOP.name).relayed, what="a path", retry=(CloudlessError,)
+    )
+    outside: dict[str, list[tuple[float, str]]] = {"ingress": [], "host port": [], "node port": []}
+
+    async def load(kind: str, port: int, status: int) -> None:
+        async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as client:
+            while True:
+                began = time.monotonic()
+                try:
+                    async with client.get(f"http://{address}:{port}/", headers=HOST) as answer:
+                        error = "" if answer.status == status else str(answer.status)
+                except aiohttp.ClientError as failure:
+                    error = repr(failure)
+                outside[kind].append((time.monotonic() - began, error))
+                await asyncio.sleep(0.05)
+
+    def served() -> None:
+        """Requests cross the overlay now, so they do not merely wait for the next agent."""
+        wanted = len(outside["ingress"]) + 5
+        fabric.wait_for(lambda: len(outside["ingress"]) >= wanted, what="responses")
+
+    def start(plan: AgentPlan) -> None:
+        log = fabric.log_file(f"agent-{plan.name}")
+        before = log.read_text().count("mesh.started")
+        fabric.start_agent(plan)
+        fabric.wait_for(lambda: log.read_text().count("mesh.started") > before, what="the agent's overlay")
+        served()
+
+    def restart(plan: AgentPlan) -> None:
+        fabric.stop(f"agent-{plan.name}", timeout_s=90)
+        for _ in range(crashes):
+            served()
+            start(plan)
+            fabric.kill(f"agent-{plan.name}")
+        served()
+        start(plan)
+
+    def inside() -> dict[str, list[tuple[float, str]]]:
+        found: dict[str, list[tuple[float, str]]] = {}
+        for plan in plans:
+            for line in fabric.ctl("logs", f"caller-{plan.name}", "-c", "main").stdout.splitlines():
+                kind, seconds, error = line.split(" ", 2)
+                found.setdefault(f"{plan.name} {kind}", []).append((float(seconds), error))
+        return found
+
+    clients = [load("ingress", 80, 200), load("host port", 8088, 404), load("node port", 8089, 200)]
+    running = [asyncio.create_task(each) for each in clients]
+    try:
+        if alone:
+            await asyncio.to_thread(fabric.kill_coordinator)
+        for plan in plans:
+            await asyncio.to_thread(restart, plan)
+    finally:
+        await asyncio.to_thread(fabric.start_coordinator)
+        await cancel_all(running)
+    calls = outside | await asyncio.to_thread(fabric.wait_for, inside, what="the logs", retry=(CloudlessError,))
+    failed = {kind: Counter(error for _, error in each if error) for kind, each in calls.items()}
+    for kind, each in calls.items():
+        print(f"{kind}: {failed[kind].total()} of {len(each)} failed, the longest took {max(each)[0]:.2f} s")
+    await asyncio.to_thread(fabric.ctl, "delete", "-f", "-", stdin=manifests)
+    assert failed == {kind: Counter() for kind in calls}
+    assert len(calls) == 7
 
 
 def test_removing_the_label_stops_the_proxy(fabric_and_address: tuple[LocalFabric, str]) -> None:

@@ -612,6 +612,13 @@ async def test_egress_to_a_name_opens_after_the_replica_resolves_it(network, wor
         again.learn(RemoteFabric(inside=("192.0.2.0/24",)))
         await again.write()
         assert ask_from(network, "held", site, 80).startswith("site")
+    # While the agent restarts, its stand-in opens further addresses.
+    other, stand_in = await world.ensure("other", []), Isolation(network.bridge)
+    stand_in.stand_in(again.residents)
+    with serving(world, "other", 80), serving(world, "site", 80):
+        await stand_in.tell(str(held), dns.answer(question, [dns.a(str(other), ttl_s=60)]))
+        assert ask_from(network, "held", other, 80).startswith("other")
+        assert ask_from(network, "held", site, 80).startswith("site")
 
 
 async def test_external_service_obeys_the_caller_egress_rules(network, world):

@@ -12,7 +12,7 @@ import errno
 import socket
 import struct
 import time
-from collections.abc import Callable, Collection, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
@@ -27,6 +27,7 @@ from cloudless.agent.core.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.agent.network.isolation import AttachedReplica, NameServers
+from cloudless.agent.state.descriptors import Descriptors
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.core.service import CatalogueReplica
 from cloudless.errors import FailedPrecondition
@@ -46,6 +47,8 @@ _IDLE_S: Final = 10.0
 _REQUESTS_MAX: Final = 100  # per connection
 _TASKS_MAX: Final = 1024
 _OWN_UPSTREAMS_MAX: Final = 256
+_BATCH: Final = 64  # queries per wake-up
+_DRAIN_S: Final = 1.0
 _FALLBACK_S: Final = 1.0  # lets a node resolve services in time while its name servers are unreachable
 
 
@@ -56,7 +59,8 @@ class _AliasAnswer(bytes):
 @dataclass(eq=False, repr=False)
 class Resolver:
     """Answers on the gateway address of each network that it is told to `listen` for. Event loop only. `tell` is called
-    with a replica's address and an answer before it is sent; if `tell` returns a coroutine, the answer waits for it."""
+    with a replica's address and an answer before it is sent; if `tell` returns a coroutine, the answer waits for it.
+    The sockets are kept in `descriptors`, if given. The kernel queues queries until `before_answering` returns."""
 
     names: ServiceResolver
     upstream: Upstream
@@ -65,10 +69,14 @@ class Resolver:
     tell: Tell = lambda *_: None
     resident_at: Callable[[str], AttachedReplica | None] = lambda _: None
     app_replica_at: Callable[[str], CatalogueReplica | None] = lambda _: None
+    descriptors: Descriptors | None = None
+    before_answering: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
 
     def __post_init__(self) -> None:
         self._own_upstreams: dict[NameServers, Upstream] = {}
         self._networks: dict[IPv4Network, str] = {}  # the served networks, with the resolver's address in each
+        self._servers = TaskSet()
+        self._sockets: list[socket.socket] = []
         self._tasks = TaskSet()
         self._connections = 0
 
@@ -95,35 +103,57 @@ class Resolver:
 
     def _open(self, network: IPv4Network) -> None:
         address = str(gateway(network).ip)
-        datagrams = _bound(socket.SOCK_DGRAM, address, self.port)
+        datagrams = self._socket(socket.SOCK_DGRAM, address, self.port)
         try:
             port = datagrams.getsockname()[1]
-            streams = _bound(socket.SOCK_STREAM, address, port)
+            streams = self._socket(socket.SOCK_STREAM, address, port)
         except OSError:
             datagrams.close()
+            if self.descriptors is not None:  # nothing would answer its queries
+                self.descriptors.drop(_name(socket.SOCK_DGRAM, address))
             raise
         self.port = port
+        self._sockets += (datagrams, streams)
+        self._servers.spawn(self._serve(datagrams, streams, network))
 
-        def close(_: object) -> None:  # also runs if serving never started
-            datagrams.close()
-            streams.close()
-
-        self._tasks.spawn(self._serve(datagrams, streams, network)).add_done_callback(close)
+    def _socket(self, kind: socket.SocketKind, address: str, port: int) -> socket.socket:
+        bind = partial(_bound, kind, address, port)
+        return bind() if self.descriptors is None else self.descriptors.socket(_name(kind, address), str(port), bind)
 
     async def _serve(self, datagrams: socket.socket, streams: socket.socket, network: IPv4Network) -> None:
+        await self.before_answering()
         loop = asyncio.get_running_loop()
-        transport, _ = await loop.create_datagram_endpoint(lambda: _Datagrams(self, network), sock=datagrams)
+        server = await asyncio.start_server(
+            lambda reader, writer: self._connection(reader, writer, network),
+            sock=streams,
+            limit=2**13,
+            backlog=_CONNECTIONS_MAX,
+        )
+        loop.add_reader(datagrams, self._read, datagrams, network)
         try:
-            server = await asyncio.start_server(
-                lambda reader, writer: self._connection(reader, writer, network), sock=streams, limit=2**13
-            )
-            async with server:
-                await server.serve_forever()
+            await asyncio.Event().wait()
         finally:
-            transport.close()
+            loop.remove_reader(datagrams)
+            server.close()
+
+    def _read(self, datagrams: socket.socket, network: IPv4Network) -> None:
+        for _ in range(_BATCH):
+            try:
+                message, sender = datagrams.recvfrom(dns.MESSAGE_MAX)
+            except OSError:  # none is left
+                return
+            self.datagram(message, sender[0], network, partial(_reply, datagrams, sender))
 
     async def close(self) -> None:
-        await cancel_all(self._tasks)
+        """Stops reading, and briefly waits for the answers in progress: a client would wait seconds to ask again."""
+        await cancel_all(self._servers)
+        try:
+            if self._tasks and self.descriptors is not None:
+                await asyncio.wait(self._tasks, timeout=_DRAIN_S)
+        finally:
+            await cancel_all(self._tasks)
+            while self._sockets:
+                self._sockets.pop().close()
 
     def answer(self, message: bytes, source: str, network: IPv4Network, *, tcp: bool) -> bytes | _Pending | None:
         """The response to a message received on this network; None if it must not be answered."""
@@ -247,21 +277,13 @@ class Resolver:
             writer.close()
 
 
-class _Datagrams(asyncio.DatagramProtocol):
-    def __init__(self, resolver: Resolver, network: IPv4Network) -> None:
-        self._resolver = resolver
-        self._network = network
-        self._transport: Any = None
+def _reply(datagrams: socket.socket, receiver: tuple[str, int], answer: bytes) -> None:
+    with contextlib.suppress(OSError):  # the buffer is full, or the replica is gone
+        datagrams.sendto(answer, receiver)
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = transport
 
-    def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
-        def reply(answer: bytes) -> None:
-            if not self._transport.is_closing():
-                self._transport.sendto(answer, addr)
-
-        self._resolver.datagram(data, addr[0], self._network, reply)
+def _name(kind: socket.SocketKind, address: str) -> str:
+    return f"dns {kind.name} {address}"
 
 
 def _bound(kind: int, address: str, port: int) -> socket.socket:
