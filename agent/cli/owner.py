@@ -107,12 +107,13 @@ def _parser() -> argparse.ArgumentParser:
     for leaf in leaves(OwnerTermsConfig):
         doc = leaf.doc.replace("%", "%%")
         change.add_argument(leaf.flag, dest=f"set_{leaf.path[0]}", metavar=leaf.kind.metavar, help=doc)
-    names = [leaf.path[0] for leaf in leaves(OwnerTermsConfig)]
+    names = [leaf.flag.removeprefix("--") for leaf in leaves(OwnerTermsConfig)]
     change.add_argument(
         "--unset",
         metavar="NAME",
         action="append",
         default=[],
+        type=lambda name: name.replace("_", "-"),  # the key in the file is accepted too
         choices=names,
         help="Revert a term to the agent's setting.",
     )
@@ -133,14 +134,15 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
     stated = terms_file.stated_in(path)
     wanted = {leaf.path[0]: leaf for leaf in leaves(OwnerTermsConfig)}
     changed = False
-    for name in given.unset:
+    unset = [name.replace("-", "_") for name in given.unset]
+    for name in unset:
         changed = stated.pop(name, None) is not None or changed
     for name, leaf in wanted.items():
         text = getattr(given, f"set_{name}")
         if text is None:
             continue
-        if name in given.unset:
-            raise InvalidArgument(f"{name} is both set and unset", reason="BadUsage")
+        if name in unset:
+            raise InvalidArgument(f"{leaf.flag} is both set and unset", reason="BadUsage")
         changed = True
         if typing.get_origin(leaf.hint) is tuple:
             stated[name] = [part.strip() for part in text.split(",") if part.strip()]

@@ -23,6 +23,8 @@ from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import STATE_FILE, OwnerWatch, local_time
 from cloudless.agent.state.status import StatusReports
 from cloudless.config import AgentConfig, OwnerConfig
+from cloudless.config.agent import OwnerTermsConfig
+from cloudless.config.fields import leaves
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
 from cloudless.core.syntax import hours
@@ -510,6 +512,15 @@ def run(tmp_path: Path, capsys: pytest.CaptureFixture[str]):
 def test_set_warns_that_a_size_of_zero_is_the_default(run) -> None:
     code, _, err = run("set", "--disk", "0", "--object-disk", "1Gi")
     assert (code, err.count("warning"), "--allow-volumes false" in err) == (0, 1, True)
+
+
+@pytest.mark.parametrize("separator", "-_")
+def test_unset_takes_each_term_as_its_flag_or_its_key(run, tmp_path: Path, separator: str) -> None:
+    assert run("set", "--object-disk", "1Gi")[0] == 0
+    names = [leaf.path[0].replace("_", separator) for leaf in leaves(OwnerTermsConfig)]
+    assert run("set", *(f"--unset={name}" for name in names))[0] == 0
+    assert terms_file.read_terms(OwnerConfig(), tmp_path / "agent" / "owner.yaml").object_disk_bytes == 0
+    assert run("set", "--object-disk", "1Gi", "--unset", f"object{separator}disk")[0] == 2
 
 
 def test_set_changes_named_terms_and_unset_reverts_them(run, tmp_path: Path) -> None:
