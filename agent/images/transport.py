@@ -13,6 +13,7 @@ from urllib.parse import urljoin, urlsplit
 from cloudless import __version__
 from cloudless.agent.images.settings import Host
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.host.tls_clients import client_context
 
 if TYPE_CHECKING:
     import httpx
@@ -126,10 +127,7 @@ class Transport:
         return client
 
     def _context(self, verify: bool) -> ssl.SSLContext:
-        context = ssl.create_default_context()
-        # On by default since Python 3.13. It refuses a CA without keyUsage. `openssl req -x509` makes such CAs, and
-        # Docker and containerd accept them.
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context = client_context()
         if not context.get_ca_certs():  # the device has no CA store
             import certifi
 

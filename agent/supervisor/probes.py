@@ -154,8 +154,10 @@ class NetworkProber:
         if self._tls is None:
             import ssl
 
+            from cloudless.host.tls_clients import client_context
+
             # A probe checks health, not identity, and the certificate is not issued for this address.
-            self._tls = ssl.create_default_context()
+            self._tls = client_context()
             self._tls.check_hostname = False
             self._tls.verify_mode = ssl.CERT_NONE
         return self._tls

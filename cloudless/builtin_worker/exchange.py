@@ -21,6 +21,7 @@ import httpx
 
 from cloudless import __version__
 from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
+from cloudless.host.tls_clients import client_context
 from cloudless.workflow.engine.inference import as_text
 
 REDIRECTS_MAX: Final = 5
@@ -97,7 +98,7 @@ class OutboundClient:
 
     def __init__(self, tls: ssl.SSLContext | None = None) -> None:
         if tls is None:
-            tls = ssl.create_default_context()
+            tls = client_context()
             tls.load_verify_locations(certifi.where())
         self.tls = tls
         self._transport = httpx.AsyncHTTPTransport(verify=tls, trust_env=False)

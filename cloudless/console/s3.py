@@ -20,6 +20,7 @@ from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL, REGION
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied, Unavailable
+from cloudless.host.tls_clients import client_context
 from cloudless.s3 import xml_documents as s3_xml
 
 KEY_NAME: Final = "console"
@@ -114,4 +115,4 @@ async def _access(exchange: Exchange, namespace: str, bucket: str) -> tuple[list
 
 @lru_cache(maxsize=1)
 def _tls(bundle: str) -> ssl.SSLContext:
-    return ssl.create_default_context(cadata=bundle)
+    return client_context(ca_pem=bundle)

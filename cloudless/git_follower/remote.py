@@ -18,6 +18,7 @@ from dulwich.repo import Repo
 from cloudless.api.v1 import app_git_pb2
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.git_follower.ssh import PinnedSsh
+from cloudless.host.tls_clients import client_context
 from cloudless.resources.app.git import SSH_KEY, TOKEN, USERNAME, Address, parse_url
 
 TIMEOUT_S: Final = 30.0
@@ -90,7 +91,8 @@ class Remote:
         token = self._credentials.get(TOKEN)
         # GitHub, GitLab and Gitea accept an access token with any user name.
         user = (self._credentials.get(USERNAME) or address.user or "git") if token else None
-        pool = stack.enter_context(urllib3.PoolManager(headers={"User-Agent": git.default_user_agent_string()}))
+        headers = {"User-Agent": git.default_user_agent_string()}
+        pool = stack.enter_context(urllib3.PoolManager(headers=headers, ssl_context=client_context()))
         return git.Urllib3HttpGitClient(
             address.origin, pool_manager=pool, username=user, password=token, timeout=TIMEOUT_S
         )

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import ssl
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote_plus
@@ -13,6 +12,7 @@ from urllib.parse import quote_plus
 from cloudless.aio.clock import Clock
 from cloudless.config.oidc import OidcConfig, is_protected_url
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
+from cloudless.host.tls_clients import client_context
 
 ANSWER_BYTES_MAX: Final = 256 * 1024
 TIMEOUT_S: Final = 10
@@ -39,7 +39,7 @@ class Provider:
             raise InvalidArgument("oidc.issuer is set, but oidc.client_id is not", reason="BadSetting")
         self._client_secret()
         try:
-            self._tls = ssl.create_default_context(cafile=config.ca_file if config.ca_file.name else None)
+            self._tls = client_context(ca_file=config.ca_file if config.ca_file.name else None)
         except OSError:
             raise InvalidArgument(f"oidc.ca_file: no certificates in {config.ca_file}", reason="BadSetting") from None
 

@@ -16,6 +16,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.host.tls_clients import client_context
 
 Endpoint = Annotated[
     str, typer.Option("--endpoint", metavar="URL", help="URL of an S3 gateway.  [default: the first that answers]")
@@ -102,10 +103,9 @@ def _first_reachable(endpoints: Sequence[str], bundle: str) -> tuple[str, list[s
 def _problem(endpoint: str, *, bundle: str) -> str:
     """Empty if a server with a certificate of this fabric answers there."""
     import socket
-    import ssl
 
     try:
-        url, context = urlsplit(endpoint), ssl.create_default_context(cadata=bundle)
+        url, context = urlsplit(endpoint), client_context(ca_pem=bundle)
         with socket.create_connection((url.hostname, url.port or 443), _CONNECT_TIMEOUT_S) as connection:
             context.wrap_socket(connection, server_hostname=url.hostname).close()
     except (OSError, ValueError) as error:

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import contextlib
 import email.utils
+import functools
 import re
+import ssl
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -23,6 +25,7 @@ from josepy.jwk import JWKEC
 
 from cloudless.aio.clock import Clock
 from cloudless.config.acme import AcmeConfig
+from cloudless.host.tls_clients import client_context
 from cloudless.identity.keys import load_key_pem
 
 TIMEOUT_S: Final = 20
@@ -65,6 +68,22 @@ class NewOrder:
 class Progress:
     chain_pem: bytes = b""  # empty: ask again
     retry_after_ms: int = 0
+
+
+class _Adapter(requests.adapters.HTTPAdapter):
+    """Replaces urllib3's TLS context. `requests` adds its own CAs, or those of `verify`, to it."""
+
+    def __init__(self, ca_file: str | None) -> None:
+        super().__init__()
+        self._ca_file = ca_file
+
+    def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
+        host, pool = super().build_connection_pool_key_attributes(*args, **kwargs)
+        return host, {**pool, "ssl_context": self._tls}
+
+    @functools.cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return client_context(ca_file=self._ca_file or requests.utils.DEFAULT_CA_BUNDLE_PATH)
 
 
 class _Network(client.ClientNetwork):
@@ -146,6 +165,7 @@ class AcmeClient:
         config = self._config
         verify: Any = True if config.ca_file == Path() else str(config.ca_file)
         network = _Network(self._key, alg=ES256, verify_ssl=verify, user_agent="cloudless", timeout=TIMEOUT_S)
+        network.session.mount("https://", _Adapter(None if verify is True else verify))
         network.session.hooks["response"].append(network.remember)
         # A proxy from the environment cannot reach this host's loopback.
         network.session.trust_env = urlsplit(config.directory_url).hostname not in ("localhost", "127.0.0.1", "::1")
