@@ -23,10 +23,8 @@ atomically. `update` changes and saves the file's current contents, for programs
 from __future__ import annotations
 
 import dataclasses
-import fcntl
 import os
 import stat
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,6 +33,7 @@ from typing import Any
 import yaml
 
 from cloudless.errors import AlreadyExists, InvalidArgument, NotFound
+from cloudless.host import portable
 from cloudless.host.files import make_private_directory, write_private
 from cloudless.identity import bearer
 from cloudless.identity.credentials import Credentials, renew_at_ms
@@ -43,8 +42,7 @@ from cloudless.yamlfile import loader
 from cloudless.yamlfile.document import decimal, load_document
 
 MAX_BYTES = 4 * 2**20
-_LOCK_ATTEMPTS = 50
-_LOCK_PAUSE_S = 0.02
+_LOCK_TIMEOUT_S = 1.0
 _TEXTS = ("name", "trust-domain", "namespace", "user", "certificate", "key", "bundle", "token", "token-file")
 _TIMES = ("not-before", "expires-at")
 _TIME_MAX_MS = 253_402_300_799_999  # the end of the year 9999
@@ -285,7 +283,7 @@ def load(path: Path) -> Contexts:
     except OSError as error:
         raise _bad(f"cannot read {path}: {error.strerror}") from None
     contexts = decode(data, source=str(path))
-    if mode & 0o077:
+    if mode & 0o077 and portable.POSIX:
         warning = f"{path} holds private keys and has mode {mode:04o}: run `chmod 600 {path}`"
         contexts = dataclasses.replace(contexts, warning=warning)
     return contexts
@@ -295,25 +293,20 @@ def update(path: Path, change: Callable[[Contexts], Contexts | None]) -> None:
     """Reads, changes and atomically saves the file under a lock that excludes other `update` calls. `change` returns
     the new contents, or None to leave the file alone. Raises as `load` and `save` do, and BlockingIOError if another
     update holds the lock for more than a second."""
-    descriptor = os.open(path.parent, os.O_RDONLY)
+    import filelock  # slow to import, and most commands only read
+
+    path.parent.stat()  # the library would create a missing directory
     try:
-        _lock(descriptor)
-        changed = change(load(path))
-        if changed is not None:
-            changed.save(path)
-    finally:
-        os.close(descriptor)  # releases the lock
+        with filelock.FileLock(lock_path(path), timeout=_LOCK_TIMEOUT_S):
+            changed = change(load(path))
+            if changed is not None:
+                changed.save(path)
+    except filelock.Timeout:
+        raise BlockingIOError(f"{path} is locked") from None
 
 
-def _lock(descriptor: int) -> None:
-    for attempt in range(_LOCK_ATTEMPTS, 0, -1):
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return
-        except BlockingIOError:
-            if attempt == 1:
-                raise
-            time.sleep(_LOCK_PAUSE_S)
+def lock_path(path: Path) -> Path:
+    return path.with_name(f".{path.name}.lock")
 
 
 def encode(contexts: Contexts) -> bytes:

@@ -61,7 +61,10 @@ def again(main_thread: int) -> None:
     """Repeats an interrupt whose KeyboardInterrupt was dropped; from another thread."""
     global _dropped
     _dropped = True
-    signal.pthread_kill(main_thread, signal.SIGINT)  # `interrupt_main` would not wake the main thread
+    if hasattr(signal, "pthread_kill"):
+        signal.pthread_kill(main_thread, signal.SIGINT)  # `interrupt_main` would not wake the main thread
+    else:  # Windows
+        signal.raise_signal(signal.SIGINT)
 
 
 sys.excepthook = _without_interrupts

@@ -12,11 +12,12 @@ from cloudless.archive import metadata
 from cloudless.archive.report import Report
 from cloudless.archive.sparse import Range, Sparse, coalesced
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
+from cloudless.host import portable
 
 DEPTH_MAX: Final = 256
 _READ_BYTES: Final = 256 * 1024
-_FILE: Final = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
-_FOLDER: Final = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_DIRECTORY
+_FILE: Final = os.O_RDONLY | portable.O_NOFOLLOW | portable.O_NONBLOCK
+_FOLDER: Final = os.O_RDONLY | portable.O_NOFOLLOW | portable.O_DIRECTORY
 
 
 class Packer:

@@ -19,13 +19,14 @@ from typing import Final
 from cloudless.archive import metadata
 from cloudless.archive.report import Report
 from cloudless.archive.tarstream import BadArchive, Decoder, Done, Entry, Kind, parts
+from cloudless.host import portable
 
-_FOLDER: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_READABLE_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_NEW: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-_PRESENT: Final = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_FOLDER: Final = getattr(os, "O_PATH", os.O_RDONLY) | portable.O_DIRECTORY | portable.O_NOFOLLOW
+_READABLE_FOLDER: Final = os.O_RDONLY | portable.O_DIRECTORY | portable.O_NOFOLLOW
+_NEW: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | portable.O_NOFOLLOW
+_PRESENT: Final = os.O_WRONLY | portable.O_NOFOLLOW | portable.O_NONBLOCK
 _SHARED: Final = stat.S_ISGID | stat.S_IWGRP  # a shared directory, whose contents its group may write
-_ITSELF: Final = getattr(os, "O_PATH", 0) | os.O_NOFOLLOW | os.O_CLOEXEC
+_ITSELF: Final = getattr(os, "O_PATH", 0) | portable.O_NOFOLLOW
 _PAGE_BYTES: Final = 4096
 _COPY_BYTES: Final = 1 << 20
 _CLOSED_FOLDERS_MAX: Final = 100_000

@@ -40,6 +40,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final, Protocol
 
 from cloudless.errors import Corrupt, DiskFull, FailedPrecondition, NotFound
+from cloudless.host import portable
 from cloudless.host.files import PRIVATE_DIRECTORY, PRIVATE_FILE, make_private_directory, sync_directory
 
 MAGIC: Final = b"CLBACKUP"
@@ -168,7 +169,7 @@ class BackupWriter:
             error.filename = str(path)  # report the user's path, not the temporary one
             raise
         self._temporary = Path(name)
-        os.fchmod(descriptor, PRIVATE_FILE)
+        portable.set_mode(descriptor, PRIVATE_FILE)
         self._file: BinaryIO = os.fdopen(descriptor, "w+b")
 
     def __enter__(self) -> BackupWriter:
@@ -182,7 +183,7 @@ class BackupWriter:
 
     def give_to_owner_of(self, folder: Path) -> None:
         """Gives the file the directory's owner. Does nothing unless run as root. Raises OSError."""
-        if os.geteuid() == 0:
+        if portable.POSIX and os.geteuid() == 0:
             owner = folder.stat()
             os.fchown(self._file.fileno(), owner.st_uid, owner.st_gid)
 
@@ -275,7 +276,7 @@ def extract(path: Path, directory: Path) -> BackupInfo:
         target = directory / name
         for folder in reversed([p for p in target.parents if directory in p.parents]):
             folder.mkdir(mode=PRIVATE_DIRECTORY, exist_ok=True)
-        descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, PRIVATE_FILE)
+        descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, PRIVATE_FILE)
         writing.append(os.fdopen(descriptor, "wb"))
         return writing[-1]
 

@@ -6,7 +6,6 @@ The request is a file in the data directory of a stopped coordinator, which carr
 
 from __future__ import annotations
 
-import fcntl
 import os
 from pathlib import Path
 from typing import Final
@@ -38,6 +37,8 @@ def ask(data_dir: Path) -> None:
 
 def _refuse_running(data_dir: Path) -> None:
     """Rejects a running coordinator, which would see the request only at some later start."""
+    import fcntl  # cloudlessctl also runs on Windows, where no coordinator has a log
+
     try:
         descriptor = os.open(data_dir / LOCK_FILE, os.O_RDWR | os.O_CLOEXEC)
     except FileNotFoundError:

@@ -5,16 +5,21 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from cloudless.host import portable
+
 PRIVATE_FILE = 0o600
 PRIVATE_DIRECTORY = 0o700
+_REPLACE_ATTEMPTS, _REPLACE_PAUSE_S = 50, 0.02
 
 
 def sync_directory(directory: Path) -> None:
     """Makes the directory's entries durable."""
-    _sync(directory, os.O_DIRECTORY)
+    if portable.POSIX:  # Windows cannot open a directory
+        _sync(directory, os.O_DIRECTORY)
 
 
 def put_in_place(complete: Path, path: Path) -> None:
@@ -24,13 +29,38 @@ def put_in_place(complete: Path, path: Path) -> None:
         for inside in complete.iterdir():
             _sync(inside)
     _sync(complete)
-    complete.rename(path)
+    _replace(complete, path)
     sync_directory(path.parent)
 
 
 def _sync(path: Path, flags: int = 0) -> None:
-    with opened(path, flags) as descriptor:
-        os.fsync(descriptor)
+    if portable.POSIX or path.is_file():
+        with opened(path, flags if portable.POSIX else os.O_RDWR) as descriptor:
+            os.fsync(descriptor)
+
+
+def _replace(source: Path, target: Path) -> None:
+    """Windows refuses while a reader, such as another command or a virus scanner, has the target open."""
+    for _ in range(0 if portable.POSIX else _REPLACE_ATTEMPTS):
+        with contextlib.suppress(PermissionError):
+            os.replace(source, target)
+            return
+        time.sleep(_REPLACE_PAUSE_S)
+    os.replace(source, target)
+
+
+@contextlib.contextmanager
+def temporary_file(data: bytes) -> Iterator[str]:
+    """The path of a private file, for a library that accepts only a path. It is closed, as Windows requires."""
+    import tempfile
+
+    descriptor, path = tempfile.mkstemp(prefix="cloudless-")
+    try:
+        with open(descriptor, "wb") as file:
+            file.write(data)
+        yield path
+    finally:
+        os.unlink(path)
 
 
 @contextlib.contextmanager
@@ -59,7 +89,7 @@ def write_atomic(path: Path, data: bytes, *, mode: int = PRIVATE_FILE, durable: 
     """Replaces the file's content, so that a reader sees the old or the new bytes. Follows no link at `path`. Unless
     `durable`, a power cut may leave the file empty. Raises OSError."""
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
-    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL  # fails for a link
     try:
         descriptor = os.open(temporary, flags, PRIVATE_FILE)
     except OSError as error:
@@ -71,10 +101,10 @@ def write_atomic(path: Path, data: bytes, *, mode: int = PRIVATE_FILE, durable: 
             while left:
                 left = left[file.write(left) :]
             if mode != PRIVATE_FILE:
-                os.fchmod(descriptor, mode)
+                portable.set_mode(descriptor, mode)
             if durable:
                 os.fsync(descriptor)
-        os.replace(temporary, path)
+        _replace(temporary, path)
     except BaseException:
         temporary.unlink(missing_ok=True)
         raise

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import os
 import ssl
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Final
 
-from cloudless.host import linux
+from cloudless.host.files import temporary_file
 from cloudless.identity.credentials import Credentials
 
 # A client that asks for this server name (SNI) also gets the roots, to check them against a pinned hash.
@@ -111,12 +110,12 @@ def _readable(secret: bytes) -> Iterator[str]:
     """Yields a path from which this process can read the secret, as the ssl module accepts only files. The file is in
     memory on Linux; elsewhere it is a private temporary file."""
     try:
+        from cloudless.host import linux
+
         descriptor = linux.memory_file("credentials")
-    except OSError:
-        with tempfile.NamedTemporaryFile(prefix=".credentials-") as file:  # mode 0600
-            file.write(secret)
-            file.flush()
-            yield file.name
+    except (ImportError, OSError):
+        with temporary_file(secret) as path:
+            yield path
         return
     try:
         os.write(descriptor, secret)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.compose_settings import ComposeSettings
+from cloudless.host import portable
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.yamlfile.loader import BYTES_MAX
 
@@ -36,8 +37,8 @@ class Workstation:
 
     def resolve(self, name: str, base: Path | None = None) -> Path:
         """An absolute path without `..`, with `~` expanded. As in Compose, symbolic links are not resolved."""
-        if (name == "~" or name.startswith("~/")) and self.environment.get("HOME"):
-            name = self.environment["HOME"] + name[1:]
+        if (name == "~" or name.startswith("~/")) and self.environment.get(portable.HOME):
+            name = self.environment[portable.HOME] + name[1:]
         return Path(os.path.normpath((base or self.directory) / name))
 
     def shown(self, path: Path) -> str:

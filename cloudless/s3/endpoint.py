@@ -26,6 +26,7 @@ from cloudless.errors import (
     PermissionDenied,
     Unavailable,
 )
+from cloudless.host.files import temporary_file
 from cloudless.s3 import xml_documents as s3_xml
 
 DEFAULT_REGION: Final = "us-east-1"
@@ -200,11 +201,12 @@ class S3Directory:
         if not ca_pem:
             return ssl.get_default_verify_paths().cafile
         # botocore takes only a path. Where possible the file is unnamed, so a killed process leaves nothing behind.
-        unnamed = os.path.isdir("/proc/self/fd")
-        file = self._resources.enter_context((tempfile.TemporaryFile if unnamed else tempfile.NamedTemporaryFile)())
+        if not os.path.isdir("/proc/self/fd"):
+            return self._resources.enter_context(temporary_file(ca_pem.encode()))
+        file = self._resources.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
         file.write(ca_pem.encode())
         file.flush()
-        return f"/proc/self/fd/{file.fileno()}" if unnamed else file.name
+        return f"/proc/self/fd/{file.fileno()}"
 
     @contextlib.contextmanager
     def _translated(self, verb: str, name: str = "") -> Iterator[None]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import shutil
 import subprocess
@@ -11,7 +12,7 @@ from pathlib import Path
 
 from cloudless.errors import InvalidArgument
 
-_FALLBACKS = ("sensible-editor", "vim", "nano")
+_FALLBACKS = ("sensible-editor", "vim", "nano", "notepad")
 
 
 def edit(text: str, environment: Mapping[str, str], *, suffix: str) -> str:
@@ -26,7 +27,7 @@ def edit(text: str, environment: Mapping[str, str], *, suffix: str) -> str:
     try:
         try:
             # Not `subprocess.run`: on an interrupt it kills the editor, which then cannot restore the terminal.
-            status = subprocess.Popen([*shlex.split(editor), path]).wait()
+            status = subprocess.Popen([*shlex.split(editor.replace(os.sep, "/")), path]).wait()
         except (OSError, ValueError) as error:
             raise _failed(f"cannot start editor {editor}: {error}") from None
         if status:

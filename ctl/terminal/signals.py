@@ -24,7 +24,7 @@ _AGAIN_S: Final = 0.1
 _SIGNALS: Final = ("SIGINT", "SIGTERM", "SIGHUP")  # not every system has them all
 
 _kept: list[object] = []
-_restores: list[Callable[[], None]] = []
+_restores: list[Callable[[], object]] = []
 _first: tuple[int, float] | None = None  # (signal number, monotonic time)
 
 
@@ -68,7 +68,7 @@ def is_same(first_s: float) -> bool:
 
 
 @contextmanager
-def restoring(restore: Callable[[], None]) -> Iterator[None]:
+def restoring(restore: Callable[[], object]) -> Iterator[None]:
     """Within the block, `restore` is called if the process is terminated without running `finally`. It must not
     block."""
     _restores.append(restore)

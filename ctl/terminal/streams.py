@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import io
 import os
 import select
 import sys
 from typing import Any, TextIO
+
+from cloudless.ctl.terminal import windows
 
 
 class _BlockingWriter(io.FileIO):
@@ -29,8 +32,10 @@ class _BlockingWriter(io.FileIO):
                 if taken[0] is not None:
                     return taken[0]
                 select.select((), (self,), ())
-        except BaseException:
+        except BaseException as error:
             self._unreported = bytes(data[: taken[0] or 0])
+            if sys.platform == "win32" and isinstance(error, OSError) and error.errno == errno.EINVAL:
+                raise BrokenPipeError from None
             raise
 
 
@@ -55,16 +60,21 @@ def prepare() -> None:
         if getattr(sys, name) is None:  # in this order, so that each gets its usual descriptor
             nowhere = os.open(os.devnull, os.O_RDWR)
             setattr(sys, name, os.fdopen(nowhere, mode, closefd=False))
+    if sys.platform == "win32" and isinstance(sys.stdin, io.TextIOWrapper):
+        sys.stdin.reconfigure(encoding="utf-8")  # not the code page
     # Reuse the descriptors; the buffers are still empty.
     sys.stdout = _text(sys.stdout, _BlockingWriter(sys.stdout.fileno(), "w", closefd=False))
     sys.stderr = _text(sys.stderr, _BestEffortWriter(sys.stderr.fileno(), "w", closefd=False))
 
 
-def _text(before: TextIO, raw: io.FileIO) -> io.TextIOWrapper:
+def _text(before: TextIO, raw: io.FileIO) -> TextIO:
+    if (console := windows.mode(raw.fileno())) is not None:
+        windows.mode(raw.fileno(), console | windows.SEQUENCES)
+        return before  # Python's own stream writes Unicode, whatever the code page
     shown = raw.isatty()
     encoding, errors = (before.encoding, "replace") if shown else ("utf-8", "backslashreplace")
     by_line = shown or isinstance(raw, _BestEffortWriter)
-    return io.TextIOWrapper(io.BufferedWriter(raw), encoding, errors, line_buffering=by_line)
+    return io.TextIOWrapper(io.BufferedWriter(raw), encoding, errors, newline="\n", line_buffering=by_line)
 
 
 def flush() -> None:

@@ -11,11 +11,13 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Final
 
-from cloudless.ctl.terminal import signals
+from cloudless.ctl.terminal import signals, windows
 
 CHUNK_BYTES: Final = 64 * 1024
+_RESIZE_POLL_S: Final = 0.25
 # Control characters and the sequences that they begin, but not colours.
 _CONTROL_SEQUENCE: Final = re.compile(
     r"\x1b(?!\[[0-9;:]*m)(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_][^\x07\x1b\n]*(?:\x07|\x1b\\)?|.)?"
@@ -48,6 +50,14 @@ def size() -> tuple[int, int]:
 @contextmanager
 def raw(descriptor: int) -> Iterator[None]:
     """Puts the terminal in raw mode for the block, so that every key, including Ctrl-C, goes to the program."""
+    if (console := windows.mode(descriptor, windows.RAW_INPUT)) is not None:
+        restore = partial(windows.mode, descriptor, console)
+        with signals.restoring(restore):
+            try:
+                yield
+            finally:
+                restore()
+        return
     import termios
     import tty
 
@@ -67,11 +77,31 @@ def on_resize(report: Callable[[int, int], None]) -> Iterator[None]:
     def handle(_number: int, _frame: object) -> None:
         report(*size())
 
+    if not hasattr(signal, "SIGWINCH"):
+        with _polling_size(report):
+            yield
+        return
     before = signal.signal(signal.SIGWINCH, handle)
     try:
         yield
     finally:
         signal.signal(signal.SIGWINCH, before)
+
+
+@contextmanager
+def _polling_size(report: Callable[[int, int], None]) -> Iterator[None]:
+    ended = threading.Event()
+
+    def poll(last: tuple[int, int]) -> None:
+        while not ended.wait(_RESIZE_POLL_S):
+            if (now := size()) != last:
+                report(*(last := now))
+
+    threading.Thread(target=poll, args=(size(),), daemon=True).start()
+    try:
+        yield
+    finally:
+        ended.set()
 
 
 @contextmanager
@@ -120,14 +150,17 @@ def ignoring_interrupts() -> Iterator[None]:
 
 def chunks(descriptor: int, stopped: Callable[[], bool], *, poll_s: float = 0.2) -> Iterator[bytes]:
     """Yields the data read from a descriptor until EOF, or until `stopped` returns True."""
+    # A Windows console returns UTF-8 only through Python's own file object.
+    is_console = windows.mode(descriptor) is not None
+    read = open(descriptor, "rb", 0, closefd=False).read if is_console else partial(os.read, descriptor)  # noqa: SIM115
     while not stopped():
         try:
             ready, _, _ = select.select([descriptor], [], [], poll_s)
         except (OSError, ValueError):
-            ready = [descriptor]  # a plain file on some systems
+            ready = [descriptor]  # anything but a socket on Windows
         if not ready:
             continue
-        data = os.read(descriptor, CHUNK_BYTES)
+        data = read(CHUNK_BYTES)
         if not data:
             return
         yield data

@@ -21,6 +21,7 @@ from cloudless.ctl.commands.bucket import gateway, local_files
 from cloudless.ctl.commands.bucket.s3_client import SCHEME, Location, connected, location, pages, translated
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import NotFound
+from cloudless.host import portable
 
 if TYPE_CHECKING:
     from cloudless.ctl.commands.bucket.transfers import Job, Transfers
@@ -134,7 +135,7 @@ def _send(transfers: Transfers, place: Location, job: Job, *, only_files: bool) 
     if job.name == STREAM:
         body = SimpleNamespace(read=sys.stdin.buffer.read)
     else:
-        flags = os.O_RDONLY | (os.O_NOFOLLOW if only_files else 0)
+        flags = os.O_RDONLY | (portable.O_NOFOLLOW if only_files else 0)
         body = job.resources.enter_context(open(os.open(job.name, flags), "rb"))  # noqa: SIM115
         job.size_bytes = os.fstat(body.fileno()).st_size
         if not job.size_bytes:  # pipes and files in /proc report size 0 but have content

@@ -9,12 +9,21 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import re
 import secrets
 import stat
 from collections.abc import Callable, Iterator
-from typing import BinaryIO, Final, NamedTuple
+from typing import BinaryIO, Final, NamedTuple, TypeAlias
 
-_DIRECTORY: Final = os.O_PATH | os.O_DIRECTORY if hasattr(os, "O_PATH") else os.O_RDONLY | os.O_DIRECTORY
+from cloudless.host import portable
+
+_DIRECTORY: Final = getattr(os, "O_PATH", os.O_RDONLY) | portable.O_DIRECTORY
+# On Windows these select another directory, a drive, a stream or a device, or are dropped from the name.
+_NOT_ON_WINDOWS: Final = re.compile(
+    r'.*[\\:*?"<>|\x00-\x1f].*|.*[. ]|(con|prn|aux|nul|conin\$|conout\$|(com|lpt)[0-9¹²³]) *(\..*)?', re.I | re.S
+)
+
+Directory: TypeAlias = int | str  # a descriptor; on Windows a path
 
 
 class Target(NamedTuple):
@@ -51,11 +60,16 @@ def _parts(key: str) -> list[str]:
     parts = key.split("/")
     if "\0" in key or any(part in ("", ".", "..") for part in parts):
         raise OSError(errno.EINVAL, "its key is not a relative path; copy it separately, to a file name of your choice")
+    if not portable.POSIX and any(map(_NOT_ON_WINDOWS.fullmatch, parts)):
+        raise OSError(errno.EINVAL, "Windows does not allow its name; copy it separately, to another file name")
     return parts
 
 
 @contextlib.contextmanager
-def _opened(path: str) -> Iterator[int]:
+def _opened(path: str) -> Iterator[Directory]:
+    if not portable.POSIX:
+        yield path
+        return
     descriptor = os.open(path, _DIRECTORY)
     try:
         yield descriptor
@@ -64,8 +78,16 @@ def _opened(path: str) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def _descended(root: str, directories: list[str]) -> Iterator[int]:
+def _descended(root: str, directories: list[str]) -> Iterator[Directory]:
     os.makedirs(root, exist_ok=True)
+    if not portable.POSIX:
+        for name in directories:
+            with contextlib.suppress(FileExistsError):
+                os.mkdir(root := os.path.join(root, name))
+            if portable.is_link(status := os.lstat(root)) or not stat.S_ISDIR(status.st_mode):
+                raise _not_a_directory(name)
+        yield root
+        return
     parent = os.open(root, _DIRECTORY)
     try:
         for name in directories:
@@ -74,7 +96,7 @@ def _descended(root: str, directories: list[str]) -> Iterator[int]:
             try:
                 child = os.open(name, _DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
             except NotADirectoryError:
-                raise OSError(errno.ENOTDIR, f"{name!r} is a file or a symbolic link, not a directory") from None
+                raise _not_a_directory(name) from None
             os.close(parent)
             parent = child
         yield parent
@@ -82,14 +104,19 @@ def _descended(root: str, directories: list[str]) -> Iterator[int]:
         os.close(parent)
 
 
+def _not_a_directory(name: str) -> OSError:
+    return OSError(errno.ENOTDIR, f"{name!r} is a file or a symbolic link, not a directory")
+
+
 @contextlib.contextmanager
-def _replacing(parent: int, name: str) -> Iterator[Target]:
-    temporary = f".cloudless-{secrets.token_hex(8)}.part"
+def _replacing(directory: Directory, name: str) -> Iterator[Target]:
+    parent, prefix = (directory, "") if isinstance(directory, int) else (None, directory)
+    name, temporary = os.path.join(prefix, name), os.path.join(prefix, f".cloudless-{secrets.token_hex(8)}.part")
     try:
         with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=parent), "wb") as file:
             with contextlib.suppress(FileNotFoundError):
                 if stat.S_ISREG(mode := os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode):
-                    os.fchmod(file.fileno(), mode & 0o777)  # a private file stays private
+                    portable.set_mode(file.fileno(), mode & 0o777)  # a private file stays private
 
             def commit() -> None:
                 file.close()
@@ -108,4 +135,4 @@ def walk(root: str, on_error: Callable[[OSError], None]) -> Iterator[tuple[str, 
         links = [name for name in directories if os.path.islink(os.path.join(directory, name))]
         for name in sorted(files + links):
             path = os.path.join(directory, name)
-            yield path, os.path.relpath(path, root)
+            yield path, os.path.relpath(path, root).replace(os.sep, "/")

@@ -14,6 +14,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.bucket import gateway
 from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied, Unavailable
+from cloudless.host.files import temporary_file
 
 SCHEME: Final = "s3://"
 CONNECTIONS: Final = 8
@@ -44,17 +45,17 @@ def location(text: str) -> Location:
 @contextlib.contextmanager
 def connected(app: App, places: Iterable[Location], *, endpoint: str) -> Iterator[Any]:
     """Also turns the client's errors into CloudlessError."""
-    import tempfile
 
     for name in sorted({place.bucket for place in places}):
         STUB.get(app, app.namespace, name)  # a gateway would answer only AccessDenied for another namespace
     request = bucket_pb2.IssueBucketKeyRequest(namespace=app.namespace, all_buckets=True, name="cloudlessctl")
     access = gateway.obtain(app, request, endpoint=endpoint)
-    with tempfile.NamedTemporaryFile("w", prefix="cloudless-ca-", suffix=".pem") as bundle:
-        bundle.write(access.bundle)
-        bundle.flush()
-        with contextlib.closing(_client(access, bundle.name)) as client, translated(access.endpoint):
-            yield client
+    with (
+        temporary_file(access.bundle.encode()) as bundle,
+        contextlib.closing(_client(access, bundle)) as client,
+        translated(access.endpoint),
+    ):
+        yield client
 
 
 def _client(access: gateway.GatewayAccess, bundle_file: str) -> Any:

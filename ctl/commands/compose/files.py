@@ -54,7 +54,7 @@ def config(
         text = formats.to_json(content) if format == "json" else formats.to_yaml(content).rstrip("\n")
         if output:
             Path(output).touch(mode=0o600)
-            Path(output).write_text(text + "\n")
+            Path(output).write_text(text + "\n", encoding="utf-8")
         else:
             app.print(text)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated, Any, Final
 
@@ -102,7 +101,7 @@ def kill(
 
     number, project = _signal_number(signal_name), Project.of(app)
     services = project.deployed() if orphans and not names else _selected(project, names)
-    if number == signal.SIGKILL:
+    if number == _signal_number("KILL"):
         stop_services(app, services, grace_ms=1, erase_data=erase_data)
         return
     running = [(each, replica) for each in services for replica in project.replicas(each) if runs(each, replica)]

@@ -20,6 +20,7 @@ from cloudless.archive.tarstream import BadArchive, last_name
 from cloudless.archive.unpacking import Unpacker
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.commands.cp import by_path
 from cloudless.ctl.output import table
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.cells import rough_bytes
@@ -27,6 +28,7 @@ from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.host import portable
 
 FRAME_BYTES: Final = 256 * 1024
 STREAM: Final = "-"
@@ -42,7 +44,7 @@ def remote(text: str) -> Place | None:
     """Parses `REPLICA:PATH` into (replica, path); None for a local path. A slash before the colon makes it local, as in
     `./a:b`, except in `TYPE/NAME`."""
     word, colon, path = text.partition(":")
-    if not colon or not word or word.startswith((".", "/", "~")) or word.count("/") > 1:
+    if not colon or not word or word.startswith((".", "/", "~")) or word.count("/") > 1 or os.path.splitdrive(text)[0]:
         return None
     if not path:
         raise usage(f"{text!r} has no path", "write REPLICA:PATH, as in web-1:/etc/hosts")
@@ -68,12 +70,9 @@ def upload(
                 raise usage("cannot read a tar stream from a terminal")
             pieces, contents = _stdin(), True
         else:
-            contents = source.rstrip("/").endswith("/.") or source in (".", "./")
-            descriptor = _open(source)
-            stack.callback(os.close, descriptor)
+            contents = os.path.basename(source.rstrip("/" + os.sep)) == "."
+            pieces = _packed(stack, packer, source, contents=contents)
             meter.total = _size(Path(source))
-            name = Path(source).resolve().name or "root"
-            pieces = packer.stream(descriptor, name, contents=contents)
         start = _start(app, to, container, namespace, upload=True, contents=contents)
         start.keep_owners = bool(start.volume) and (keep_owners or source == STREAM)
         report = CopyCall(app, start).send(pieces, meter.add)
@@ -97,8 +96,12 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
             if contents:
                 _refuse_home(app, path, to)
             base, rename = _destination(to, contents=contents)
-            stack.callback(os.close, base)
-            unpacker = Unpacker(base, rename=rename, only=name, mode_mask=_MODE, inward=True)
+            unpacker: Unpacker | by_path.Unpacker
+            if isinstance(base, int):
+                stack.callback(os.close, base)
+                unpacker = Unpacker(base, rename=rename, only=name, mode_mask=_MODE, inward=True)
+            else:
+                unpacker = by_path.Unpacker(base, rename=rename, only=name)
             stack.callback(unpacker.abandon)
             sink, finish = unpacker.feed, unpacker.finish
         start = _start(app, (word, path), container, "", upload=False, contents=contents)
@@ -326,9 +329,14 @@ def _stdin() -> Iterator[bytes]:
         yield data
 
 
-def _open(source: str) -> int:
+def _packed(stack: contextlib.ExitStack, packer: Packer, source: str, *, contents: bool) -> Iterator[bytes]:
     try:
-        return os.open(source, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        name = os.path.basename(os.path.realpath(source, strict=not portable.POSIX)) or "root"
+        if not portable.POSIX:
+            return by_path.packed(source, name, packer.report, contents=contents)
+        descriptor = os.open(source, os.O_RDONLY | os.O_NONBLOCK)
+        stack.callback(os.close, descriptor)
+        return packer.stream(descriptor, name, contents=contents)
     except FileNotFoundError:
         raise NotFound(f"{source} does not exist on this machine", reason="PathNotFound") from None
     except OSError as error:
@@ -340,13 +348,13 @@ def _size(path: Path) -> int:
     return path.stat().st_size if path.is_file() else 0
 
 
-def _destination(to: str, *, contents: bool) -> tuple[int, str | None]:
+def _destination(to: str, *, contents: bool) -> tuple[int | str, str | None]:
     """Returns the open target directory, and the new name of the archive's top-level entry, if any."""
     path = Path(to)
     try:
         if path.is_dir():
             return _open_directory(path), None
-        if contents or to.endswith("/"):
+        if contents or to.endswith(("/", os.sep)):
             path.mkdir(exist_ok=True)
             return _open_directory(path), None
         return _open_directory(path.parent), path.name
@@ -357,7 +365,7 @@ def _destination(to: str, *, contents: bool) -> tuple[int, str | None]:
 def _refuse_home(app: App, path: str, to: str) -> None:
     """Refuses to unpack directly into the home directory: the node chooses the file names, and some are executed there
     (`.profile`)."""
-    home = app.environment.get("HOME")
+    home = app.environment.get(portable.HOME)
     with contextlib.suppress(OSError):
         if home and os.path.samefile(home, to):
             raise usage(
@@ -366,8 +374,9 @@ def _refuse_home(app: App, path: str, to: str) -> None:
             )
 
 
-def _open_directory(path: Path) -> int:
-    return os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+def _open_directory(path: Path) -> int | str:
+    """A descriptor; on Windows the path."""
+    return os.open(path, os.O_RDONLY | os.O_DIRECTORY) if portable.POSIX else os.path.realpath(path, strict=True)
 
 
 def _unreadable(error: BaseException) -> CloudlessError:

@@ -48,7 +48,7 @@ class Builder:
         dockerfile, id_file = build.dockerfile, work / "id"
         if build.dockerfile_inline:
             dockerfile = str(work / "Dockerfile")
-            Path(dockerfile).write_text(build.dockerfile_inline)
+            Path(dockerfile).write_text(build.dockerfile_inline, encoding="utf-8")
         command = [self.path, "build", f"--iidfile={id_file}", *(f"--tag={tag}" for tag in (build.image, *build.tags))]
         command += [f"--file={dockerfile}"] if dockerfile else []
         if self.name != "docker":  # the OCI format drops HEALTHCHECK; without layers, each build gives a new image

@@ -17,6 +17,7 @@ from cloudless.archive.tarstream import END, Entry, Kind, header, padding
 from cloudless.ctl.commands.cp import transfer
 from cloudless.ctl.commands.volume.target import Target
 from cloudless.ctl.output.progress import Progress
+from cloudless.host import portable
 
 _BATCH_ENTRIES: Final = 2_000
 _BATCH_BYTES: Final = 256 * 2**20
@@ -71,7 +72,7 @@ def listing_of(path: Path, owner: tuple[int, int] | None = None) -> Listing:
             listing.unknown.add(name)
             listing.report.leave_out(str(at), error.strerror or str(error))
             continue
-        if owner is not None and item.entry is not None and item.entry.uid in (0, os.getuid()):
+        if owner is not None and item.entry is not None and item.entry.uid in (0, os.getuid() if portable.POSIX else 0):
             item = replace(item, entry=replace(item.entry, uid=owner[0], gid=owner[1]))
         listing.items[name] = item
         waiting += [(each if name == digests.TOP else f"{name}/{each}", at / each) for each in below]
@@ -85,7 +86,7 @@ def _item(at: Path, root: Path, name: str) -> Item:
     status = at.lstat()
     if stat.S_ISLNK(status.st_mode) and Path(os.path.realpath(at)).is_relative_to(root) and at.is_file():
         status = at.stat()
-    entry = Entry(str(at), Kind.FILE, stat.S_IMODE(status.st_mode), uid=status.st_uid, gid=status.st_gid)
+    entry = Entry(str(at), Kind.FILE, portable.mode_of(status), uid=status.st_uid, gid=status.st_gid)
     entry = replace(entry, mtime_ns=status.st_mtime_ns, atime_ns=status.st_mtime_ns)
     if stat.S_ISDIR(status.st_mode):
         return Item(digests.DIRECTORY, replace(entry, kind=Kind.DIRECTORY))
@@ -95,7 +96,7 @@ def _item(at: Path, root: Path, name: str) -> Item:
         raise OSError(0, "not a file, directory or link")
     with at.open("rb") as file:
         is_large = status.st_size > digests.HASHED_BYTES_MAX
-        digest = digests.large_digest(status) if is_large else digests.upload_digest(file.read(), status.st_mode)
+        digest = digests.large_digest(status) if is_large else digests.upload_digest(file.read(), entry.mode)
     return Item(digest, replace(entry, size=status.st_size))
 
 

@@ -17,10 +17,12 @@ from cloudless.archive.packing import Packer
 from cloudless.archive.report import Report
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.commands.cp import transfer
+from cloudless.ctl.commands.cp import by_path, transfer
 from cloudless.ctl.commands.image.source import decompressed
 from cloudless.ctl.commands.volume.readers import DOCKER, SUDO, Docker, output
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.host import portable
+from cloudless.host.files import opened
 
 UNREADABLE: Final = "SourceUnreadable"  # the reason of an error that DOCKER or SUDO may overcome
 _GNU_TAR: Final = ("--xattrs", "--xattrs-include=*", "--sparse")
@@ -120,18 +122,18 @@ def _size(path: Path) -> int:
             waiting += [os.path.join(each, name) for name in os.listdir(each)]
         elif stat.S_ISREG(status.st_mode):
             os.close(os.open(each, os.O_RDONLY))
-            total += min(status.st_size, status.st_blocks * 512)
+            total += min(status.st_size, status.st_blocks * 512) if portable.POSIX else status.st_size
     return total
 
 
 def _packed(app: App, path: Path) -> Pieces:
     packer = Packer(owners=True, exact=sys.platform == "linux", strict=True)
     try:
-        descriptor = os.open(path, os.O_RDONLY)
-        try:
-            yield from packer.stream(descriptor, path.name, contents=True)
-        finally:
-            os.close(descriptor)
+        if portable.POSIX:
+            with opened(path) as descriptor:
+                yield from packer.stream(descriptor, path.name, contents=True)
+        else:
+            yield from by_path.packed(str(path), path.name, packer.report, contents=True)
     except OSError as error:
         raise _unreadable(path, error) from None
     transfer.note_left_out(app, packer.report)

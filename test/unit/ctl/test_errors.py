@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
-import fcntl
-import os
 from pathlib import Path
 
+import filelock
 import pytest
 
 from cloudless import contexts
@@ -180,18 +179,14 @@ def test_concurrent_context_changes_are_both_kept(
     ctl: Ctl, control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """One change waits for the other, which never finishes in this test."""
-    monkeypatch.setattr(contexts, "_LOCK_ATTEMPTS", 1)
+    monkeypatch.setattr(contexts, "_LOCK_TIMEOUT_S", 0)
     file, before = tmp_path / "second.yaml", ctl.config.read_bytes()
     Contexts().merge(context_of(control, "second")).save(file)
-    other = os.open(ctl.config.parent, os.O_RDONLY)
-    try:
-        fcntl.flock(other, fcntl.LOCK_EX)
+    with filelock.FileLock(contexts.lock_path(ctl.config)):
         for words in (["import", str(file)], ["rename-context", "test", "home"], ["delete-context", "test"]):
             refused = ctl("config", *words)
             assert (refused.code, refused.out, ctl.config.read_bytes()) == (1, "", before)
             assert refused.err == f"error: {ctl.config} is locked by another command\nhint: try again in a moment\n"
-    finally:
-        os.close(other)
     assert ctl("config", "import", str(file)).code == 0
 
 

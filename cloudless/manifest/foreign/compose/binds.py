@@ -126,7 +126,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
             each for each in path.parents if each in project.written and not project.directory.is_relative_to(each)
         ]
         root, is_written = above[-1] if above else path, bool(above) or path in project.written
-        mount = replace(mount, sub_path=str(path.relative_to(root)) if above else "")
+        mount = replace(mount, sub_path=path.relative_to(root).as_posix() if above else "")
         status, is_hidden = _status(project, root)
     if root != path and path in project.stated:
         what = f"x-cloudless names {project.shown(path)}, which is part of the mounted {project.shown(root)}"

@@ -13,6 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
+from cloudless.host import portable
 from cloudless.manifest.foreign.compose import uploads
 from cloudless.manifest.foreign.compose.project import Project
 from cloudless.manifest.local_work import Holds
@@ -60,7 +61,10 @@ def content_of(project: Project, path: Path, status: os.stat_result | None) -> C
     if len(entries) > uploads.FILES_MAX or size_bytes > uploads.BYTES_MAX:
         return content
     base, read = path if is_directory else path.parent, project.workstation.read
-    files = [uploads.local_file(str(each.relative_to(base)), read(each), own.st_mode) for each, own in entries]
+    files = [
+        uploads.local_file(each.relative_to(base).as_posix(), read(each), portable.mode_of(own))
+        for each, own in entries
+    ]
     return replace(content, files=files if uploads.fits(files) else None)
 
 
