@@ -58,7 +58,7 @@ async def test_owner_with_an_expired_certificate_regains_access(tmp_path: Path) 
     assert {path: path.stat().st_mtime_ns for path in data.rglob("*")} == before, "the directory is unchanged"
     assert (await ctl(tmp_path, *command)).err.startswith(f"error: {made} already exists\n")
 
-    async with running_coordinator(tmp_path, listen__api=api):
+    async with running_coordinator(tmp_path, listen__api=api, identity__user_readmission_window_ms=0):
         old = await ctl(tmp_path, "--config", str(data / "admin.yaml"), "user", "whoami")
         assert old.err.splitlines()[0] == "error: the certificate of spiffe://fabric.example/user/admin has expired"
         assert "cloudlessctl cluster admin-context" in old.err

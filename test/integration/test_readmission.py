@@ -148,16 +148,25 @@ async def test_a_lost_response_is_neither_a_second_return_nor_a_copy(fabric):
     assert (events(fabric, "readmitted"), events(fabric, "identity_conflict")) == (["node/pi"], [])
 
 
-async def test_the_first_admins_expired_context_is_renewed_by_the_next_command(fabric):
+def expire_admin_context(fabric: RunningCoordinator) -> None:
     old = issued(fabric, fabric.admin, days_ago=120, ttl_ms=30 * DAY_MS)
     stored = contexts.load(fabric.admin_context)
     times = {"not_before_ms": old.not_before_ms, "expires_at_ms": old.expires_at_ms}
     stored.merge(dataclasses.replace(stored.get(), certificate=old.chain_pem.decode(), **times)).save(
         fabric.admin_context
     )
+
+
+async def test_the_first_admins_expired_context_is_renewed_by_the_next_command(fabric):
+    expire_admin_context(fabric)
     assert (await in_thread(fabric.admin_context, "get", "nodes")).code == 0
     assert contexts.load(fabric.admin_context).get().expires_at_ms > SystemClock().now_ms() + 29 * DAY_MS
     assert events(fabric, "readmitted") == ["user/admin"]
+
+
+async def test_doctor_does_not_report_a_certificate_that_it_has_just_replaced(fabric):
+    expire_admin_context(fabric)
+    assert "the certificate of admin is valid for another" in (await in_thread(fabric.admin_context, "doctor")).out
 
 
 async def test_users_who_must_not_return(fabric, tmp_path):
