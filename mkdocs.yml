@@ -36,6 +36,7 @@ nav:
       - Overview: README.md
       - tutorial.md
       - install.md
+      - upgrades.md
       - releases.md
       - Try it in Docker: demo-in-docker.md
       - Coming from Nomad, k3s or Swarm: comparison.md

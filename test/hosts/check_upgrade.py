@@ -125,8 +125,9 @@ def under_load(fleet: Fleet, *names: str) -> Iterator[None]:
         thread.join()
     assert [server(fleet, name) for name in names] == servers
     by_name = [f"{name}: {line}" for name in names for line in calls(fleet, name)[skipped[name] :]]
-    print(f"{len(answers)} requests through the ingress, {len(by_name)} by name")
-    assert [each for each in answers if each not in names] + [e for e in by_name if not e.endswith(": ok")] == []
+    failed = [each for each in answers if each not in names] + [each for each in by_name if not each.endswith(": ok")]
+    print(f"{len(answers)} requests through the ingress, {len(by_name)} by name, failed: {len(failed)}", *failed[:40])
+    assert not failed
     assert min(len(answers), len(by_name)) > 50
 
 
@@ -154,20 +155,21 @@ def test_one_command_upgrades_under_load_and_a_node_that_was_off_follows(
 ) -> None:
     new = variant(release, tmp_path, "90.1.0")
     fleet.power_off("pi")
-    until("pi to be missed", lambda: "Unreachable" in fleet.ctl("get", "node", "pi").stdout)
-    settle(fleet, "vps", "pc")
-    with under_load(fleet, "vps", "pc"):
-        done = fleet.ctl("upgrade", new, "--yes")
-        print(done.stdout, done.stderr)
-    found = status(fleet)
+    try:
+        until("pi to be missed", lambda: "Unreachable" in fleet.ctl("get", "node", "pi").stdout)
+        settle(fleet, "vps", "pc")
+        with under_load(fleet, "vps", "pc"):
+            done = fleet.ctl("upgrade", new, "--yes")
+            print(done.stdout, done.stderr)
+        found = status(fleet)
+    finally:
+        fleet.power_on("pi")
+        until("pi to follow", lambda: states(status(fleet))["pi"] == "Done")
+        settle(fleet, *hosts.HOSTS)
     assert {name for name, state in states(found).items() if state != "Done"} == {"pi"}
-    assert fleet["vps"].run("stat", found["upgrade"]["backup"].partition(":")[2])
-
-    fleet.power_on("pi")
-    until("pi to follow", lambda: states(status(fleet))["pi"] == "Done")
+    fleet["vps"].run("test", "-s", found["upgrade"]["backup"].partition(":")[2])
     assert installed(fleet) == dict.fromkeys(hosts.HOSTS, "90.1.0")
     assert "version skew" not in fleet.ctl("doctor", check=False).stdout
-    settle(fleet, *hosts.HOSTS)
 
 
 def test_unsigned_altered_and_older_releases_are_refused(fleet: Fleet, release: Path, tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from cloudless.coordinator import assembly
 from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.upgrade import report_of, upgrade_of
 from cloudless.testing import devices
-from cloudless.testing.coordinator import eventually, running_coordinator
+from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.releases import new_key
 
@@ -66,3 +66,28 @@ async def test_an_upgrade_is_planned_confirmed_stopped_and_repeated(tmp_path, mo
         assert Path(json.loads(done.out)["upgrade"]["backup"].partition(":")[2]).is_file()
         assert (device.versions(), catalog.current(c.state).version) == ({"1.2.0"}, "1.2.0")
         assert "is older than 1.2.0" in (await upgrade(old, "--yes")).err
+
+
+@pytest.mark.soak
+async def test_three_coordinators_take_turns_and_the_leader_goes_last_as_a_follower(tmp_path, monkeypatch):
+    key, machines, turns = new_key(tmp_path), {}, []
+    old, new = (devices.release(tmp_path / version, key, version) for version in ("1.0.0", "1.1.0"))
+
+    def staging(role):
+        name = f"c{len(machines) + 1}"
+        devices.install(tmp_path / name, old)
+        machines[name] = devices.Device(tmp_path / name)
+        return Installed(machines[name])
+
+    monkeypatch.setattr(assembly, "Staging", staging)
+    async with running_coordinators(tmp_path / "fabric", 3) as cluster:
+        first = await cluster.leader()
+        await eventually(lambda: all(report_of(first.state, name) for name in machines) or None, what="the reports")
+        running = asyncio.create_task(in_thread(first.admin_context, "upgrade", str(new), "--yes"))
+        while not (await asyncio.wait([running], timeout=0.3))[0]:
+            if asked := [name for name, each in machines.items() if each.daemons["coordinator"].status().installing]:
+                assert first.store.leader_id not in asked
+                turns.append(asked)
+                machines[asked[0]].update("coordinator")
+        assert running.result().code == 0, running.result().err
+        assert ([len(each) for each in turns], turns[-1]) == ([1, 1, 1], [first.config.id])
