@@ -37,6 +37,7 @@ nav:
       - tutorial.md
       - install.md
       - upgrades.md
+      - windows.md
       - releases.md
       - Try it in Docker: demo-in-docker.md
       - Coming from Nomad, k3s or Swarm: comparison.md
