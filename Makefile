@@ -48,7 +48,7 @@ test: ## Lint, the fast tests and one real fabric (root) [ALL=1: every test, as 
 	@scripts/setup --dev --system $(if $(ALL)$(CI),,--quick)
 	@ALL=$(ALL) COVERAGE=$(COVERAGE) scripts/test
 
-test-hosts: setup-dev ## A node on Debian's kernel under QEMU, and the unit tests on the newest Python (root) [ONLY="kernel no-memory python"]
+test-hosts: setup-dev ## Other hosts: QEMU guests, gVisor, booted fleets, the newest Python (root) [ONLY="PART..."; see scripts/test-hosts]
 	@scripts/test-hosts $(ONLY)
 
 release: ## Build and sign a release in dist/latest: bundles, wheel, sdist, SBOM [ARCH="amd64 arm64"]

@@ -48,6 +48,7 @@ with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
         PermissionDenied,
         Unauthenticated,
     )
+    from cloudless.host import linux
     from cloudless.host.file_errors import explained
     from cloudless.observe import exporting
     from cloudless.observe import log as logging_setup
@@ -143,6 +144,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         terms_file.check(config.owner)
         logging_setup.configure(config.log, "agent")
         malloc_tuning.limit_arenas()
+        linux.keep_selinux_domain()
         flush_traces = exporting.configure(config.tracing, PROGRAM, os.environ, instance=config.node_name)
         try:
             with _prepare(config):

@@ -45,6 +45,10 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
         "containers run without AppArmor confinement",
         "apt-get install apparmor, then restart the agent; it loads the profile and needs CAP_MAC_ADMIN for that",
     ),
+    "containerd.selinux-module": (
+        "containers run without SELinux confinement",
+        "load the module as docs/security.md describes under SELinux, then restart the agent",
+    ),
     "containerd.cpu-limit": ("CPU limits of containers are not enforced", "mount the cpu cgroup controller"),
     "containerd.memory-limit": (
         "memory limits of containers are not enforced",

@@ -9,12 +9,15 @@ mirror() {
 debian_available() { command -v apt-get >/dev/null && [ -e "$keyring" ] && [ -n "$(mirror)" ]; }
 
 debian_unpack() { # SUITE DIRECTORY PACKAGE...: extracts into DIRECTORY/root, and logs to DIRECTORY/apt.log
-  local work=$2 package
+  # With architecture=NAME, the packages of that architecture; with dependencies=1, also all that they depend on.
+  local work=$2 package fetch=(download)
+  [ -z "${dependencies:-}" ] || fetch=(install --download-only --no-install-recommends -y -o "Dir::Cache::archives=$work/apt")
   mkdir -p "$work/apt/lists/partial"
   # apt verifies the suite's signature and each package's checksum. Its state is separate from the machine's.
   echo "deb [signed-by=$keyring target=Packages] $(mirror) $1 main" >"$work/apt/sources.list"
   local apt=(apt-get -q -o "Dir::Etc::sourcelist=$work/apt/sources.list" -o Dir::Etc::sourceparts=-
     -o "Dir::State::lists=$work/apt/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$work/apt" -o Acquire::Retries=3)
-  (cd "$work/apt" && "${apt[@]}" update --error-on=any && "${apt[@]}" download "${@:3}") >"$work/apt.log" 2>&1 || return 1
+  [ -z "${architecture:-}" ] || apt+=(-o "APT::Architecture=$architecture" -o "APT::Architectures=$architecture")
+  (cd "$work/apt" && "${apt[@]}" update --error-on=any && "${apt[@]}" "${fetch[@]}" "${@:3}") >"$work/apt.log" 2>&1 || return 1
   for package in "$work"/apt/*.deb; do dpkg -x "$package" "$work/root" || return 1; done
 }

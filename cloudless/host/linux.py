@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import fcntl
@@ -102,3 +103,12 @@ def checked(result: int, what: str = "") -> int:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}" if what else os.strerror(number))
     return int(result)
+
+
+def keep_selinux_domain() -> None:
+    """Makes the programs that this process starts run in its own SELinux domain. A policy would move tools such as mkfs
+    to domains that may not touch this process's files. Call it before other threads start, which inherit the setting."""
+    if os.path.exists("/sys/fs/selinux/enforce"):
+        with contextlib.suppress(OSError), open("/proc/self/attr/current", "rb") as current:
+            with open("/proc/self/attr/exec", "wb", buffering=0) as following:
+                following.write(current.read())

@@ -125,7 +125,7 @@ def test_node_reports_its_features_and_reasons_for_missing_ones(fabric):
     described = fabric.ctl("describe", "node", "n1").stdout
     for name in ("seccomp", "apparmor", "selinux", "runtime-class-runc", "runtime-class-gvisor", "storage-limit"):
         assert name in described
-    assert "containerd-shim-runsc-v1 is not installed" in described
+    assert "runsc is not installed" in described
 
 
 def test_volumes_limits_and_a_strict_filter_from_a_manifest(fabric, apply):

@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import importlib.util
 import os
 import re
 import shutil
-from collections.abc import Iterable
 from pathlib import Path
 
 from cloudless.agent.images import builtin_images
 from cloudless.agent.network import egress, families, isolation, load_balancer, policies, ports, shaping
-from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, idmap, init, profiles, security
+from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, idmap, init, profiles, security, selinux
 from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.volumes import filesystems
 from cloudless.core.model import Feature
 from cloudless.core.rules.security import USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.core.storage import volume_tasks
-from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume import thin
-
-# The container process label of our policy module. MCS categories are added for each replica.
-SELINUX_LABEL = "system_u:system_r:cloudless_container_t:s0"
 
 _NO_INIT = "no static init is installed: install the package tini or catatonit"
 _NET_ADMIN, _SYS_ADMIN = "CAP_NET_ADMIN", "CAP_SYS_ADMIN"
@@ -38,7 +32,7 @@ def detect(*, architecture: str, cgroup_prefix: str) -> Host:
         seccomp_profiles=profiles.shipped() if seccomp_available() else None,
         kernel=kernel_version(os.uname().release),
         app_armor_profiles=apparmor.loaded_profiles(),
-        selinux_label=SELINUX_LABEL if selinux_accepts(SELINUX_LABEL) else "",
+        selinux_label=selinux.process_label(),
         swap_accounting=cgroups.swap_accounting(),
         cgroup_prefix=cgroup_prefix,
         controllers=cgroups.controllers() & CONTROLLERS,
@@ -63,27 +57,6 @@ def own_capabilities() -> tuple[str, ...]:
 
 def seccomp_available() -> bool:
     return Path("/proc/sys/kernel/seccomp/actions_avail").exists()
-
-
-def selinux_accepts(label: str) -> bool:
-    """Whether the loaded SELinux policy accepts a label. The kernel is queried by writing the label."""
-    with contextlib.suppress(OSError):
-        with open("/sys/fs/selinux/context", "r+b", buffering=0) as file:
-            file.write(label.encode() + b"\0")
-        return True
-    return False
-
-
-def set_selinux_label(paths: Iterable[Path], label: str) -> None:
-    """Labels the host paths that a container mounts. Raises FailedPrecondition(reason="FeatureMissing") if the file
-    system does not support labels."""
-    try:
-        for path in paths:
-            os.setxattr(path, "security.selinux", label.encode() + b"\0", follow_symlinks=False)
-    except OSError as error:
-        raise FailedPrecondition(
-            f"cannot label {path} for SELinux: {error.strerror}", reason="FeatureMissing"
-        ) from None
 
 
 def features(
@@ -111,7 +84,7 @@ def features(
     found = [
         _feature("seccomp", host.seccomp_profiles is not None, "default and strict", "the kernel has no seccomp"),
         *_app_armor(host, app_armor_failure),
-        _feature("selinux", bool(host.selinux_label), host.selinux_label, _why_no_selinux()),
+        *selinux.features(host.selinux_label),
         _feature("containerd.network", _NET_ADMIN in host.capabilities, "bridge and veth", "no CAP_NET_ADMIN"),
         _feature("containerd.host-ports", bool(shutil.which("nft")), "nftables", "nft is not installed"),
         _feature("containerd.shared-host-ports", ports.can_share(), "nftables numgen", "the kernel has no nft_numgen"),
@@ -189,12 +162,6 @@ def _why_no_services() -> str:
 
 def _unless(name: str, why_not: str, detail: str) -> Feature:
     return Feature(name, not why_not, why_not or detail)
-
-
-def _why_no_selinux() -> str:
-    if not os.path.exists("/sys/fs/selinux/enforce"):
-        return "the kernel has no SELinux, or it is not enabled"
-    return "the policy module cloudless is not loaded"
 
 
 def _why_no_snapshots() -> str:

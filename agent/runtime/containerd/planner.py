@@ -9,10 +9,10 @@ from pathlib import Path
 
 from cloudless.agent.core import health_checks
 from cloudless.agent.runtime import environment, sources
-from cloudless.agent.runtime.containerd import host, labels
+from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, ResolvedImage
 from cloudless.agent.runtime.containerd.mounts import Mounter
-from cloudless.agent.runtime.containerd.oci import classes, profiles, spec
+from cloudless.agent.runtime.containerd.oci import classes, profiles, selinux, spec
 from cloudless.agent.runtime.containerd.oci.devices import with_devices
 from cloudless.agent.runtime.containerd.oci.shared_namespaces import SharedNamespaces
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
@@ -35,6 +35,8 @@ from cloudless.aio.clock import Clock
 from cloudless.config import RuntimeConfig
 from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.rules import security as security_rules
+from cloudless.core.rules.file import is_file_volume
+from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower.names import may_have_token
@@ -129,7 +131,7 @@ class Planner:
             prepared.storage,
             prepared.shared,
         )
-        container, account = with_kept(image.config, sandbox.spec, resolved.container), storage.account
+        container = with_kept(image.config, sandbox.spec, resolved.container)
         storage = await self._with_persistent(storage, sandbox, container, images, image)
         storage = await self.mounter.with_image_volumes(storage, sandbox, container, image.config, owner=owner)
         of_host = await self._host_paths(sandbox, container)
@@ -143,15 +145,33 @@ class Planner:
         if container.devices:
             plan = await self._with_devices(plan, sandbox, container)
         if label := plan.spec["linux"].get("mountLabel"):
-            shown = [path for name, path in storage.volumes.items() if name not in of_host]  # host paths keep labels
-            shown += self.folders.mounted_files(sandbox.replica_id).values()
-            shown += [each for each in storage.mounts.values() if each.is_relative_to(self.folders.volumes)]
-            shown += [*storage.image_volumes.values(), *account.values(), *([shared.shm] if shared else [])]
-            await asyncio.to_thread(host.set_selinux_label, shown, label)
+            await asyncio.to_thread(self._label, sandbox, container, storage, shared, label)
+        if (chosen := _runtime_class(sandbox, container)).flags:
+            wrapper = await asyncio.to_thread(self.secret_wrapper.with_flags, chosen.binary, chosen.flags)
+            plan = replace(plan, binary=wrapper)
         process = Process(plan.spec["process"])
         if plan.secrets:
             plan, process = await asyncio.to_thread(self._with_secrets, plan, sandbox.replica_id, resolved)
         return plan, process
+
+    def _label(
+        self,
+        sandbox: Sandbox,
+        container: Container,
+        storage: ContainerStorage,
+        shared: SharedNamespaces | None,
+        label: str,
+    ) -> None:
+        """Gives SELinux labels to all that the container mounts, except host paths. Blocks."""
+        volumes = {volume.name: volume for volume in sandbox.spec.volumes}
+        files = (mount for mount in container.volume_mounts if is_file_volume(volumes[mount.name]))
+        own = [storage.mounts[mount_target(mount.mount_path)] for mount in files]
+        own += [path for name, path in storage.volumes.items() if volumes[name].ephemeral]
+        own += [*self.folders.mounted_files(sandbox.replica_id).values(), *storage.image_volumes.values()]
+        own += [*storage.account.values(), *([shared.shm] if shared else [])]
+        selinux.label_trees(own, label)
+        persistent = (path for name, path in storage.volumes.items() if volumes[name].persistent)
+        selinux.label_trees(persistent, selinux.VOLUME_LABEL)
 
     def _make_plan(
         self,
@@ -168,7 +188,9 @@ class Planner:
         FailedPrecondition if another node could start it."""
         replica, storage = sandbox.replica_id, prepared.storage
         context = security_rules.merged(sandbox.spec.security_context, container.security_context)
-        chosen = classes.choose(context.runtime_class_name)
+        chosen = _runtime_class(sandbox, container)
+        if chosen.own_kernel:
+            here = replace(here, selinux_label="")
         user = user_of(sandbox, container, image, accounts)
         container_id = labels.container_id(replica, container.name)
         if storage.secrets and chosen.shim != classes.RUNC_SHIM:
@@ -187,8 +209,7 @@ class Planner:
             mounts=storage.mounts,
             image_volumes=storage.image_volumes,
             users=self.sandboxes.users(replica),
-            # The other shims run each container on its own kernel.
-            shared=prepared.shared if chosen.shim == classes.RUNC_SHIM else None,
+            shared=None if chosen.own_kernel else prepared.shared,
             pid_namespace=prepared.pid_namespace,
         )
         document = spec.build(
@@ -280,3 +301,8 @@ class Planner:
         whole = with_secrets(plan.spec, plan.secrets, resolved.secret_arguments)
         process = self.secret_wrapper.store_configuration(plan.container_id, whole, memory=memory.parent)
         return replace(plan, binary=self.secret_wrapper.program(plan.binary or "runc")), process
+
+
+def _runtime_class(sandbox: Sandbox, container: Container) -> classes.RuntimeClass:
+    context = security_rules.merged(sandbox.spec.security_context, container.security_context)
+    return classes.choose(context.runtime_class_name)

@@ -64,8 +64,16 @@ class SecretWrapper:
     def program(self, runtime: str) -> str:
         """The path of the wrapper for an OCI runtime. It is never removed, because containerd also uses it to stop
         containers later. Raises FailedPrecondition (StorageUnavailable)."""
-        path = self._folder / f"{os.path.basename(runtime)}-with-secrets"
         text = _PROGRAM.format(runtime=shlex.quote(runtime), folder=shlex.quote(str(self._folder)), beside=_BESIDE)
+        return self._write(f"{os.path.basename(runtime)}-with-secrets", text)
+
+    def with_flags(self, runtime: str, flags: Sequence[str]) -> str:
+        """Like `program`, for a wrapper that adds flags, which containerd's shim cannot pass."""
+        text = f'#!/bin/sh\nexec {shlex.join([runtime, *flags])} "$@"\n'
+        return self._write(f"{os.path.basename(runtime)}-with-flags", text)
+
+    def _write(self, name: str, text: str) -> str:
+        path = self._folder / name
         try:
             if not path.exists() or path.read_text() != text:
                 self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -1,7 +1,8 @@
 """Detects the runtime classes of this device by looking for their executables.
 
-runc and crun run behind containerd's own shim. The other runtimes provide a shim. containerd derives its file name from
-the last two parts of the runtime's name, and searches its own PATH. The agent assumes that both have the same PATH.
+runc, crun and gVisor's runsc run behind containerd's own shim: Debian does not package gVisor's. The other runtimes
+provide a shim. containerd derives its file name from the last two parts of the runtime's name, and searches its own
+PATH. The agent assumes that both have the same PATH.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ class RuntimeClass:
 
     shim: str
     binary: str = ""
+    flags: tuple[str, ...] = ()  # for every call of `binary`
+    own_kernel: bool = False  # the container cannot join the host's namespaces, and has no SELinux label
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +35,8 @@ class _Kind:
     shim: str
     program: str  # the class is available only if this program is installed
     binary: str = ""  # the OCI runtime that the shim must use; empty: its default
+    flags: tuple[str, ...] = ()
+    own_kernel: bool = False
     needs_kvm: bool = False
     needs_one_cgroup_version: bool = False
 
@@ -39,9 +44,11 @@ class _Kind:
 _KINDS: Final = {
     "runc": _Kind(RUNC_SHIM, "runc"),
     "crun": _Kind(RUNC_SHIM, "crun", binary="crun", needs_one_cgroup_version=True),
-    "gvisor": _Kind("io.containerd.runsc.v1", "containerd-shim-runsc-v1"),
-    "kata": _Kind("io.containerd.kata.v2", "containerd-shim-kata-v2", needs_kvm=True),
-    "firecracker": _Kind("aws.firecracker", "containerd-shim-aws-firecracker", needs_kvm=True),
+    # "host" is the replica's network namespace. gVisor's own network stack would take the address away from that
+    # namespace, and so from the replica's other containers and from this container's next attempt.
+    "gvisor": _Kind(RUNC_SHIM, "runsc", binary="runsc", flags=("--network=host",), own_kernel=True),
+    "kata": _Kind("io.containerd.kata.v2", "containerd-shim-kata-v2", own_kernel=True, needs_kvm=True),
+    "firecracker": _Kind("aws.firecracker", "containerd-shim-aws-firecracker", own_kernel=True, needs_kvm=True),
 }
 
 
@@ -51,7 +58,8 @@ def choose(name: str) -> RuntimeClass:
     missing = f"containerd has no runtime class {name!r}" if kind is None else _missing(kind) if name else ""
     if kind is None or missing:
         raise FailedPrecondition(f"this node has no runtime class {name}: {missing}", reason="FeatureMissing")
-    return RuntimeClass(kind.shim, shutil.which(kind.binary) or "" if kind.binary else "")
+    binary = shutil.which(kind.binary) or "" if kind.binary else ""
+    return RuntimeClass(kind.shim, binary, kind.flags, kind.own_kernel)
 
 
 def features() -> list[Feature]:

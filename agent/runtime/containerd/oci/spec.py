@@ -333,6 +333,8 @@ def _selinux(context: SecurityContext, host: Host, replica_id: str) -> str:
         if wanted is not None:
             raise FailedPrecondition("this node has no SELinux policy for containers", reason="FeatureMissing")
         return ""
+    if wanted is None and (context.privileged or context.host_pid or context.host_ipc):
+        return ""  # as in Docker: the label would deny the access that these grant
     user, role, kind, level = host.selinux_label.split(":", 3)
     wanted = wanted or SELinuxOptions()
     level = wanted.level or f"{level}:{_categories(replica_id)}"

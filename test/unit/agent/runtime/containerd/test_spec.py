@@ -2,7 +2,6 @@
 containerd."""
 
 import dataclasses
-import errno
 import json
 import re
 from pathlib import Path
@@ -13,7 +12,17 @@ from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.containerd import host, labels, plans, stats, tasks
 from cloudless.agent.runtime.containerd.api import cgroup1_metrics_pb2, cgroup2_metrics_pb2, types_pb2
 from cloudless.agent.runtime.containerd.image_store import images
-from cloudless.agent.runtime.containerd.oci import cgroups, classes, idmap, profiles, seccomp, security, spec, users
+from cloudless.agent.runtime.containerd.oci import (
+    cgroups,
+    classes,
+    idmap,
+    profiles,
+    seccomp,
+    security,
+    selinux,
+    spec,
+    users,
+)
 from cloudless.agent.runtime.containerd.tasks import start_failure
 from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.core.model import PortBinding
@@ -308,7 +317,7 @@ def test_a_requested_apparmor_profile_is_never_dropped(profile):
 
 
 def test_selinux_label_has_the_modules_type_and_the_replicas_categories():
-    has = dataclasses.replace(HOST, selinux_label=host.SELINUX_LABEL)
+    has = dataclasses.replace(HOST, selinux_label=selinux.PROCESS_LABEL)
     label = build(on=has)["process"]["selinuxLabel"]
     assert re.fullmatch(r"system_u:system_r:cloudless_container_t:s0:c\d+,c\d+", label)
     assert label == build(on=has)["process"]["selinuxLabel"]
@@ -319,8 +328,8 @@ def test_selinux_label_has_the_modules_type_and_the_replicas_categories():
         build(stated)
 
 
-def test_files_have_a_label_with_the_categories_of_their_replica(tmp_path, monkeypatch):
-    has = dataclasses.replace(HOST, selinux_label=host.SELINUX_LABEL)
+def test_files_have_a_label_with_the_categories_of_their_replica():
+    has = dataclasses.replace(HOST, selinux_label=selinux.PROCESS_LABEL)
     document = build(on=has)
     level = document["process"]["selinuxLabel"].split(":", 3)[3]
     label = document["linux"]["mountLabel"]
@@ -329,19 +338,14 @@ def test_files_have_a_label_with_the_categories_of_their_replica(tmp_path, monke
     overlay = types_pb2.Mount(type="overlay", options=["lowerdir=/a"])
     assert list(tasks._labelled([overlay], label)[0].options) == ["lowerdir=/a", f'context="{label}"']
     assert list(tasks._labelled([overlay], "")[0].options) == ["lowerdir=/a"]
-    written = []
-    monkeypatch.setattr(host.os, "setxattr", lambda path, *rest, **_: written.append((path, *rest)))
-    host.set_selinux_label([tmp_path], label)
-    assert written == [(tmp_path, "security.selinux", label.encode() + b"\0")]
 
 
-def test_a_file_system_without_labels_is_refused(tmp_path, monkeypatch):
-    def refuse(*_arguments, **_options):
-        raise OSError(errno.EOPNOTSUPP, "Operation not supported")
-
-    monkeypatch.setattr(host.os, "setxattr", refuse)
-    with pytest.raises(FailedPrecondition, match="cannot label"):
-        host.set_selinux_label([tmp_path], "a:b:c:s0")
+@pytest.mark.parametrize("access", ["privileged", "host_pid", "host_ipc"])
+def test_host_access_has_no_selinux_label_unless_one_is_stated(access):
+    has = dataclasses.replace(HOST, selinux_label=selinux.PROCESS_LABEL)
+    assert "selinuxLabel" not in build(with_context(**{access: True}), on=has)["process"]
+    stated = with_context(**{access: True}, se_linux_options=SELinuxOptions(level="s0:c1"))
+    assert build(stated, on=has)["process"]["selinuxLabel"].endswith(":s0:c1")
 
 
 def test_categories_of_two_replicas_differ():
@@ -434,11 +438,12 @@ def test_runtime_classes_are_detected_by_their_programs(monkeypatch, tmp_path):
             classes.choose(name)
         assert refused.value.reason == "FeatureMissing"
     assert all(not feature.available and feature.detail for feature in classes.features())
-    for name in ("crun", "containerd-shim-runsc-v1"):
+    for name in ("crun", "runsc"):
         (tmp_path / name).write_text("#!/bin/sh\n")
         (tmp_path / name).chmod(0o755)
     assert classes.choose("crun") == classes.RuntimeClass(classes.RUNC_SHIM, str(tmp_path / "crun"))
-    assert classes.choose("gvisor") == classes.RuntimeClass("io.containerd.runsc.v1")
+    gvisor = classes.RuntimeClass(classes.RUNC_SHIM, str(tmp_path / "runsc"), ("--network=host",), own_kernel=True)
+    assert classes.choose("gvisor") == gvisor
     available = {feature.name for feature in classes.features() if feature.available}
     assert available == {"containerd.runtime-class-crun", "containerd.runtime-class-gvisor"}
     monkeypatch.setattr(cgroups, "hybrid", lambda: True)

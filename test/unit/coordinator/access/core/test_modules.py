@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.containerd import host
-from cloudless.agent.runtime.containerd.oci import apparmor, spec
+from cloudless.agent.runtime.containerd.oci import apparmor, selinux, spec
 from cloudless.testing.containers import intruder, isolation_table
 
 PROFILES = Path(str(files("cloudless"))) / "profiles"
@@ -47,9 +46,10 @@ def test_the_selinux_module_compiles_to_a_package(tmp_path):
 
 
 def test_the_selinux_module_has_the_type_that_the_agent_asks_for():
-    kind = host.SELINUX_LABEL.split(":")[2]
+    kind = selinux.PROCESS_LABEL.split(":")[2]
     assert f"type {kind}," in SELINUX.read_text()
     assert f"role system_r types {kind};" in SELINUX.read_text()
+    assert f"type {selinux.VOLUME_LABEL.split(':')[2]}," in SELINUX.read_text()
     assert f"type {spec.SELINUX_FILE_TYPE}," in SELINUX.read_text()
 
 
