@@ -14,6 +14,8 @@ device_class: ""
 labels: {}
 # Directory in which Linux lists batteries and mains adapters; change it when the agent runs in a container.
 power_supply_dir: /sys/class/power_supply
+# Maximum time that a stand-in process serves DNS and the overlay after the agent is stopped; 0: none starts.
+stand_in: 10m
 
 owner:
   # Fraction of the device's CPU and memory that the fabric may use, 0 to 1.
@@ -110,6 +112,10 @@ mesh:
   fast_path: true
   # Additional STUN servers (host:port) for discovering this node's public address; the coordinators are always used.
   stun: []
+
+discovery:
+  # Methods in use: name (the coordinator's host name), localhost, mdns (on a LAN), peers (other nodes), calls (from the coordinator); empty: none.
+  methods: [name,localhost,mdns,peers,calls]
 
 storage:
   # TCP listen address at which other nodes store and read chunks; empty: this node holds none.

@@ -32,8 +32,12 @@ identity:
   trust_domain: ""
   # Lifetime of a node's certificate; it is renewed after two thirds of it.
   node_certificate_ttl: 24h
+  # How long after its certificate has expired a node returns with its key, without approval; 0: never.
+  node_readmission_window: 9600h
   # Lifetime of a user's certificate.
   user_certificate_ttl: 720h
+  # How long after its certificate has expired a user's context is renewed with its key; 0: never.
+  user_readmission_window: 9600h
   # Default lifetime of a join token.
   token_ttl: 24h
   # Lifetime of a replica's service account token; the agent renews it after half of that.
@@ -142,6 +146,10 @@ network:
   services: 10.192.0.0/16
   # Maximum bytes per second that this coordinator relays between nodes without a direct path; 0: no relaying.
   relay: 4Mi
+
+discovery:
+  # Methods in use: name (the coordinator's host name), localhost, mdns (on a LAN), peers (other nodes), calls (from the coordinator); empty: none.
+  methods: [name,localhost,mdns,peers,calls]
 
 log:
   # Minimum severity to log: debug, info, warning or error.
