@@ -154,8 +154,8 @@ def _tools(root: Path, cache: Path, log: IO[str], progress: Callable[[str], None
         progress("Fetching the build tools")
         with tempfile.TemporaryDirectory(dir=cache) as scratch:
             new = Path(scratch, "tools")
-            install = [new / "bin/python", "-m", "pip", "install", "--no-compile", "-c", pins, *tools]
-            for command in ([sys.executable, "-m", "venv", new], install):
+            install = [str(new / "bin/python"), "-m", "pip", "install", "--no-compile", "-c", str(pins), *tools]
+            for command in ([sys.executable, "-m", "venv", str(new)], install):
                 subprocess.run(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True)
             if not environment.exists():
                 new.rename(environment)

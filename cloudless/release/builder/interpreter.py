@@ -88,13 +88,20 @@ def _needed(path: Path) -> Iterator[str]:
             yield from (tag.needed for tag in segment.iter_tags("DT_NEEDED"))  # type: ignore[attr-defined]
 
 
+def _sha256(record: rattler.RepoDataRecord) -> str:
+    if record.sha256 is None:
+        raise ValueError(f"conda-forge lists no SHA-256 for {record.file_name}, so it cannot be pinned")
+    return record.sha256.hex()
+
+
 async def _newest(subdir: str) -> list[dict[str, Any]]:
     system = {"__glibc": GLIBC, "__linux": "4.18", "__unix": "0"}
     virtual = [
         rattler.GenericVirtualPackage(rattler.PackageName(n), rattler.Version(v), rattler.BuildString("0"))
         for n, v in system.items()
     ]
-    records = await rattler.solve([_CHANNEL], _SPECS, platforms=[subdir, "noarch"], virtual_packages=virtual)
+    platforms = [rattler.Subdir(subdir), rattler.Subdir("noarch")]
+    records = await rattler.solve([_CHANNEL], _SPECS, platforms=platforms, virtual_packages=virtual)
     return [
         {
             "name": record.name.normalized,
@@ -105,7 +112,7 @@ async def _newest(subdir: str) -> list[dict[str, Any]]:
             "noarch": "python" if record.noarch.python else None,
             "license": record.license,
             "file": record.file_name,
-            "sha256": record.sha256.hex(),
+            "sha256": _sha256(record),
         }
         for record in sorted(records, key=lambda record: record.file_name)
     ]
