@@ -107,8 +107,11 @@ def checked(result: int, what: str = "") -> int:
 
 def keep_selinux_domain() -> None:
     """Makes the programs that this process starts run in its own SELinux domain. A policy would move tools such as mkfs
-    to domains that may not touch this process's files. Call it before other threads start, which inherit the setting."""
+    to domains that may not touch this process's files. Call it before other threads start: they inherit it."""
     if os.path.exists("/sys/fs/selinux/enforce"):
-        with contextlib.suppress(OSError), open("/proc/self/attr/current", "rb") as current:
-            with open("/proc/self/attr/exec", "wb", buffering=0) as following:
-                following.write(current.read())
+        with (
+            contextlib.suppress(OSError),
+            open("/proc/self/attr/current", "rb") as current,
+            open("/proc/self/attr/exec", "wb", buffering=0) as following,
+        ):
+            following.write(current.read())

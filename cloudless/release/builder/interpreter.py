@@ -84,14 +84,15 @@ def extract(prefix: Path, target: Path) -> list[dict[str, Any]]:
 
 def _needed(path: Path) -> Iterator[str]:
     with path.open("rb") as file:
+        segment: Any  # a DynamicSegment; CI checks types without the build tools
         for segment in ELFFile(file).iter_segments("PT_DYNAMIC"):
-            yield from (tag.needed for tag in segment.iter_tags("DT_NEEDED"))  # type: ignore[attr-defined]
+            yield from (tag.needed for tag in segment.iter_tags("DT_NEEDED"))
 
 
 def _sha256(record: rattler.RepoDataRecord) -> str:
     if record.sha256 is None:
         raise ValueError(f"conda-forge lists no SHA-256 for {record.file_name}, so it cannot be pinned")
-    return record.sha256.hex()
+    return bytes(record.sha256).hex()
 
 
 async def _newest(subdir: str) -> list[dict[str, Any]]:
