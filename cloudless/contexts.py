@@ -149,7 +149,8 @@ class Contexts:
                 f"there is no context {name!r}: none has been imported yet" if name else "there is no context yet",
                 reason="ContextNotFound" if name else "NoContext",
                 remedy="import one with `cloudlessctl config import FILE`: use admin.yaml from the coordinator's data "
-                "directory, or a file that an administrator created with `cloudlessctl user put`",
+                "directory, or a file that an administrator created with `cloudlessctl user put`. "
+                "To create a fabric, run `cloudlessctl machine init USER@HOST`",
             )
         if not wanted:
             raise NotFound(

@@ -152,7 +152,8 @@ def _settled(machine: Machine, release: Release, upgrade: Upgrade) -> Standing |
         return Standing(Stage.EXCLUDED, status.unable_reason, status.unable_message)
     if status.root_id not in release.keys:
         what = f"it pins the key {status.root_id}, which did not sign this release"
-        return Standing(Stage.EXCLUDED, "ReleaseForeignKey", f"{what}: sign with that key, or run the installer there")
+        remedy = "sign with that key, or run the installer there with --replace-key"
+        return Standing(Stage.EXCLUDED, "ReleaseForeignKey", f"{what}: {remedy}")
     if status.arch not in release.architectures:
         what = f"the release has no bundle for {status.arch}: `make release` builds amd64 and arm64"
         return Standing(Stage.EXCLUDED, "ReleaseWrongArchitecture", what)

@@ -20,18 +20,21 @@ _INSTALLED: Final = "/opt/cloudless/current"
 
 class Installation:
     """The release is `given`, else the one that the machine has, else the fabric's, else one of this checkout.
-    `scratch` is an empty local directory. `allowances` are flags of the installer."""
+    `scratch` is an empty local directory. `allowances` are flags of the installer; they ask for another release than
+    the machine's."""
 
     def __init__(
         self, app: App, remote: Remote, machine: Survey, *, given: Path | None, scratch: Path, allowances: Sequence[str]
     ) -> None:
         self.remote, self.machine = remote, machine
         self._app, self._local, self._scratch, self._allowances = app, given, scratch, allowances
-        self._there = _INSTALLED if machine.signed and given is None else ""  # the directory of the installer to run
+        keeps = machine.signed and given is None and not allowances
+        self._there = _INSTALLED if keeps else ""  # the directory of the installer to run
 
     def prepare(self, *, from_fabric: bool) -> None:
         """Copies the release to the machine, unless it is there. Raises ReleaseRefused or FailedPrecondition."""
         if self._there:
+            self._app.note(f"{self.remote.name} keeps its release; `cloudlessctl upgrade` or --release changes it")
             return
         directory = self._directory(from_fabric=from_fabric)
         release = metadata.load(directory)

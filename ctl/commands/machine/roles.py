@@ -79,7 +79,10 @@ def node_name(target: Installation, wanted: str) -> str:
     machine = target.machine
     if wanted and machine.node and wanted != machine.node:
         raise FailedPrecondition(
-            f"{target.remote.name} is already the node {machine.node}", reason="OtherNode", remedy="omit --name"
+            f"{target.remote.name} is already the node {machine.node}",
+            reason="OtherNode",
+            remedy="omit --name. A node cannot be renamed: drain, remove and uninstall it (docs/install.md), "
+            "then add it again",
         )
     name = wanted or machine.node_name()
     for violation in validate_name(name, "node"):

@@ -80,10 +80,11 @@ class Remote:
             self._sudo, self._password = ("sudo", "-k", "-S", "-p", ""), password.encode() + b"\n"
             status, output = self.attempt("true")
         if status != 0:
+            remedy = "enter its password at the prompt or as a line on standard input, or log in as root"
+            if "sudoers" in output or "not allowed" in output:  # no password helps
+                remedy = "log in as root, or as a user who may run any command with sudo"
             raise PermissionDenied(
-                f"sudo on {self.name} failed: {' '.join(output.split())}",
-                reason="SudoRefused",
-                remedy="enter its password at the prompt or as a line on standard input, or log in as root",
+                f"sudo on {self.name} failed: {' '.join(output.split())}", reason="SudoRefused", remedy=remedy
             )
 
     def attempt(

@@ -53,6 +53,7 @@ def upgrade(
     cloudlessctl upgrade --status
     """
     timeout_ms = duration_ms(timeout, "--timeout")
+    app.flush_lines()  # in a log of both streams, the plan precedes the progress
     if status + retry + cancel + (directory is not None) > 1:
         raise usage("give only one of RELEASE, --status, --retry and --cancel")
     if (status or cancel) and (dry_run or skip):
@@ -68,7 +69,11 @@ def upgrade(
         found = _start(app, directory, skip or [], yes=yes, dry_run=dry_run, format=format)
         if found is None:
             return
-        found = report.follow(app, found, timeout_ms=timeout_ms) if wait else found
+        try:
+            found = report.follow(app, found, timeout_ms=timeout_ms) if wait else found
+        except KeyboardInterrupt:
+            app.note("\nthe upgrade continues: `cloudlessctl upgrade --retry` follows it, and --cancel ends it")
+            raise
     report.show(app, found, format, *report.summary(found))
     if not status or found.upgrade.phase == pb.UPGRADE_PHASE_STOPPED:
         report.raise_failure(found)
@@ -103,7 +108,6 @@ def _start(app: App, directory: Path | None, skip: list[str], *, yes: bool, dry_
 def _confirm(app: App, format: str) -> None:
     if format != "table" or sys.stdin is None or not sys.stdin.isatty():
         raise usage("nothing was changed: an upgrade needs confirmation", "add --yes")
-    app.flush_lines()
     app.print("Continue? [y/N] ", end="")
     sys.stdout.flush()
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):

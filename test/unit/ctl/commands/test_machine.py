@@ -6,12 +6,14 @@ import io
 import os
 import socket
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from cloudless.ctl.commands.machine import ports, ssh
+from cloudless.ctl.commands.machine import installation, ports, ssh
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
+from cloudless.testing import releases
 from cloudless.testing.ctl import Ctl
 
 # They run the command here, as a user who is not root and whose login script talks.
@@ -69,6 +71,10 @@ def test_a_wrong_password_and_a_failed_connection_are_reported(programs: Path, m
     monkeypatch.setattr("sys.stdin", io.StringIO("wrong\n"))
     with pytest.raises(PermissionDenied, match="sudo on nas failed: denied"), ssh.connected("nas"):
         pass
+    (programs / "sudo").write_text("#!/bin/sh\necho bob is not in the sudoers file. >&2; exit 1\n")
+    with pytest.raises(PermissionDenied) as raised, ssh.connected("nas"):
+        pass
+    assert "password" not in raised.value.remedy
     (programs / "ssh").write_text("#!/bin/sh\nexit 255\n")
     with pytest.raises(Unavailable, match="cannot run commands on nas"), ssh.connected("nas"):
         pass
@@ -98,3 +104,16 @@ def test_only_the_closed_port_is_named() -> None:
             ports.check_from_here([[closed, opened], [closed]], Survey(ufw="yes"))
     assert raised.value.message.endswith(f"at {closed}")
     assert f"sudo ufw allow {closed.split(':')[1]}/tcp" in raised.value.remedy
+
+
+@pytest.mark.parametrize(("allowances", "copied"), [([], False), (["--replace-key"], True), (["--downgrade"], True)])
+def test_an_allowance_replaces_the_installed_release(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, allowances: list[str], *, copied: bool
+) -> None:
+    releases.tiny_release(tmp_path / "release", releases.new_key(tmp_path))
+    monkeypatch.setattr(installation.checkout, "ensure_release", lambda *_, **__: tmp_path / "release")
+    remote, machine = Mock(directory="/copy"), Survey(signed="yes", processor="x86_64")
+    target = installation.Installation(Mock(), remote, machine, given=None, scratch=tmp_path, allowances=allowances)
+    target.prepare(from_fabric=False)
+    target.install("agent")
+    assert remote.run.call_args.args[1] == ("/copy/install" if copied else "/opt/cloudless/current/install")
