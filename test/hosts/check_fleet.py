@@ -3,11 +3,15 @@
 The tests build on each other, in the order of this file.
 """
 
+import functools
+import hashlib
+import http.server
 import json
 import os
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -33,6 +37,15 @@ services:
     expose: ["8080"]
     deploy: {{mode: global}}
     labels: ["traefik.http.routers.web.rule=Host(`hello.test`)"]
+"""
+PACKAGES = ("catatonit", "containerd", "haproxy", "nftables", "runc", "tini", "xfsprogs")
+# Arguments: the mirror's address and port, and the packages that a fresh Debian lacks.
+ONLY_DEBIAN = """
+rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/* /usr/sbin/policy-rc.d
+echo "deb [trusted=yes] http://$1:$2/ ./" >/etc/apt/sources.list
+echo "Acquire::http::Proxy::$1 DIRECT;" >/etc/apt/apt.conf.d/mirror
+shift 2
+dpkg --remove --force-depends "$@"
 """
 UNINSTALL = ("/opt/cloudless/current/install", "--uninstall", "--purge")
 FIREWALL = "table inet closed { chain in { type filter hook input priority 0; tcp dport %s drop; }; }"
@@ -65,6 +78,26 @@ def image(fleet: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[st
         yield registry.push("hello", "1", make_image([shell_layer()]))
 
 
+@pytest.fixture(scope="module")
+def debian(fleet: Fleet) -> Iterator[None]:
+    """Removes the packages that a node needs from pi, and serves Debian's files of them as its only package index."""
+    directory = checkout.find() / "build/hosts/debs"
+    directory.mkdir(parents=True, exist_ok=True)
+    if absent := [name for name in PACKAGES if not any(directory.glob(f"{name}_*.deb"))]:
+        subprocess.run(["apt-get", "download", "-q", *absent], cwd=directory, check=True)
+    with (directory / "Packages").open("w") as index:
+        for file in directory.glob("*.deb"):
+            index.write(subprocess.check_output(["dpkg-deb", "--field", file], text=True))
+            digest = hashlib.sha256(file.read_bytes()).hexdigest()
+            index.write(f"Filename: ./{file.name}\nSize: {file.stat().st_size}\nSHA256: {digest}\n\n")
+    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=directory)
+    with http.server.ThreadingHTTPServer((fleet.net.gateway, 0), handler) as server:
+        fleet["pi"].run("sh", "-ec", ONLY_DEBIAN, "sh", fleet.net.gateway, str(server.server_port), *PACKAGES)
+        threading.Thread(target=server.serve_forever).start()
+        yield
+        server.shutdown()
+
+
 def containers(fleet: Fleet, name: str) -> str:
     return fleet[name].run("pgrep", "-x", "httpd", "--oldest").stdout
 
@@ -92,9 +125,13 @@ def remove_pi(fleet: Fleet) -> None:
     fleet.ctl("node", "remove", "pi", "--force", "--abandon-volumes")
 
 
+@pytest.mark.usefixtures("debian")
 def test_four_commands_give_an_application_behind_the_ingress(fleet: Fleet, image: str, release: Path) -> None:
     for name in hosts.HOSTS:
         assert fleet[name].run("sh", "-c", "command -v python3 || command -v cc", check=False).stdout == ""
+        assert fleet[name].run("ls", "-A", str(checkout.find())).stdout == ""
+    assert fleet["pi"].run("sh", "-c", "command -v containerd || command -v nft", check=False).stdout == ""
+    assert fleet.net.address("pi") not in fleet["pi"].run("hostname", "-I").stdout.split()  # that is its router's
     (fleet.directory / "compose.yaml").write_text(COMPOSE.format(image=image))
 
     fleet.ctl("machine", "init", "vps")

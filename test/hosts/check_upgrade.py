@@ -23,7 +23,7 @@ from cloudless.testing.fixtures.registry import DebianRegistry, make_image, shel
 
 pytestmark = pytest.mark.timeout(1800)
 
-# Each replica serves its node's name, and calls the service by name.
+# Each replica of web serves its node's name, and calls the service by name. Those of idle could move to any node.
 COMPOSE = """
 name: hello
 services:
@@ -43,6 +43,11 @@ services:
     expose: ["8080"]
     deploy: {{mode: global}}
     labels: ["traefik.http.routers.web.rule=Host(`hello.test`)"]
+  idle:
+    image: {image}
+    command: [sleep, "77002"]
+    restart: always
+    deploy: {{replicas: 3}}
 """
 ROOT = Path(__file__).parents[2]
 
@@ -96,6 +101,18 @@ def server(fleet: Fleet, name: str) -> str:
     return fleet[name].run("pgrep", "-x", "httpd", "--oldest").stdout.strip()
 
 
+def containers(fleet: Fleet, name: str) -> list[str]:
+    """The id, process and state of each, from containerd itself."""
+    listed = (
+        fleet[name].run("sh", "-ec", 'for each in $(ctr namespaces ls -q); do ctr -n "$each" tasks ls; done').stdout
+    )
+    return sorted(" ".join(line.split()) for line in listed.splitlines() if not line.startswith("TASK"))
+
+
+def idle(fleet: Fleet, name: str) -> int:
+    return int(fleet[name].run("pgrep", "--count", "-f", "^sleep 77002", check=False).stdout)
+
+
 def calls(fleet: Fleet, name: str) -> list[str]:
     return fleet[name].run("cat", f"/proc/{server(fleet, name)}/root/dev/shm/calls").stdout.splitlines()
 
@@ -107,9 +124,11 @@ def settle(fleet: Fleet, *names: str) -> None:
 
 @contextmanager
 def under_load(fleet: Fleet, *names: str) -> Iterator[None]:
-    """Fails if a request fails, or if a container on these hosts restarts."""
-    servers, skipped = [server(fleet, name) for name in names], {name: len(calls(fleet, name)) for name in names}
-    answers, stop = [], threading.Event()
+    """Fails if a request fails, or if a container on these hosts starts or stops."""
+    before = {name: containers(fleet, name) for name in names}
+    skipped = {name: len(calls(fleet, name)) for name in names}
+    answers, stop, began_s = [], threading.Event(), time.monotonic()
+    assert all(before.values())
 
     def load() -> None:
         while not stop.wait(0.05):
@@ -123,7 +142,8 @@ def under_load(fleet: Fleet, *names: str) -> Iterator[None]:
     finally:
         stop.set()
         thread.join()
-    assert [server(fleet, name) for name in names] == servers
+    print(f"{time.monotonic() - began_s:.0f} s under load, with {sum(map(len, before.values()))} containers")
+    assert {name: containers(fleet, name) for name in names} == before
     by_name = [f"{name}: {line}" for name in names for line in calls(fleet, name)[skipped[name] :]]
     failed = [each for each in answers if each not in names] + [each for each in by_name if not each.endswith(": ok")]
     print(f"{len(answers)} requests through the ingress, {len(by_name)} by name, failed: {len(failed)}", *failed[:40])
@@ -157,6 +177,7 @@ def test_one_command_upgrades_under_load_and_a_node_that_was_off_follows(
     fleet.power_off("pi")
     try:
         until("pi to be missed", lambda: "Unreachable" in fleet.ctl("get", "node", "pi").stdout)
+        until("its replica to be replaced", lambda: idle(fleet, "vps") + idle(fleet, "pc") == 3)
         settle(fleet, "vps", "pc")
         with under_load(fleet, "vps", "pc"):
             done = fleet.ctl("upgrade", new, "--yes")
@@ -191,8 +212,9 @@ def test_unsigned_altered_and_older_releases_are_refused(fleet: Fleet, release: 
     assert (status(fleet), agents(fleet)) == before
 
 
-def failing(module: str, unless_on: str = "") -> dict[str, bytes]:
-    check = f"\nif __import__('socket').gethostname() != {unless_on!r}:\n    raise SystemExit('broken on purpose')\n"
+def failing(module: str, unless_on: str = "", after_s: int = 0) -> dict[str, bytes]:
+    fail = f"print('broken on purpose', flush=True); __import__('time').sleep({after_s}); raise SystemExit(1)"
+    check = f"\nif __import__('socket').gethostname() != {unless_on!r}:\n    {fail}\n"
     return {f"cloudless/{module}": (ROOT / module).read_bytes() + check.encode()}
 
 
@@ -211,13 +233,16 @@ def with_the_next_schema() -> dict[str, bytes]:
         ("90.2.0", failing("coordinator/main.py"), "coordinator/", ()),
         ("90.3.0", failing("agent/main.py") | with_the_next_schema(), "coordinator/", ()),
         ("90.4.0", failing("agent/main.py", unless_on="vps"), "node/pc", ("vps",)),
+        # pc is offline for the whole trial, far longer than the usual grace period of its replicas.
+        ("90.4.1", failing("agent/main.py", unless_on="vps", after_s=9999), "node/pc", ("vps",)),
     ],
-    ids=["coordinator", "agent", "agent-of-other-nodes"],
+    ids=["coordinator", "agent", "agent-of-other-nodes", "agent-that-hangs"],
 )
 def test_a_release_that_does_not_start_goes_back_and_no_further(
     fleet: Fleet, release: Path, tmp_path: Path, version: str, files: dict[str, bytes], first: str, kept: tuple[str]
 ) -> None:
     broken, versions, before = variant(release, tmp_path, version, files), installed(fleet), agents(fleet)
+    assert idle(fleet, "pc")
     with under_load(fleet, *hosts.HOSTS):
         done = fleet.ctl("upgrade", broken, "--yes", check=False)
         print(done.stdout, done.stderr)
