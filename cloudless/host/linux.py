@@ -112,6 +112,6 @@ def keep_selinux_domain() -> None:
         with (
             contextlib.suppress(OSError),
             open("/proc/self/attr/current", "rb") as current,
-            open("/proc/self/attr/exec", "wb", buffering=0) as following,
+            open("/proc/self/attr/exec", "r+b", buffering=0) as following,  # "wb" needs the right to create it
         ):
             following.write(current.read())
