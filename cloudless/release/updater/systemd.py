@@ -68,8 +68,8 @@ class Systemd:
     def log(self, role: str) -> str:
         with contextlib.suppress(OSError):
             run_command("journalctl", "--sync", timeout_s=30)
-        unit = f"cloudless-{role}.service"
-        return run_command("journalctl", "-q", "-o", "cat", "-n", str(_LOG_LINES), "-u", unit, timeout_s=30)
+        own = f"_SYSTEMD_UNIT=cloudless-{role}.service"  # -u would add systemd's lines, which crowd out the cause
+        return run_command("journalctl", "-q", "-o", "cat", "-n", str(_LOG_LINES), own, timeout_s=30)
 
     def owner_allows(self, release: Path) -> bool:
         command = str(release / "bin/cloudless-agent"), "owner", "show", "--config", "/etc/cloudless/agent.yaml"
