@@ -69,7 +69,7 @@ systemd-run -q --unit second-agent nsenter --net=/run/netns/two /opt/cloudless/c
   --runtime-containerd-namespace two --runtime-cgroup-prefix two
 eventually has_feature two overlay.fast-path
 eventually has_feature one overlay.fast-path
-ctl image import web.tar
+eventually ctl image import web.tar # the emulated node may open its channel too late
 serve two
 address=$(ctl get replicas -o wide | awk '$2 == "one"' | grep -oE '10(\.[0-9]+){3}')
 ctl exec workload/two -- wget -q -O - "http://$address:8080/sent" >fetched

@@ -190,7 +190,8 @@ def test_one_command_upgrades_under_load_and_a_node_that_was_off_follows(
     assert {name for name, state in states(found).items() if state != "Done"} == {"pi"}
     fleet["vps"].run("test", "-s", found["upgrade"]["backup"].partition(":")[2])
     assert installed(fleet) == dict.fromkeys(hosts.HOSTS, "90.1.0")
-    assert "version skew" not in fleet.ctl("doctor", check=False).stdout
+    skews = [line for line in fleet.ctl("doctor", check=False).stdout.splitlines() if "version skew" in line]
+    assert all("cloudlessctl is" in line for line in skews), skews  # only the client is older
 
 
 def test_unsigned_altered_and_older_releases_are_refused(fleet: Fleet, release: Path, tmp_path: Path) -> None:
