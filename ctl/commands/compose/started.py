@@ -6,6 +6,7 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
+from cloudless.api.v1 import spec_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output.formats import field_word
@@ -35,6 +36,14 @@ class Watch:
         """Describes each workload that has not started. Raises CloudlessError if one will not start by itself."""
         by_name, now_ms = {each.metadata.name: each for each in workloads}, self._app.clock.monotonic_ms()
         lines, blocked = [], {}
+        must_complete = {
+            need.workload
+            for each in workloads
+            for need in each.spec.depends_on
+            if each.metadata.name in self.names
+            and need.condition == spec_pb2.DEPENDENCY_CONDITION_COMPLETED
+            and not need.optional
+        }
         for name in sorted(self.names):
             if (workload := by_name.get(name)) is None:
                 raise NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
@@ -42,7 +51,7 @@ class Watch:
                 what = f"the service {service_of(workload)} is stopped by {', '.join(workload.stopped_by)}"
                 raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that stop is lifted")
             own = [each for each in replicas if each.workload == name and not each.stopping]
-            if has_started(workload, own):
+            if verdicts.is_complete(workload) if name in must_complete else has_started(workload, own):
                 continue
             if failure := verdicts.failure(workload):
                 raise failure
