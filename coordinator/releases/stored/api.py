@@ -99,7 +99,13 @@ SERVICERS: Final = (
         (
             Method("ListReleases", CLUSTER_VIEWER, READ, "GET /v1/releases"),
             Method("UploadRelease", CLUSTER_ADMIN, READ, None, audit=Audit.CALLS),
-            Method("DownloadRelease", CLUSTER_ADMIN, READ, None),
+            Method(
+                "DownloadRelease",
+                CLUSTER_ADMIN,
+                READ,
+                "GET /v1/releases/{release}/files/{file}",
+                http_content_type="application/octet-stream",
+            ),
             Method("CopyRelease", MEMBER, LOCAL, None),
         ),
     ),

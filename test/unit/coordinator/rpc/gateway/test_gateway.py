@@ -16,7 +16,13 @@ from cloudless.errors import InvalidArgument
 from cloudless.identity.spiffe import USER
 from cloudless.transcoding.messages import fill, to_json
 
-BOTH_WAYS = {"WorkloadService/Exec", "WorkloadService/PortForward", "WorkloadService/Copy", "ImageService/ImportImage"}
+BOTH_WAYS = {
+    "WorkloadService/Exec",
+    "WorkloadService/PortForward",
+    "WorkloadService/Copy",
+    "ImageService/ImportImage",
+    "ReleaseService/UploadRelease",
+}
 # HTTP reaches these through Airflow's own routes.
 BEHIND_AIRFLOW = {"AirflowService/ListDags", "AirflowService/SearchDagRuns", "AirflowService/ListTaskInstances"}
 
