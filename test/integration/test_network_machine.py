@@ -4,6 +4,7 @@ Each test runs in its own network namespace, so it may change any network settin
 """
 
 import asyncio
+import select
 import socket
 import subprocess
 from ipaddress import IPv4Network
@@ -254,7 +255,10 @@ def test_continuous_client_reaches_a_later_replica(on_machine):
         for name in ("one", "two"):
             await machine.networks.ensure(name, UDP, owner="shop/dns")
             server = machine.socket(name, 5000)
-            client.sendto(name.encode(), (HERE, 9000))
+            for _ in range(120):  # a new bridge port may drop the first datagrams; a stale flow would drop all
+                client.sendto(name.encode(), (HERE, 9000))
+                if select.select([server], [], [], 0.5)[0]:
+                    break
             assert server.recv(100) == name.encode()
             await machine.networks.remove(name)
             client.sendto(b"anybody?", (HERE, 9000))

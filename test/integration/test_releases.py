@@ -44,7 +44,10 @@ async def test_every_member_gets_a_release_even_one_that_joins_later(tmp_path):
         await eventually(lambda: stored(second) or None, what="the copy")
         assert catalog.current(second.state).id == release.metadata.name
         (tmp_path / "back").mkdir()
-        assert await call(first, download, release, tmp_path / "back") == metadata.load(tmp_path / "r")
+        await call(first, download, release, tmp_path / "back", "arm64")
+        back = {path.name: path.read_bytes() for path in (tmp_path / "back").iterdir()}
+        assert back == {name: (tmp_path / "r" / name).read_bytes() for name in back}
+        assert metadata.load(tmp_path / "back").bundle("arm64").name in back
 
 
 async def test_a_release_that_is_not_as_signed_is_not_listed(tmp_path, monkeypatch):

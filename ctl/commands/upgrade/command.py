@@ -23,9 +23,7 @@ from cloudless.release import checkout, metadata
 def upgrade(
     app: App,
     *,
-    directory: Annotated[
-        Path | None, typer.Argument(metavar="[RELEASE]", click_type=options.PathType(exists=True, file_okay=False))
-    ] = None,
+    directory: Annotated[Path | None, typer.Argument(metavar="[RELEASE]", click_type=options.PathType())] = None,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the plan.")] = False,
     skip: Annotated[
@@ -58,6 +56,8 @@ def upgrade(
         raise usage("give only one of RELEASE, --status, --retry and --cancel")
     if (status or cancel) and (dry_run or skip):
         raise usage("--dry-run and --skip do not apply to --status or --cancel")
+    if directory is not None and not directory.is_dir():
+        raise usage(f"{directory} is not a directory", "give the directory that holds the release's targets.json")
     if cancel:
         found = app.client.call("Upgrade", "CancelUpgrade", pb.CancelUpgradeRequest(), write=True).status
         report.show(app, found, format, *report.summary(found))

@@ -106,7 +106,7 @@ def test_every_metric_exists():
     declared = "\n".join(
         path.read_text() for folder in _SOURCES for path in (ROOT / folder).rglob("*.py") if "_pb2" not in path.name
     )
-    claims = found(r"cloudless_[a-z_]+(?=\W|$)")
+    claims = found(r"cloudless_[a-z_]+(?<!_t)(?=\W|$)")  # SELinux types end in _t
     assert len(claims) > 10
     wrong = [f"{document}: {name}" for document, name in claims if f'"{name}"' not in declared]
     assert not wrong

@@ -563,8 +563,8 @@ def test_a_ca_without_key_usage_is_trusted_as_docker_trusts_it(serve, tmp_path, 
     server = serve(lambda h: h.reply(200, MANIFEST), tls=context)
     default = ssl.create_default_context
 
-    def strict():
-        made = default()
+    def strict(**options):
+        made = default(**options)
         made.verify_flags |= ssl.VERIFY_X509_STRICT
         return made
 

@@ -83,6 +83,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
     declared = {name for name, field in stored_fields.inventory().items() if field.schema > LAST_BY_FUNCTION}
     found = {"json:Origin.utc_offset_ms", "json:Header.undelivered"}
     found |= {"workflow:WorkloadSpec.share_process_namespace", "workflow:Rollout.on_delete"}  # a job step refuses them
+    found.add("Upgrade.metadata")  # the only record has a fixed name
     for log in LOGS.values():
         for data, state in zip(log, golden_log.replay(log), strict=True):
             found.update(_fields_set([list(state.table(table.record).values()) for table in TABLES]))

@@ -131,6 +131,7 @@ def test_owner_set_keeps_the_other_terms_and_show_prints_them_as_json(tmp_path, 
         "hostPaths": [],
         "devices": [],
         "dedicated": False,
+        "allowUpgrades": True,
     }
     path.write_text("share: much")
     assert agent.main(["owner", "--data-dir", str(tmp_path), "show", "-o", "json"]) == 1
