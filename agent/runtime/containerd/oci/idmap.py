@@ -123,7 +123,7 @@ def why_not(directory: Path, *, state: Path) -> str:
                 (mount,) = shifted([types_pb2.Mount(type="overlay", source="overlay", options=options)], users)
                 _run("mount", "-t", "overlay", "-o", ",".join(mount.options), "overlay", str(place / "merged"))
                 # A container needs its own /proc, which the kernel refuses to mount if parts of the host's are hidden.
-                inside = ("unshare", "--mount", "--pid", "--fork", "--", "mount", "-t", "proc", "proc", "/proc")
+                inside = ("unshare", "--mount-proc", "--pid", "--fork", "--", "true")
                 _run("nsenter", f"--user={users.namespace}", "--", *inside)
             finally:
                 linux.detach_mounts(place / "merged")
