@@ -16,13 +16,15 @@ ROOT = Path(__file__).parents[2]
 PROBE = """
 import sqlite3, ssl, sys, zoneinfo
 import cloudless.agent.assembly, cloudless.coordinator.assembly, cloudless.ctl.main
-import cloudless.api.v1._codec, cloudless.coordinator.rpc.http2._http2
+import cloudless.api.v1._codec
 import aioquic.quic.connection, anycrc, blake3, pip, pyeclib.ec_iface, pyfastcdc, re2, uvloop, wasmtime, xxhash
 import botocore.session, ctypes, importlib.util
 from cloudless import build
 from cloudless.agent.overlay import fastpath
+from cloudless.coordinator.rpc.http2 import session
 from cloudless.workflow.expressions.cel import syntax
 assert not fastpath.why_unavailable(), fastpath.why_unavailable()
+assert not session.why_not(), session.why_not()
 ctypes.CDLL(importlib.util.find_spec("cloudless.coordinator.wal._syncer").origin).syncer_serve
 assert syntax.parse("1 + 2").kind == "call"
 assert ssl.create_default_context().cert_store_stats()["x509_ca"] > 50
