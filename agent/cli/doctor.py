@@ -155,14 +155,11 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
             f"{known.spiffe_id.name} of {known.trust_domain}, certificate valid for another {left_ms / 3_600_000:.1f} h"
         )
         yield Finding(OK, "identity", text)
-    told = journaled_coordinators(config.data_dir / "journal") or enrollment.load_addresses(
-        enrollment.identity_directory(config)
-    )
-    addresses = tuple(dict.fromkeys([*config.coordinators, *told]))
+    addresses = known_addresses(config)
     if not addresses:
         yield Finding(PROBLEM, "coordinators", "no address is known", "set coordinators to a coordinator's address")
         return
-    refusals = asyncio.run(_ask_all(addresses, known))
+    refusals = asyncio.run(ask_all(addresses, known))
     answered = [address for address, refusal in refusals.items() if refusal is None]
     if answered:
         yield Finding(OK, "coordinators", f"{', '.join(answered)} respond{'s' if len(answered) == 1 else ''}")
@@ -175,7 +172,14 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
             yield Finding(level, "coordinators", f"{address}: {refusal.message}", remedy)
 
 
-async def _ask_all(addresses: Sequence[str], known: Credentials) -> dict[str, CloudlessError | None]:
+def known_addresses(config: AgentConfig) -> tuple[str, ...]:
+    told = journaled_coordinators(config.data_dir / "journal") or enrollment.load_addresses(
+        enrollment.identity_directory(config)
+    )
+    return tuple(dict.fromkeys([*config.coordinators, *told]))
+
+
+async def ask_all(addresses: Sequence[str], known: Credentials) -> dict[str, CloudlessError | None]:
     """The error of each coordinator; None if it answers."""
     return dict(zip(addresses, await asyncio.gather(*(_ask(address, known) for address in addresses)), strict=True))
 

@@ -12,11 +12,13 @@ from pathlib import Path
 import pytest
 import structlog.testing
 
+from cloudless.agent.cli import membership
 from cloudless.agent.identity import enrollment
 from cloudless.agent.identity.renewal import Readmission
 from cloudless.agent.main import Agent
 from cloudless.agent.session.transport import Connection
 from cloudless.aio.clock import SystemClock
+from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.config import AgentConfig, MetricsConfig, RuntimeConfig
 from cloudless.core.model import NodeState
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unauthenticated, Unavailable
@@ -249,3 +251,18 @@ def _expire(config: AgentConfig) -> Credentials:
     expired = dataclasses.replace(stored.load(directory), expires_at_ms=1)
     expired.save(directory)
     return expired
+
+
+async def test_stored_credentials_do_not_prove_membership(
+    fabric: RunningCoordinator, config: AgentConfig, tmp_path: Path
+) -> None:
+    await _obtain(config)
+    assert await membership.refusal(config, await fabric.token()) == ""
+    async with running_coordinator(tmp_path / "other", clock=SystemClock()) as other:
+        assert "belongs to another fabric" in await membership.refusal(config, await other.token())
+        unanswered = dataclasses.replace(config, coordinators=(other.api_address,))
+    async with fabric.channel() as channel:
+        await control_pb2_grpc.NodeServiceStub(channel).RemoveNode(control_pb2.RemoveNodeRequest(id="n1"))
+    assert "n1 is not a member" in await membership.refusal(unanswered, "")
+    (enrollment.identity_directory(config) / enrollment.ADDRESSES_FILE).unlink()
+    assert await membership.refusal(unanswered, "") == ""  # a device can be upgraded while it is offline
