@@ -8,6 +8,10 @@ LEFT_BYTES_MIN: Final = 2 * 10**9  # same threshold as the alert CloudlessLogDis
 SMALL_DISK_SHARE: Final = 10  # on a small disk, the threshold is a tenth of its size
 
 
+def reserve_bytes(total_bytes: int) -> int:
+    return min(LEFT_BYTES_MIN, total_bytes // SMALL_DISK_SHARE)
+
+
 def nearly_full(*, free_bytes: int, total_bytes: int) -> bool:
     """Whether the remaining space must be reserved for the log, which accepts no writes on a full disk."""
-    return free_bytes < min(LEFT_BYTES_MIN, total_bytes // SMALL_DISK_SHARE)
+    return free_bytes < reserve_bytes(total_bytes)

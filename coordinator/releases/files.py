@@ -17,7 +17,6 @@ from typing import BinaryIO, Final
 
 from cloudless.aio.waiting import run_to_completion
 from cloudless.coordinator.releases.core.catalog import Release, ReleaseFile
-from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import DiskFull, InvalidArgument, Unavailable
 from cloudless.host import disk_room, file_errors
 from cloudless.host.files import make_private_directory, put_in_place
@@ -61,9 +60,10 @@ class ReleaseFiles:
         """Raises DiskFull unless the log keeps its reserve after that many bytes."""
         usage = shutil.disk_usage(self._data_dir)
         if needed_bytes and disk_room.nearly_full(free_bytes=usage.free - needed_bytes, total_bytes=usage.total):
+            reserve_bytes = disk_room.reserve_bytes(usage.total)
             raise DiskFull(
-                f"the release needs {format_bytes(needed_bytes)}, and the disk of {self._data_dir} has only "
-                f"{usage.free / 1e9:.1f} GB free, part of which is reserved for the log",
+                f"the release needs {needed_bytes / 1e6:.0f} MB, the log reserves {reserve_bytes / 1e6:.0f} MB, "
+                f"but the disk of {self._data_dir} has only {usage.free / 1e6:.0f} MB free",
                 remedy="free space on the coordinator's disk",
             )
 

@@ -123,6 +123,8 @@ def standing(machine: Machine, release: Release, upgrade: Upgrade) -> Standing:
         return settled
     if upgrade.phase is UpgradePhase.STOPPED and (stop := upgrade.stop) is not None and stop.machine == machine.name:
         return Standing(Stage.FAILED, stop.reason, stop.message)
+    if upgrade.phase is UpgradePhase.CANCELLED:
+        return Standing(Stage.EXCLUDED, "Cancelled", "`cloudlessctl upgrade --retry` resumes the upgrade")
     if not machine.online:
         follows = "it follows when it returns" if machine.is_node else "the upgrade waits for it"
         return Standing(Stage.WAITING, "Offline", follows)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cloudless.coordinator.releases.core.catalog import Release
+from cloudless.coordinator.releases.core.catalog import Release, listed
 from cloudless.coordinator.releases.core.draft import Draft
 from cloudless.coordinator.releases.core.machines import Facts, Stage
 from cloudless.coordinator.releases.core.turns import SILENT
@@ -57,9 +57,19 @@ def _checked(facts: Facts, skip: Iterable[str]) -> tuple[str, ...]:
 def _check_coordinators(draft: Draft) -> bool:
     """Returns whether any coordinator needs the release. No node may get ahead of them."""
     found = [(each, draft.standing(each)) for each in draft.machines.values() if not each.is_node]
+    later_downgrades = {
+        each.id for each in listed(draft.facts.state) if each.downgrade and each.serial > draft.release.serial
+    }
     for machine, standing in found:
+        own = f"{machine.status.version}-{machine.status.serial}" if machine.status.version else machine.build
+        if own in later_downgrades:
+            raise FailedPrecondition(
+                f"release {draft.release.id} was signed before the downgrade to {own}, which {machine.name} runs",
+                reason="ReleaseOlder",
+                remedy="build a new release, or sign this one again: "
+                "python -m cloudless.release sign-downgrade DIRECTORY",
+            )
         if standing.reason == "Newer":
-            own = f"{machine.status.version}-{machine.status.serial}" if machine.status.version else machine.build
             raise FailedPrecondition(
                 f"release {draft.release.id} is older than {own}, which {machine.name} runs",
                 reason="ReleaseOlder",

@@ -255,6 +255,26 @@ def test_a_signed_downgrade_is_accepted_and_a_second_release_must_wait():
         fleet.start()
 
 
+def test_a_release_that_a_downgrade_withdrew_is_refused():
+    fleet = Fleet(members=(replace(OLD, serial=5),))
+    fleet.apply(
+        PutRelease(replace(RELEASE, metadata=Metadata("1.0.0-5", ""), version="1.0.0", serial=5, downgrade=True))
+    )
+    with pytest.raises(CloudlessError, match="was signed before the downgrade") as raised:
+        fleet.start()
+    assert raised.value.reason == "ReleaseOlder"
+    assert starting.start(fleet.facts(), replace(RELEASE, serial=6)).upgrade.phase is Phase.BACKING_UP
+
+
+def test_no_node_waits_for_a_cancelled_upgrade():
+    fleet = Fleet(nodes=2)
+    fleet.start()
+    fleet.write(starting.cancel(fleet.facts(), actor="admin"))
+    fleet.step()
+    assert fleet.standing("n1") == "Excluded Cancelled"
+    assert (fleet.finish("n0"), fleet.start()) == ([], ["n1"])
+
+
 def test_the_replicas_of_a_node_that_installs_are_not_replaced_meanwhile():
     fleet = Fleet()
     fleet.report("n0", replace(OLD, installing="n7"))
