@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Final, Literal
 
 import typer
 
@@ -25,6 +25,7 @@ from cloudless.resources.ingress.model import INGRESS_LABEL
 
 machine = group("machine", "Install Cloudless on machines over SSH.")
 
+_LEAVE: Final = 'uninstall it and delete its identity: see "Adding a machine again" in docs/install.md'
 _Host = Annotated[str, typer.Argument(metavar="[USER@]HOST[:PORT]")]
 _Release = Annotated[Path | None, options.directory("--release", "Release to install; see `make release`.")]
 _Advertise = Annotated[
@@ -81,7 +82,7 @@ def init(
             raise FailedPrecondition(
                 f"{host} already belongs to a fabric, or is joining one",
                 reason="MachineInUse",
-                remedy="use `cloudlessctl machine add` for that fabric, or first uninstall it: see docs/install.md",
+                remedy=f"use `cloudlessctl machine add` for that fabric, or {_LEAVE}",
             )
         name = roles.node_name(target, name)
         target.prepare(from_fabric=False)
@@ -138,7 +139,7 @@ def add(
             raise FailedPrecondition(
                 f"{host} belongs to another fabric than that of context {app.context.name!r}",
                 reason="MachineInUse",
-                remedy="choose its fabric with --context, or first uninstall it: see docs/install.md",
+                remedy=f"choose its fabric with --context. To move it, {_LEAVE}",
             )
         needed = roles.listeners(views)
         if role == "node":

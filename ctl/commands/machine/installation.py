@@ -6,13 +6,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.api.v1 import release_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.ctl.commands.upgrade import upload
 from cloudless.ctl.output.progress import Progress
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import FailedPrecondition
 from cloudless.release import checkout, metadata
 
 _INSTALLED: Final = "/opt/cloudless/current"
@@ -55,15 +54,16 @@ class Installation:
 
     def offer_to_fabric(self) -> None:
         """Uploads the release if the fabric has none for new devices of this architecture."""
-        current = current_releases(self._app)
-        if self._of_fabric(current) is None:
+        current = upload.current_releases(self._app)
+        lacking = self._of_fabric(current) is None
+        if lacking or self._local not in (None, self._scratch):
             directory = self._directory()
             key_id = metadata.key_id(metadata.load(directory).root)
-            if not current or any(key.startswith(key_id) for key in current[0].keys):
+            if current and not any(key.startswith(key_id) for key in current[0].keys):
+                self._app.note(f"warning: the fabric's releases have another key, so {self.remote.name} refuses them")
+            elif lacking:
                 self._app.note("uploading the release to the fabric")
                 upload.upload(self._app, directory, current=True)
-            else:
-                self._app.note(f"warning: the fabric's releases have another key, so {self.remote.name} refuses them")
 
     def _of_fabric(self, current: Sequence[Any]) -> Any:
         ending = metadata.bundle_name("VERSION", self.machine.architecture).partition("VERSION")[2]
@@ -82,11 +82,13 @@ class Installation:
         if self._local is not None:
             return self._local
         architecture = self.machine.architecture
-        if from_fabric and (of_fabric := self._of_fabric(current_releases(self._app))) is not None:
+        if from_fabric and (of_fabric := self._of_fabric(upload.current_releases(self._app))) is not None:
             self._app.note(f"downloading release {of_fabric.version} from the fabric")
             upload.download(self._app, of_fabric, self._scratch, architecture)
             self._local = self._scratch
         elif (root := checkout.find()) is not None:
+            if from_fabric and "--replace-key" not in self._allowances:
+                upload.require_key(self._app)
             self._local = checkout.ensure_release(root, [architecture], progress=self._app.note)
         else:
             raise FailedPrecondition(
@@ -95,14 +97,3 @@ class Installation:
                 remedy="pass --release DIR, or run cloudlessctl from a source checkout; see docs/releases.md",
             )
         return self._local
-
-
-def current_releases(app: App) -> list[Any]:
-    """The releases that new devices may install, the preferred one first."""
-    try:
-        listed = app.client.call("Release", "ListReleases", release_pb2.ListReleasesRequest())
-    except CloudlessError as error:
-        if error.reason == "UpgradeNotFinished":  # coordinators of an earlier version
-            return []
-        raise
-    return sorted((each for each in listed.releases if each.current_index), key=lambda each: -each.current_index)

@@ -52,6 +52,8 @@ def listeners(views: Sequence[Any]) -> list[list[str]]:
 
 def start_fabric(app: App, target: Installation, *, advertise: Sequence[str]) -> str:
     """Installs the first coordinator, and makes its admin's context the current one. Returns the context's name."""
+    if target.machine.own_addresses and not advertise:
+        app.note(f"{target.remote.name} keeps advertising the addresses in /etc/cloudless/coordinator.yaml")
     target.install("coordinator", *_advertising(target, advertise))
     issued = target.remote.run(_ISSUE_CONTEXT, target.machine.coordinator_directory or "/var/lib/cloudless/coordinator")
     (context,) = contexts.decode(issued.encode(), source=target.remote.name).contexts
@@ -81,8 +83,7 @@ def node_name(target: Installation, wanted: str) -> str:
         raise FailedPrecondition(
             f"{target.remote.name} is already the node {machine.node}",
             reason="OtherNode",
-            remedy="omit --name. A node cannot be renamed: drain, remove and uninstall it (docs/install.md), "
-            "then add it again",
+            remedy='omit --name. A node cannot be renamed in place: see "Adding a machine again" in docs/install.md',
         )
     name = wanted or machine.node_name()
     for violation in validate_name(name, "node"):

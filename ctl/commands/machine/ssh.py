@@ -31,7 +31,7 @@ _OPTIONS: Final = ("-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=
 _MARK: Final = "cloudless-output"  # a login script may print before it
 # /tmp is often in memory, and too small for a bundle.
 _HOLD: Final = f"""
-d=$(mktemp -d /var/tmp/cloudless.XXXXXX) || exit
+d=$(mktemp -d /var/tmp/cloudless.XXXXXX) || {{ echo; echo {_MARK}; exit; }}
 trap 'rm -rf "$d"' EXIT; trap exit HUP TERM PIPE
 echo; echo {_MARK} "$d" "$(id -u)" $SSH_CONNECTION; cat >/dev/null
 """
@@ -175,6 +175,12 @@ def connected(name: str) -> Iterator[Remote]:
                     f"cannot run commands on {name} over SSH",
                     reason="SshFailed",
                     remedy="see the message of ssh above; on a machine without SSH, use `cloudlessctl join`",
+                )
+            if found.strip() == _MARK.encode():
+                raise FailedPrecondition(
+                    f"cannot write to /var/tmp on {name}",
+                    reason="RemoteFailed",
+                    remedy="see the message above; if the disk is full, free 1 GB, then run this command again",
                 )
             _, directory, uid, *ends = found.decode(errors="replace").split()
             ssh = ["ssh", *_OPTIONS, *shared, "-o", "ControlMaster=no", *target]

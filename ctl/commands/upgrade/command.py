@@ -14,7 +14,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.upgrade import report
-from cloudless.ctl.commands.upgrade.upload import checked, upload
+from cloudless.ctl.commands.upgrade.upload import checked, require_key, upload
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.release import checkout, metadata
 
@@ -118,5 +118,6 @@ def _build(app: App) -> Path:
     """A release of the checkout, for every architecture in the fabric."""
     if (root := checkout.find()) is None:
         raise usage("this cloudlessctl does not run from a checkout, so it cannot build a release", "give RELEASE")
+    require_key(app)
     used = app.client.call("Upgrade", "GetUpgrade", pb.GetUpgradeRequest(omit_machines=True)).architectures
     return checkout.ensure_release(root, used or metadata.ARCHITECTURES, app.note)

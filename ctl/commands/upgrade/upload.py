@@ -10,6 +10,7 @@ from typing import Any, Final
 from cloudless.api.v1 import release_pb2 as pb
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
+from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.release import metadata
 
 _PIECE_BYTES: Final = 256 * 2**10
@@ -73,3 +74,27 @@ def download(app: App, release: pb.Release, directory: Path, architecture: str) 
                         progress.show(f"downloading {name}: {file.tell() / 1e6:.0f} MB")
             finally:
                 cancel()
+
+
+def current_releases(app: App) -> list[Any]:
+    """The releases that new devices may install, the preferred one first."""
+    try:
+        listed = app.client.call("Release", "ListReleases", pb.ListReleasesRequest())
+    except CloudlessError as error:
+        if error.reason == "UpgradeNotFinished":  # coordinators of an earlier version
+            return []
+        raise
+    return sorted((each for each in listed.releases if each.current_index), key=lambda each: -each.current_index)
+
+
+def require_key(app: App) -> None:
+    """Raises FailedPrecondition if a build would generate a key, although the fabric's machines pin another."""
+    from cloudless.release.signing import key_path
+
+    if not key_path().exists() and current_releases(app):
+        raise FailedPrecondition(
+            f"the fabric's release key is not in {key_path()}, so this computer cannot build a release for it",
+            reason="ReleaseKeyMissing",
+            remedy="copy that file from the computer that ran `machine init`, or use a release that was built there. "
+            "If the key is lost, see docs/releases.md",
+        )

@@ -10,8 +10,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from cloudless.api.v1 import release_pb2
 from cloudless.ctl.commands.machine import installation, ports, ssh
 from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.ctl.commands.upgrade import upload
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
 from cloudless.testing import releases
 from cloudless.testing.ctl import Ctl
@@ -117,3 +119,39 @@ def test_an_allowance_replaces_the_installed_release(
     target.prepare(from_fabric=False)
     target.install("agent")
     assert remote.run.call_args.args[1] == ("/copy/install" if copied else "/opt/cloudless/current/install")
+
+
+def test_a_full_disk_is_not_reported_as_a_failed_connection(programs: Path) -> None:
+    (programs / "mktemp").write_text("#!/bin/sh\nexit 1\n")
+    (programs / "mktemp").chmod(0o755)
+    with pytest.raises(FailedPrecondition, match="cannot write to /var/tmp on nas"), ssh.connected("nas"):
+        pass
+
+
+def with_releases(*listed: release_pb2.Release) -> Mock:
+    return Mock(**{"client.call.return_value": release_pb2.ListReleasesResponse(releases=listed)})
+
+
+def test_a_release_of_another_key_than_the_fabrics_is_reported(tmp_path: Path) -> None:
+    given = releases.tiny_release(tmp_path / "release", releases.new_key(tmp_path))
+    own = installation.metadata.key_id(given.root)
+    for key, warned in (("other", True), (own, False)):
+        app = with_releases(
+            release_pb2.Release(current_index=1, keys=[key], files=[{"name": given.bundle("amd64").name}])
+        )
+        machine = Survey(processor="x86_64")
+        options = {"given": tmp_path / "release", "scratch": tmp_path, "allowances": []}
+        installation.Installation(app, Mock(), machine, **options).offer_to_fabric()
+        assert ("have another key" in str(app.note.call_args_list)) is warned
+
+
+def test_no_second_key_is_generated_for_a_fabric(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CLOUDLESS_RELEASE_KEY", str(tmp_path / "key.json"))
+    app = with_releases(release_pb2.Release(current_index=1))
+    upload.require_key(with_releases())
+    target = installation.Installation(app, Mock(), Survey(), given=None, scratch=tmp_path, allowances=[])
+    monkeypatch.setattr(installation.checkout, "ensure_release", Mock(side_effect=AssertionError))
+    with pytest.raises(FailedPrecondition, match="release key is not in"):
+        target.prepare(from_fabric=True)
+    (tmp_path / "key.json").touch()
+    upload.require_key(app)
