@@ -437,6 +437,7 @@ class VolumeStore:
                 if may_unmount:
                     with contextlib.suppress(OSError):
                         filesystems.unmount(directory / _MOUNT)
+                        (directory / _MOUNT).rmdir()  # unmounts the copies that other mount namespaces inherited
                 try:
                     if loop.is_mounted(device):
                         remedy = "it grows when its replicas are restarted (cloudlessctl rollout restart)"

@@ -108,6 +108,22 @@ async def test_growth_does_not_unmount_a_volume_before_a_copy_has_opened_it(
     assert (await store.scan())[0].size_bytes == 64 * MIB
 
 
+async def test_a_mount_that_another_namespace_inherited_does_not_prevent_growth(
+    disk: Disk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise PermissionError(errno.EPERM, "as without CAP_SYS_RESOURCE")
+
+    monkeypatch.setattr(filesystems, "grow_mounted", refuse)
+    store = disk.store()
+    await create(store, SIZES["ext4"])
+    command = ["unshare", "--mount", "--propagation=private", "sh", "-c", "echo; exec cat"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as unrelated:
+        unrelated.stdout.readline()
+        await store.grow("v1", 64 * MIB, in_use=False)
+    assert (await store.scan())[0].size_bytes == 64 * MIB
+
+
 async def test_a_volume_that_a_container_still_has_is_not_attached_twice(disk: Disk, tmp_path: Path) -> None:
     data = await create(disk.store(), SIZES["ext4"])
     elsewhere = disk.root / "container"
