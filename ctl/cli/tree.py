@@ -56,6 +56,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "workflow": ("workflow:workflow", "Develop workflows and operate on their runs."),
     "task": ("task:task", "Answer the forms and approvals of workflow runs."),
     "storage": ("storage:storage", "Show the object store's health, and start its maintenance."),
+    "backup": ("backup:backup", "Show which data has copies, and recover from them."),
     "image": ("image.command:image", "Manage images on nodes."),
     "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
     "dev": ("dev:dev", "Run a local fabric for development."),

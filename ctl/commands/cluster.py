@@ -13,8 +13,8 @@ from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.admin_context import admin_context
-from cloudless.ctl.commands.backup import backup, recover, restore
 from cloudless.ctl.commands.ca import ca
+from cloudless.ctl.commands.cluster_backup import backup, recover, restore
 from cloudless.ctl.commands.doctor.command import of_coordinators
 from cloudless.ctl.commands.fetch_backup import fetch_backup
 from cloudless.ctl.output import formats, table

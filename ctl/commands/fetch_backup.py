@@ -14,7 +14,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.backup import check_target, print_backup
+from cloudless.ctl.commands.cluster_backup import check_target, print_backup
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import NotFound

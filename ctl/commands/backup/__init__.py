@@ -1,0 +1,7 @@
+"""`backup`: shows which data has copies, and recovers from them. Each subcommand has a module."""
+
+from __future__ import annotations
+
+from cloudless.ctl.cli.tree import group
+
+backup = group("backup", "Show which data has copies, and recover from them.")
