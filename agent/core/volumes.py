@@ -142,24 +142,24 @@ def unusable(name: str, assigned: AssignedVolume | None, stored: StoredVolume | 
 def task_obstacle(
     task: VolumeTask, assigned: AssignedVolume | None, stored: StoredVolume | None, *, written: bool, error: str
 ) -> str:
-    """Why a capture or restore must wait; empty if it need not. `written`: a replica or `cp` may be writing the volume.
+    """Why a task must wait; empty if it need not. `written`: a replica or `cp` may be writing the volume.
     Raises FailedPrecondition if the task must not run."""
     reason, message = unusable(assigned.name if assigned else task.volume_uid, assigned, stored, error=error)
     if reason == VOLUME_CREATING and not error:
         return "waiting for the volume to be created"
-    if task.restore is not None and not reason:
+    if task.fills and not reason:
         raise FailedPrecondition("a restore would overwrite a volume that is in service", reason=VOLUME_IN_USE)
-    if reason and not (task.restore is not None and reason == VOLUME_RESTORING):
+    if reason and not (task.fills and reason == VOLUME_RESTORING):
         raise FailedPrecondition(message, reason=reason)
     assert assigned is not None
     assert stored is not None
-    if task.restore is not None and stored.epoch > assigned.epoch:
+    if task.fills and stored.epoch > assigned.epoch:
         return "waiting for the coordinators to learn that the volume has been used"
-    if task.restore is not None and not assigned.thin and stored.size_bytes < assigned.size_bytes:
+    if task.fills and not assigned.thin and stored.size_bytes < assigned.size_bytes:
         if error:
             raise FailedPrecondition(f"cannot grow volume {assigned.name}: {error}", reason="VolumeFull")
         return "waiting for the volume to grow"
-    if written and task.capture is not None and task.capture.stopped:
+    if written and task.ends_move:
         return "waiting for the volume's users to stop"
     return ""
 

@@ -136,7 +136,7 @@ class Volumes:
         if not upload:
             yield
             return
-        if any(task.volume_uid == uid and task.capture and task.capture.stopped for task in self.tasks.values()):
+        if any(task.volume_uid == uid and task.ends_move for task in self.tasks.values()):
             raise FailedPrecondition(
                 f"volume {name} is moving to another node", reason=rules.VOLUME_MOVING, remedy="copy when it has moved"
             )

@@ -19,20 +19,24 @@ VOLUME_TASK_STATE_DONE: VolumeTaskState
 VOLUME_TASK_STATE_FAILED: VolumeTaskState
 
 class VolumeTask(_message.Message):
-    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune")
+    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune", "send", "receive")
     ID_FIELD_NUMBER: _ClassVar[int]
     REPOSITORY_FIELD_NUMBER: _ClassVar[int]
     VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
     CAPTURE_FIELD_NUMBER: _ClassVar[int]
     RESTORE_FIELD_NUMBER: _ClassVar[int]
     PRUNE_FIELD_NUMBER: _ClassVar[int]
+    SEND_FIELD_NUMBER: _ClassVar[int]
+    RECEIVE_FIELD_NUMBER: _ClassVar[int]
     id: str
     repository: str
     volume_uid: str
     capture: CaptureTask
     restore: RestoreTask
     prune: PruneTask
-    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ...) -> None: ...
+    send: SendTask
+    receive: ReceiveTask
+    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ..., send: _Optional[_Union[SendTask, _Mapping]] = ..., receive: _Optional[_Union[ReceiveTask, _Mapping]] = ...) -> None: ...
 
 class SnapshotRef(_message.Message):
     __slots__ = ("id", "root")
@@ -83,6 +87,34 @@ class PruneTask(_message.Message):
     horizon: int
     keep: _containers.RepeatedCompositeFieldContainer[SnapshotRef]
     def __init__(self, horizon: _Optional[int] = ..., keep: _Optional[_Iterable[_Union[SnapshotRef, _Mapping]]] = ...) -> None: ...
+
+class SendTask(_message.Message):
+    __slots__ = ("round", "to_node", "to_uid", "epoch", "max_pause_ms", "stopped", "ahead")
+    ROUND_FIELD_NUMBER: _ClassVar[int]
+    TO_NODE_FIELD_NUMBER: _ClassVar[int]
+    TO_UID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    MAX_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_FIELD_NUMBER: _ClassVar[int]
+    AHEAD_FIELD_NUMBER: _ClassVar[int]
+    round: int
+    to_node: str
+    to_uid: str
+    epoch: int
+    max_pause_ms: int
+    stopped: bool
+    ahead: bool
+    def __init__(self, round: _Optional[int] = ..., to_node: _Optional[str] = ..., to_uid: _Optional[str] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., stopped: bool = ..., ahead: bool = ...) -> None: ...
+
+class ReceiveTask(_message.Message):
+    __slots__ = ("round", "from_node", "from_uid")
+    ROUND_FIELD_NUMBER: _ClassVar[int]
+    FROM_NODE_FIELD_NUMBER: _ClassVar[int]
+    FROM_UID_FIELD_NUMBER: _ClassVar[int]
+    round: int
+    from_node: str
+    from_uid: str
+    def __init__(self, round: _Optional[int] = ..., from_node: _Optional[str] = ..., from_uid: _Optional[str] = ...) -> None: ...
 
 class VolumeTaskStatus(_message.Message):
     __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch")

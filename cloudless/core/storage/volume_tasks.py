@@ -9,6 +9,7 @@ from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 
 FEATURE: Final = "containerd.volume-snapshots"  # a node without it gets no task
+SYNC_FEATURE: Final = "containerd.volume-sync"  # a node without it gets no `send` or `receive`
 
 
 @quick_frozen
@@ -51,8 +52,28 @@ class PruneTask:
 
 
 @quick_frozen
+class SendTask:
+    """Sends one round of a volume's changes to a copy on another node. Only the receiver reports success."""
+
+    round: int = 0  # the log index at which the round began
+    to_node: str = ""
+    to_uid: str = ""
+    epoch: int = 0  # the volume's current epoch
+    max_pause_ms: int = 0  # 0: the node's default
+    stopped: bool = False  # the last round of a move: wait until nothing uses the volume; no pause limit applies
+    ahead: bool = False  # an earlier round of a move: it need not be consistent
+
+
+@quick_frozen
+class ReceiveTask:
+    round: int = 0
+    from_node: str = ""  # empty: receive nothing, and bring the copy to its last complete round
+    from_uid: str = ""
+
+
+@quick_frozen
 class VolumeTask:
-    """Exactly one of `capture`, `restore` and `prune` is set. A task that is no longer assigned is cancelled."""
+    """Exactly one of the kinds of task is set. A task that is no longer assigned is cancelled."""
 
     id: str = ""  # stays the same while the task is listed, although `capture.epoch` and `prune.keep` may change
     repository: str = ""
@@ -60,6 +81,19 @@ class VolumeTask:
     capture: CaptureTask | None = None
     restore: RestoreTask | None = None
     prune: PruneTask | None = None
+    send: SendTask | None = None
+    receive: ReceiveTask | None = None
+
+    @property
+    def fills(self) -> bool:
+        """Whether it overwrites the volume."""
+        return self.restore is not None or self.receive is not None
+
+    @property
+    def ends_move(self) -> bool:
+        """Whether it reads the volume for the last time, so that a later write would be lost."""
+        reading = self.capture or self.send
+        return reading is not None and reading.stopped
 
 
 class VolumeTaskState(StrEnum):
