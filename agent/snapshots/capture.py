@@ -21,13 +21,13 @@ from typing import Final
 from cloudless.agent.snapshots import notes, reflinks, staging
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns, is_before
 from cloudless.agent.snapshots.freezer import Freezer, turn
-from cloudless.agent.snapshots.manifest import Entry, Parents, Piece
-from cloudless.agent.snapshots.progress import Progress
-from cloudless.agent.snapshots.repository import Reference, Repository, SnapshotWriter
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
 from cloudless.agent.volumes.store import INCOMPLETE
 from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.repository.manifest import Entry, Parents, Piece
+from cloudless.repository.progress import Progress
+from cloudless.repository.repository import Reference, Repository, SnapshotWriter
 
 CACHE_FILE: Final = "snapshot-cache.json"
 ROUNDS_MAX: Final = 4

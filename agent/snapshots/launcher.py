@@ -10,9 +10,9 @@ import sys
 from pathlib import Path
 
 from cloudless.agent.snapshots import freezer
-from cloudless.agent.snapshots.progress import Progress
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
+from cloudless.repository.progress import Progress
 from cloudless.s3.endpoint import S3Location
 
 

@@ -9,9 +9,9 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.agent.snapshots.manifest import damaged
 from cloudless.agent.snapshots.tree import Tree
 from cloudless.agent.volumes.store import IMPORTING, INCOMPLETE
+from cloudless.repository.manifest import damaged
 
 _SEEDED, _LEDGER = "seeded", "copied.json"
 _NAMES: Final = (_SEEDED, _LEDGER, INCOMPLETE, IMPORTING)

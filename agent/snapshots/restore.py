@@ -20,11 +20,11 @@ from typing import Final
 from cloudless.agent.snapshots import notes
 from cloudless.agent.snapshots.capture import CACHE_FILE
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns
-from cloudless.agent.snapshots.manifest import Entry, Parents, Piece, damaged
-from cloudless.agent.snapshots.progress import Progress
-from cloudless.agent.snapshots.repository import Reference, Repository
 from cloudless.agent.snapshots.tree import Tree, data_ranges, without, write_all
 from cloudless.host import linux
+from cloudless.repository.manifest import Entry, Parents, Piece, damaged
+from cloudless.repository.progress import Progress
+from cloudless.repository.repository import Reference, Repository
 
 _SPARE: Final = b"restore.spare"  # a directory beside the data, for files that the snapshot has under another name
 _PUNCH_HOLE: Final = 0x3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE

@@ -11,10 +11,10 @@ import stat
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.agent.snapshots import manifest
-from cloudless.agent.snapshots.manifest import Parents
 from cloudless.archive import metadata
 from cloudless.errors import FailedPrecondition
+from cloudless.repository import manifest
+from cloudless.repository.manifest import Parents
 
 _SAFELY: Final = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOATIME | os.O_NOCTTY
 # The file was deleted, replaced by another kind of file, or has a lease.

@@ -2,12 +2,15 @@
 
 It uses the endpoint and the keys that it is given, and nothing from the environment or from `~/.aws`, except proxy
 variables. It needs only PutObject, GetObject, DeleteObject, ListObjectsV2 and multipart uploads, with path-style
-addresses and without the newer checksum headers, which not every server accepts.
+addresses and without the newer checksum headers, which not every server accepts. Each upload has `Content-MD5`,
+without which a bucket with Object Lock refuses it.
 """
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
 import os
 import ssl
 import tempfile
@@ -112,7 +115,7 @@ class S3Directory:
 
     def put(self, name: str, data: bytes) -> None:
         with self._translated("write", name):
-            self._client.put_object(**self._key(name), Body=data)
+            self._client.put_object(**self._key(name), Body=data, ContentMD5=_md5(data))
 
     def upload(self, name: str, pieces: Iterable[bytes]) -> None:
         """Stores an object of up to 78 GiB in constant memory, whole or not at all."""
@@ -127,8 +130,8 @@ class S3Directory:
                 stored: list[dict[str, Any]] = []
                 while part:
                     number = len(stored) + 1
-                    etag = self._client.upload_part(**upload, PartNumber=number, Body=part)["ETag"]
-                    stored.append({"PartNumber": number, "ETag": etag})
+                    sent = self._client.upload_part(**upload, PartNumber=number, Body=part, ContentMD5=_md5(part))
+                    stored.append({"PartNumber": number, "ETag": sent["ETag"]})
                     part, following = following, next(parts, b"")
                 self._client.complete_multipart_upload(**upload, MultipartUpload={"Parts": stored})
             except BaseException:
@@ -248,6 +251,10 @@ def _refusal(failed: str, response: dict[str, Any]) -> CloudlessError:
     if status in (408, 429, 500, 502, 503, 504) or code == "RequestTimeout":
         return Unavailable(message, reason="EndpointUnavailable")
     return FailedPrecondition(message, reason=code if code[:1].isalpha() else "EndpointRefused")
+
+
+def _md5(data: bytes) -> str:
+    return base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
 
 
 def _parts(pieces: Iterable[bytes]) -> Iterator[bytes]:

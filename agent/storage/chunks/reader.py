@@ -10,12 +10,12 @@ from itertools import combinations
 from typing import Final
 
 from cloudless.agent.storage.chunks import erasure
-from cloudless.agent.storage.chunks.cipher import ChunkCipher
 from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.interfaces import Holders, StorageView
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.object_pb2 import Extent
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
+from cloudless.repository.cipher import ChunkCipher
 
 READ_AHEAD: Final = 4  # chunks per download, to bound its memory
 SPARE_AFTER_S: Final = 2.0  # the wait for an answer before one more holder is asked

@@ -12,7 +12,6 @@ from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, I
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, ChunkCipher, name_of
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.interfaces import Holders, StorageView
@@ -20,6 +19,7 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.object_pb2 import Blob, Extent
 from cloudless.core.storage.chunk_placement import ranked, wanted_copies, write_quorum
 from cloudless.errors import CloudlessError, DiskFull, Unavailable
+from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 
 T = TypeVar("T")
 

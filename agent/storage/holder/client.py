@@ -5,7 +5,6 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable, Collection, Mapping, Sequence
 
-from cloudless.agent.storage.chunks.cipher import name_of
 from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.holder import protocol
 from cloudless.agent.storage.holder.peer import Peer
@@ -13,6 +12,7 @@ from cloudless.agent.storage.interfaces import ChunkStore, StorageView
 from cloudless.errors import Corrupt, Unavailable
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.tls import MutualTls
+from cloudless.repository.cipher import name_of
 
 
 class HolderClient:

@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
-from cloudless.agent.storage.chunks.cipher import ChunkCipher
 from cloudless.agent.storage.chunks.writer import WriteTarget
 from cloudless.agent.storage.interfaces import Coordinators
 from cloudless.agent.storage.s3.errors import S3Error
 from cloudless.api.v1 import s3_gateway_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import Bucket, CorsRule
 from cloudless.errors import CloudlessError
+from cloudless.repository.cipher import ChunkCipher
 
 V = TypeVar("V")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import codecs
-import hashlib
 import hmac
 from collections.abc import Mapping
 from typing import Any, Final
@@ -29,6 +28,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
+from cloudless.repository.about import external_key
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 
@@ -57,11 +57,6 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         if last and (last.step, last.done_bytes, last.message) == (status.step, status.done_bytes, status.message):
             return None
     return None if results.is_fenced(assigned.task.capture, status) else RecordVolumeTask(node_id, status)
-
-
-def external_key(password: bytes, repository: str) -> bytes:
-    """The key of a repository outside the fabric. It needs nothing from the coordinators, so it outlives them."""
-    return hashlib.scrypt(password, salt=repository.encode(), n=2**14, r=8, p=1, dklen=32)
 
 
 def credentials_of(data: Mapping[str, bytes], what: str, *, remedy: str) -> dict[str, bytes]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from cloudless.agent.storage.chunks.cipher import name_of
 from cloudless.agent.storage.interfaces import StoredChunk
 from cloudless.errors import Corrupt, DiskFull, InvalidArgument, NotFound
+from cloudless.repository.cipher import name_of
 
 
 class MemoryChunkStore:

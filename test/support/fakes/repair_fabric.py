@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.agent.storage.chunks.cipher import ChunkCipher
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter, WriteTarget
 from cloudless.agent.storage.repair.worker import RepairWorker
@@ -39,6 +38,7 @@ from cloudless.core.model import JoinToken
 from cloudless.core.storage.chunk_placement import Holder
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import Unavailable
+from cloudless.repository.cipher import ChunkCipher
 from cloudless.resources.bucket.model import BucketSpec, with_defaults
 from cloudless.testing import buckets
 from cloudless.testing.fakes.chunk_store import MemoryChunkStore

@@ -11,11 +11,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from dataclasses import replace
 from typing import Any, Final
 
-from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, ChunkCipher
 from cloudless.agent.storage.chunks.writer import WriteTarget
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.coordinator.storage.repair.planning import RECODE_BYTES_MIN
 from cloudless.errors import CloudlessError
+from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher
 from cloudless.testing.checkers.linearizability import Operation
 from cloudless.testing.sim_storage.fabric import ACCESS, REPLICATION_FACTOR, Fabric
 from cloudless.testing.sim_storage.nodes import SimNode

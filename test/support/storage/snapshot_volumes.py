@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent.snapshots.capture import capture
-from cloudless.agent.snapshots.progress import Progress
-from cloudless.agent.snapshots.repository import Reference, Repository
 from cloudless.agent.snapshots.restore import restore
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.core.model import AssignedVolume
+from cloudless.repository.progress import Progress
+from cloudless.repository.repository import Reference, Repository
 from cloudless.testing.fakes.s3 import MemoryObjects
 from cloudless.testing.missing import missing
 

@@ -18,11 +18,11 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.snapshots import capture, reflinks, staging
-from cloudless.agent.snapshots.prune import prune
-from cloudless.agent.snapshots.repository import Reference
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
+from cloudless.repository.prune import prune
+from cloudless.repository.repository import Reference
 from cloudless.testing.missing import missing
 from cloudless.testing.soak import repetitions
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store

@@ -16,9 +16,7 @@ import pytest
 from cloudless.agent.core import volumes as rules
 from cloudless.agent.core.volumes import StoredVolume
 from cloudless.agent.snapshots import freeze_guard, freezer
-from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.snapshots.tasks import VolumeTasks
-from cloudless.agent.snapshots.worker import RetryingObjects
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.api.v1 import volume_task_pb2 as pb
@@ -26,6 +24,8 @@ from cloudless.core.model import AssignedVolume
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import CaptureTask, RestoreTask, SnapshotRef, VolumeTask
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.repository.progress import Progress
+from cloudless.repository.retries import RetryingObjects
 from cloudless.s3.endpoint import S3Location
 from cloudless.testing.fakes import s3
 from cloudless.testing.storage.snapshot_volumes import KEY, MIB, new_volume, volume_store

@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 
 from cloudless.agent.storage.chunks import erasure, writer
-from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, ChunkCipher, name_of
 from cloudless.agent.storage.chunks.reader import READ_AHEAD, ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter, WriteTarget
 from cloudless.api.v1.object_pb2 import Extent, Shard
 from cloudless.core.storage.chunk_placement import Holder
 from cloudless.errors import DiskFull, FailedPrecondition, NotFound, Unavailable
+from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 from cloudless.testing import simloop
 
 TARGET = WriteTarget(ChunkCipher(bytes(32)), 3)

@@ -13,7 +13,6 @@ import pytest
 
 from cloudless.agent.storage import tls_listener
 from cloudless.agent.storage import view as views
-from cloudless.agent.storage.chunks.cipher import STORED_BYTES_MAX, name_of
 from cloudless.agent.storage.holder import peer, server
 from cloudless.agent.storage.holder.client import HolderClient
 from cloudless.agent.storage.holder.directory import ChunkDirectory
@@ -32,6 +31,7 @@ from cloudless.errors import (
 from cloudless.identity import tls
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import NODE
+from cloudless.repository.cipher import STORED_BYTES_MAX, name_of
 from cloudless.testing.identity import Fabric
 
 DATA = random.Random(1).randbytes(STORED_BYTES_MAX)

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
-from cloudless.agent.snapshots.repository import PACKS, ROOTS, TRANSFERS, Reference, Repository
+from cloudless.repository.repository import PACKS, ROOTS, TRANSFERS, Reference, Repository
 
 _OURS: Final = re.compile(r"(?:packs|roots)/([0-9]{19})-[0-9a-f]{16,64}")
 

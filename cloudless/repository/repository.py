@@ -1,33 +1,40 @@
 """The objects of one volume's snapshots, format 1. Stored snapshots must stay readable in every release.
 
-    packs/ID-RANDOM   chunks in the format of `storage.chunks.cipher`, one after another
+    packs/ID-RANDOM   chunks in the format of `cipher`, one after another
     roots/ID-DIGEST   "CLSN", format (1 byte), then frames: plain size, stored size (4 bytes each), chunk
 
 ID is that of the snapshot that wrote the object, in 19 digits. No name is written twice with different bytes, so a
 stale node cannot replace anything. A root holds JSON: the chunks of the file list (`manifest`), every pack that the
-snapshot uses, and the agent's own files in the volume. The coordinators keep DIGEST, the BLAKE3 of the root, and each
-chunk is named by a keyed BLAKE3 of its plaintext. So the digest verifies the whole snapshot.
+snapshot uses, the agent's own files in the volume, and a description (`About`). DIGEST is the BLAKE3 of the root, and
+each chunk is named by a keyed BLAKE3 of its plaintext. So the digest verifies the whole snapshot.
 """
 
 from __future__ import annotations
 
+import functools
 import io
+import itertools
 import json
+import re
 import secrets
 import struct
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
+import msgspec
 from blake3 import blake3
-from pyfastcdc import FastCDC
 
-from cloudless.agent.snapshots import manifest
-from cloudless.agent.snapshots.manifest import Entry, Location, Piece, damaged
-from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, ChunkCipher
 from cloudless.errors import Corrupt, FailedPrecondition, NotFound
+from cloudless.repository import manifest
+from cloudless.repository.about import About
+from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher
+from cloudless.repository.manifest import Entry, Location, Piece, damaged
+
+if TYPE_CHECKING:
+    from pyfastcdc import FastCDC
 
 PACKS, ROOTS = "packs/", "roots/"
 PACK_BYTES: Final = 8 * 2**20
@@ -36,6 +43,8 @@ _MAGIC, _FORMAT = b"CLSN", b"\x01"
 _FRAME: Final = struct.Struct(">II")
 _ROOT_BYTES_MAX: Final = 64 * 2**20
 _CHUNK_BYTES_MIN: Final = 128 * 2**10
+_ROOT_NAME: Final = re.compile(r"roots/([0-9]{19})-([0-9a-f]{64})")
+_INVALID: Final = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
 _GAP_BYTES_MAX: Final = 64 * 2**10  # downloading a gap of this size is cheaper than another request
 
 
@@ -66,6 +75,7 @@ class Root:
     locations: dict[str, Location]  # by chunk id; `Repository.entries` adds the files' chunks
     packs: Mapping[str, int]  # sizes, by pack
     notes: Mapping[str, bytes]  # the agent's own files, by name
+    about: About | None = None  # None: written by an older agent
 
 
 class Repository:
@@ -75,9 +85,14 @@ class Repository:
         self.objects = objects
         self.cipher = ChunkCipher(key)
         self._id_key = blake3(key, derive_key_context="cloudless snapshot chunk id v1").digest()
-        seed = blake3(key, derive_key_context="cloudless snapshot chunker v1").digest(4)
+        self._seed = int.from_bytes(blake3(key, derive_key_context="cloudless snapshot chunker v1").digest(4))
+
+    @functools.cached_property
+    def _chunker(self) -> FastCDC:
+        from pyfastcdc import FastCDC  # only nodes have it, and only writing needs it
+
         # The average chunk is half of the cipher's maximum size.
-        self._chunker = FastCDC(384 * 2**10, min_size=_CHUNK_BYTES_MIN, max_size=CHUNK_BYTES, seed=int.from_bytes(seed))
+        return FastCDC(384 * 2**10, min_size=_CHUNK_BYTES_MIN, max_size=CHUNK_BYTES, seed=self._seed)
 
     def chunk_id(self, data: bytes) -> str:
         return blake3(data, key=self._id_key).hexdigest()
@@ -97,6 +112,11 @@ class Repository:
     def _cut(self, data: bytes) -> list[bytes]:
         return [data] if len(data) <= _CHUNK_BYTES_MIN else [bytes(one.data) for one in self._chunker.cut_buf(data)]
 
+    def references(self) -> list[Reference]:
+        """The snapshots whose roots are in the bucket, by id."""
+        found = (_ROOT_NAME.fullmatch(name) for name in self.objects.sizes(ROOTS))
+        return sorted(Reference(int(match[1]), match[2]) for match in found if match)
+
     def root(self, snapshot: Reference) -> Root:
         if not manifest.DIGEST.fullmatch(snapshot.root):
             raise damaged("its record has no valid digest")
@@ -105,9 +125,9 @@ class Repository:
             raise damaged(f"{snapshot.object_name} does not have the recorded digest")
         if stored[4:5] != _FORMAT:
             raise FailedPrecondition(
-                "the snapshot has a newer format than this node reads",
+                "the snapshot has a newer format than this version reads",
                 reason="SnapshotTooNew",
-                remedy="upgrade the node",
+                remedy="upgrade the node, or cloudlessctl",
             )
         try:
             document = json.loads(self._unframe(stored))
@@ -115,15 +135,35 @@ class Repository:
             pieces = manifest.decode_pieces(document["manifest"], manifest.BYTES_MAX, locations)
             packs = {name: manifest.number(size, 2**32) for name, size in document["packs"].items()}
             notes = {name: text.encode("latin-1") for name, text in document["notes"].items()}
-        except (ValueError, LookupError, TypeError, AttributeError, RecursionError, struct.error):
+            about = msgspec.convert(document.get("about"), About | None)
+        except (*_INVALID, struct.error, msgspec.ValidationError):
             raise damaged(f"{snapshot.object_name} is invalid") from None
-        return Root(pieces, locations, packs, notes)
+        if about is not None and about.id != snapshot.id:
+            raise damaged(f"{snapshot.object_name} was written under another name")
+        return Root(pieces, locations, packs, notes, about)
 
     def entries(self, root: Root) -> list[Entry]:
+        """The files of a volume's snapshot."""
+        return manifest.decode(self.lines(root), root.locations)
+
+    def chunk_sizes(self, root: Root) -> dict[str, int]:
+        """The plaintext size of each data chunk, by id, for a snapshot of any kind. Adds them to `root.locations`."""
+        sizes: dict[str, int] = {}
+        for line in self.lines(root):
+            try:
+                pieces = manifest.decode_pieces(json.loads(line).get("c", ()), 2**63, root.locations)
+            except _INVALID:
+                raise damaged("its file list is invalid") from None
+            if any(sizes.setdefault(piece.id, piece.size) != piece.size for piece in pieces):
+                raise damaged("a chunk is listed with two sizes")
+        return sizes
+
+    def lines(self, root: Root) -> Iterator[bytes]:
+        """The snapshot's list. In every kind, a line is a JSON object, and its "c" is from `encode_pieces`."""
         chunks = dict(self.fetch({piece.id: piece.size for piece in root.manifest}, root.locations))
         if any(len(chunks[piece.id]) != piece.size for piece in root.manifest):
             raise damaged("a chunk is listed with two sizes")
-        return manifest.decode(io.BytesIO(b"".join(chunks[piece.id] for piece in root.manifest)), root.locations)
+        return io.BytesIO(b"".join(chunks[piece.id] for piece in root.manifest))
 
     def fetch(self, sizes: Mapping[str, int], locations: Mapping[str, Location]) -> Iterator[tuple[str, bytes]]:
         """The verified plaintext of each chunk id in `sizes`, in the order of the packs."""
@@ -207,21 +247,22 @@ class SnapshotWriter:
     def close(self) -> None:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    def build_on(self, parent: Reference, *, compact: bool) -> None:
+    def build_on(self, parent: Reference | Root, *, compact: bool) -> None:
         """Reuses the chunks of `parent`, except in packs that the bucket has lost. `compact` also excludes packs that
-        the parent uses less than half of, so that a few old chunks do not keep a whole pack forever."""
-        root = self._repository.root(parent)
-        self._repository.entries(root)
+        the parent uses less than half of, so that a few old chunks do not keep a whole pack forever. Several
+        parents add up."""
+        root = parent if isinstance(parent, Root) else self._repository.root(parent)
+        self._repository.chunk_sizes(root)
         present = self._repository.objects.sizes(PACKS)
         used = dict.fromkeys(root.packs, 0)
         for pack, _, size in root.locations.values():
             used[pack] = used.get(pack, 0) + size
-        self._pack_sizes = {
+        self._pack_sizes |= {
             pack: size
             for pack, size in root.packs.items()
             if present.get(PACKS + pack) == size and not (compact and 2 * used[pack] < size)
         }
-        self.locations = {one: where for one, where in root.locations.items() if where.pack in self._pack_sizes}
+        self.locations |= {one: where for one, where in root.locations.items() if where.pack in self._pack_sizes}
 
     def add(self, blocks: Iterable[bytes], offset: int = 0) -> list[Piece]:
         """Stores contiguous data that starts at `offset` of its file."""
@@ -238,16 +279,26 @@ class SnapshotWriter:
                     self._flush(running_max=TRANSFERS)
         return pieces
 
-    def finish(self, entries: Sequence[Entry], notes: Mapping[str, bytes]) -> Reference:
-        listed = self.add(manifest.encode(entries, self.locations))
+    def finish(self, entries: Sequence[Entry], notes: Mapping[str, bytes], about: About | None = None) -> Reference:
+        """Completes the snapshot of a volume."""
+        pieces = (piece for entry in entries for piece in entry.pieces)
+        return self.finish_list(manifest.encode(entries, self.locations), pieces, notes, about)
+
+    def finish_list(
+        self, lines: Iterable[bytes], pieces: Iterable[Piece], notes: Mapping[str, bytes], about: About | None
+    ) -> Reference:
+        """Completes a snapshot of any kind. `pieces` are all that `lines` name. May be called again, for a later
+        snapshot with the same id."""
+        listed = self.add(lines)
         self._flush(running_max=0)
-        packs = {self.locations[piece.id].pack for entry in entries for piece in entry.pieces}
-        packs |= {self.locations[piece.id].pack for piece in listed}
-        document = {
+        packs = {self.locations[piece.id].pack for piece in itertools.chain(pieces, listed)}
+        document: dict[str, Any] = {
             "manifest": manifest.encode_pieces(listed, self.locations),
             "packs": {pack: self._pack_sizes[pack] for pack in sorted(packs)},
             "notes": {name: data.decode("latin-1") for name, data in sorted(notes.items())},
         }
+        if about is not None:
+            document["about"] = msgspec.to_builtins(msgspec.structs.replace(about, id=self._id))
         plain, stored = json.dumps(document, separators=(",", ":")).encode(), bytearray(_MAGIC + _FORMAT)
         for start in range(0, len(plain), CHUNK_BYTES):
             chunk = self._repository.cipher.encrypt(data := plain[start : start + CHUNK_BYTES])

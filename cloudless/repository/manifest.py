@@ -19,9 +19,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, STORED_BYTES_MAX
 from cloudless.archive.metadata import XATTR_PREFIXES
 from cloudless.errors import Corrupt
+from cloudless.repository.cipher import CHUNK_BYTES, STORED_BYTES_MAX
 
 ENTRIES_MAX: Final = 2_000_000
 DEPTH_MAX: Final = 256

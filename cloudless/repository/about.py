@@ -1,0 +1,35 @@
+"""What makes a snapshot usable without the coordinators: its description, and the key that a password gives."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Annotated, Final
+
+import msgspec
+
+VOLUME: Final = "volume"  # values of `About.kind`
+BUCKET: Final = "bucket"
+
+_Name = Annotated[str, msgspec.Meta(pattern=r"^[!-~]{0,253}\Z")]  # it is printed
+_Amount = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+
+
+class About(msgspec.Struct, frozen=True, kw_only=True):
+    """Stored in a snapshot's root. Readers ignore the fields that they do not know."""
+
+    kind: _Name = VOLUME
+    fabric: _Name = ""  # its trust domain
+    namespace: _Name = ""
+    source: _Name = ""  # the name of the volume or bucket
+    name: _Name = ""  # of the snapshot
+    id: _Amount = 0  # as in the root's name; the writer sets it
+    taken_at_ms: Annotated[int, msgspec.Meta(ge=0, le=2**47)] = 0  # it holds everything that was written before this
+    size_bytes: _Amount = 0  # of its files or objects
+    files: _Amount = 0  # or object versions
+    partial: bool = False  # only the parent of a later snapshot: it is incomplete or inconsistent, and not listed
+    volume_size_bytes: _Amount = 0  # the capacity of its volume
+
+
+def external_key(password: bytes, repository: str) -> bytes:
+    """The key of a repository outside the fabric. It needs nothing from the coordinators, so it outlives them."""
+    return hashlib.scrypt(password, salt=repository.encode(), n=2**14, r=8, p=1, dklen=32)
