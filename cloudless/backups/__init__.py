@@ -1,1 +1,2 @@
-"""Coordinator backups: the file format, copies in an external bucket, and requests for quorum recovery."""
+"""Coordinator backups: the file format, copies in an external bucket, recovery copies and their key, and requests for
+quorum recovery."""

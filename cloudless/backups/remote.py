@@ -31,7 +31,7 @@ PASSWORD_LENGTH_MIN: Final = 16  # the endpoint's operator can try passwords off
 BLOCK_BYTES: Final = 2**20
 _MAGIC: Final = b"CLBE\x01"
 _HEADER_BYTES: Final = len(_MAGIC) + 16
-_TAG_BYTES: Final = 16
+TAG_BYTES: Final = 16
 _FILE_BYTES_MAX: Final = 2**20
 _VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "PASSWORD")
 _ASSIGNMENT: Final = re.compile(r"\s*(?:export\s+)?(\w+)\s*=(.*)")
@@ -93,7 +93,7 @@ def encrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
     header = _MAGIC + os.urandom(_HEADER_BYTES - len(_MAGIC))
     cipher = _cipher(password, header)
     yield header
-    for nonce, block in _blocks(bytearray(), iter(pieces), BLOCK_BYTES):
+    for nonce, block in blocks(bytearray(), iter(pieces), BLOCK_BYTES):
         yield cipher.encrypt(nonce, block, header)
 
 
@@ -106,7 +106,7 @@ def decrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
     if not header.startswith(_MAGIC):
         raise Corrupt("the object is not an encrypted backup in a format that this version reads", reason="NotABackup")
     cipher = _cipher(password, header)
-    for nonce, block in _blocks(start[_HEADER_BYTES:], rest, BLOCK_BYTES + _TAG_BYTES):
+    for nonce, block in blocks(start[_HEADER_BYTES:], rest, BLOCK_BYTES + TAG_BYTES):
         try:
             yield cipher.decrypt(nonce, block, header)
         except InvalidTag:
@@ -117,7 +117,8 @@ def decrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
             ) from None
 
 
-def _blocks(pending: bytearray, pieces: Iterator[bytes], size: int) -> Iterator[tuple[bytes, bytes]]:
+def blocks(pending: bytearray, pieces: Iterator[bytes], size: int) -> Iterator[tuple[bytes, bytes]]:
+    """Cuts `pending` and then `pieces` into blocks, each with its nonce."""
     number = 0
     while True:
         while len(pending) <= size and (piece := next(pieces, None)) is not None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from types import ModuleType
 from typing import Any, Final, Literal, Protocol
 
-NAMES: Final = ("workloads", "access", "network", "storage", "volumes", "workflows", "apps", "releases")
+NAMES: Final = ("workloads", "access", "network", "storage", "volumes", "workflows", "apps", "releases", "recovery")
 
 Part = Literal["state", "api", "routes"]
 

@@ -1,4 +1,5 @@
 from cloudless.api.v1 import ingress_table_pb2 as _ingress_table_pb2
+from cloudless.api.v1 import recovery_copy_pb2 as _recovery_copy_pb2
 from cloudless.api.v1 import service_pb2 as _service_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
@@ -501,7 +502,7 @@ class Assignment(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "meet", "path", "ping", "diagnose", "access_log", "release")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -520,6 +521,7 @@ class OpenChannel(_message.Message):
     DIAGNOSE_FIELD_NUMBER: _ClassVar[int]
     ACCESS_LOG_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_COPY_FIELD_NUMBER: _ClassVar[int]
     channel_id: str
     logs: LogsOpen
     exec: ExecOpen
@@ -538,7 +540,8 @@ class OpenChannel(_message.Message):
     diagnose: DiagnoseOpen
     access_log: AccessLogOpen
     release: ReleaseOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ...) -> None: ...
+    recovery_copy: _recovery_copy_pb2.RecoveryCopyOpen
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ...) -> None: ...
 
 class LogsOpen(_message.Message):
     __slots__ = ("replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "namespace", "from_position")
@@ -872,7 +875,7 @@ class TerminalSize(_message.Message):
     def __init__(self, columns: _Optional[int] = ..., rows: _Optional[int] = ...) -> None: ...
 
 class ChannelRequest(_message.Message):
-    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "usage", "received_bytes", "path", "pong", "finding", "wanted")
+    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "usage", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
@@ -890,6 +893,7 @@ class ChannelRequest(_message.Message):
     PONG_FIELD_NUMBER: _ClassVar[int]
     FINDING_FIELD_NUMBER: _ClassVar[int]
     WANTED_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_LISTING_FIELD_NUMBER: _ClassVar[int]
     channel_id: str
     stdout: bytes
     stderr: bytes
@@ -907,7 +911,8 @@ class ChannelRequest(_message.Message):
     pong: Pong
     finding: NetworkFinding
     wanted: BundleRange
-    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ...) -> None: ...
+    recovery_listing: _recovery_copy_pb2.RecoveryListing
+    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
 
 class ChannelResponse(_message.Message):
     __slots__ = ("stdin", "stdin_closed", "resize", "data", "data_end", "signal", "received_bytes")

@@ -83,6 +83,7 @@ from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import node_ports as golden_node_ports
 from cloudless.testing.golden import node_releases as golden_node_releases
 from cloudless.testing.golden import objects as golden_objects
+from cloudless.testing.golden import recovery_key as golden_recovery_key
 from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
 from cloudless.testing.golden import schema_17 as golden_schema_17
@@ -201,6 +202,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "stops": lambda: _encoded(golden_stops.commands()),
     "app_networks": lambda: _encoded(golden_app_networks.commands()),
     "thin_volumes": lambda: _encoded(golden_thin_volumes.commands()),
+    "recovery_key": lambda: _encoded(golden_recovery_key.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),
