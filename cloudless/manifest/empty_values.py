@@ -89,6 +89,10 @@ REPLACED: Final[Mapping[str, str]] = {
     "SnapshotDestination.region": "the region is us-east-1",
     "BucketSpec.replicationFactor": "each object has 3 copies",
     "BucketSpec.storageClass": "the class is hot",
+    "BucketSnapshotPolicy.schedule": "the schedule is @daily",
+    "BucketSnapshotPolicy.timeZone": "the time zone is UTC",
+    "BucketSnapshotPolicy.keep": "7 snapshots are kept",
+    "BucketSnapshotPolicy.keepFor": "no snapshot is deleted for its age",
     "BucketSpec.quota": "there is no limit",
     "CorsRule.maxAgeSeconds": "the browser's default applies",
     # Apps

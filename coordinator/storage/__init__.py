@@ -6,6 +6,7 @@ buckets  the Bucket kind, its data key, and the S3 access keys that gateways ver
 holders  the sessions of the nodes' storage processes, and the map of holders that each one receives
 objects  commits and reads the metadata of objects and chunks, which is in the on-disk tables
 repair   the leader's loop that restores missing copies, recodes chunks and collects garbage
+snapshots  hands the off-site snapshots of buckets to nodes, and records their results
 
 `core` has the records of the in-memory state that other packages read, such as usage and the list of holders.
 docs/architecture.md follows one object from a PUT to its deletion.
@@ -32,7 +33,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("buckets", "holders", "objects", "repair"),
-    api=("buckets", "holders", "objects", "repair"),
+    state=("buckets", "holders", "objects", "repair", "snapshots"),
+    api=("buckets", "holders", "objects", "repair", "snapshots"),
     loops=_loops,
 )

@@ -54,7 +54,7 @@ EXPECTED = {
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages
         SyncApp ApproveAppCommit
         UpdateApp UndoAppUpdate CancelAppUpdate
-        PutBucket DeleteBucket IssueBucketKey RevokeBucketKey GetStepLogs
+        PutBucket DeleteBucket IssueBucketKey RevokeBucketKey RequestBucketSnapshot GetStepLogs
         Infer StopWorkloads StartWorkloads
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
@@ -85,7 +85,7 @@ EXPECTED = {
         OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs
         ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads
-        CompleteUpload AbortUpload
+        CompleteUpload AbortUpload BeginBucketSnapshot ReportBucketSnapshot
     """,
     "worker": "PollBuiltinTasks GetBuiltinTaskSecrets RenewBuiltinTask SettleBuiltinTask",
     "follower": "WaitForGitWork GetGitSecrets GetGitDeployment ReportGitProgress ApplyGitCommit ImportBuiltImage",

@@ -1,6 +1,7 @@
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import master_key_pb2 as _master_key_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
+from cloudless.api.v1 import volume_pb2 as _volume_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -52,7 +53,7 @@ class CorsRule(_message.Message):
     def __init__(self, id: _Optional[str] = ..., origins: _Optional[_Iterable[str]] = ..., methods: _Optional[_Iterable[str]] = ..., headers: _Optional[_Iterable[str]] = ..., expose_headers: _Optional[_Iterable[str]] = ..., max_age_seconds: _Optional[int] = ...) -> None: ...
 
 class BucketSpec(_message.Message):
-    __slots__ = ("replication_factor", "storage_class", "quota_bytes", "versioning", "expiry", "cors", "tags")
+    __slots__ = ("replication_factor", "storage_class", "quota_bytes", "versioning", "expiry", "cors", "tags", "snapshots")
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     STORAGE_CLASS_FIELD_NUMBER: _ClassVar[int]
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +61,7 @@ class BucketSpec(_message.Message):
     EXPIRY_FIELD_NUMBER: _ClassVar[int]
     CORS_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     replication_factor: int
     storage_class: str
     quota_bytes: int
@@ -67,10 +69,69 @@ class BucketSpec(_message.Message):
     expiry: _containers.RepeatedCompositeFieldContainer[ExpiryRule]
     cors: _containers.RepeatedCompositeFieldContainer[CorsRule]
     tags: _containers.RepeatedCompositeFieldContainer[BucketTag]
-    def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ...) -> None: ...
+    snapshots: BucketSnapshotPolicy
+    def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ..., snapshots: _Optional[_Union[BucketSnapshotPolicy, _Mapping]] = ...) -> None: ...
+
+class BucketSnapshotPolicy(_message.Message):
+    __slots__ = ("schedule", "time_zone", "keep", "keep_for_ms", "destination")
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    schedule: str
+    time_zone: str
+    keep: int
+    keep_for_ms: int
+    destination: _volume_pb2.SnapshotDestination
+    def __init__(self, schedule: _Optional[str] = ..., time_zone: _Optional[str] = ..., keep: _Optional[int] = ..., keep_for_ms: _Optional[int] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ...) -> None: ...
+
+class BucketSnapshots(_message.Message):
+    __slots__ = ("location", "repository", "fingerprint", "floor_id", "latest", "taken_at_ms", "objects", "size_bytes", "transferred_bytes", "kept", "requested", "id", "node_id", "started_at_ms", "reported_at_ms", "step", "done_bytes", "failures", "failed_on", "message")
+    LOCATION_FIELD_NUMBER: _ClassVar[int]
+    REPOSITORY_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_ID_FIELD_NUMBER: _ClassVar[int]
+    LATEST_FIELD_NUMBER: _ClassVar[int]
+    TAKEN_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TRANSFERRED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
+    REQUESTED_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REPORTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    DONE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    FAILED_ON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    location: str
+    repository: str
+    fingerprint: str
+    floor_id: int
+    latest: str
+    taken_at_ms: int
+    objects: int
+    size_bytes: int
+    transferred_bytes: int
+    kept: int
+    requested: bool
+    id: int
+    node_id: str
+    started_at_ms: int
+    reported_at_ms: int
+    step: str
+    done_bytes: int
+    failures: int
+    failed_on: str
+    message: str
+    def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., fingerprint: _Optional[str] = ..., floor_id: _Optional[int] = ..., latest: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., objects: _Optional[int] = ..., size_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., kept: _Optional[int] = ..., requested: bool = ..., id: _Optional[int] = ..., node_id: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., failures: _Optional[int] = ..., failed_on: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class Bucket(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "status")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "status", "snapshots")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -78,6 +139,7 @@ class Bucket(_message.Message):
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: BucketSpec
     revision: int
@@ -85,7 +147,8 @@ class Bucket(_message.Message):
     updated_at_ms: int
     uid: int
     status: BucketStatus
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ..., status: _Optional[_Union[BucketStatus, _Mapping]] = ...) -> None: ...
+    snapshots: BucketSnapshots
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ..., status: _Optional[_Union[BucketStatus, _Mapping]] = ..., snapshots: _Optional[_Union[BucketSnapshots, _Mapping]] = ...) -> None: ...
 
 class BucketStatus(_message.Message):
     __slots__ = ("objects", "versions", "uploads", "size_bytes", "storage_nodes")

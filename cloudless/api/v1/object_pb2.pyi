@@ -246,7 +246,7 @@ class DeleteObjectsResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[DeletionResult, _Mapping]]] = ...) -> None: ...
 
 class ListObjectsRequest(_message.Message):
-    __slots__ = ("access", "prefix", "delimiter", "after_key", "limit", "versions", "after_version_id")
+    __slots__ = ("access", "prefix", "delimiter", "after_key", "limit", "versions", "after_version_id", "with_attributes")
     ACCESS_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     DELIMITER_FIELD_NUMBER: _ClassVar[int]
@@ -254,6 +254,7 @@ class ListObjectsRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     VERSIONS_FIELD_NUMBER: _ClassVar[int]
     AFTER_VERSION_ID_FIELD_NUMBER: _ClassVar[int]
+    WITH_ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
     access: _s3_gateway_pb2.BucketAccess
     prefix: str
     delimiter: str
@@ -261,7 +262,8 @@ class ListObjectsRequest(_message.Message):
     limit: int
     versions: bool
     after_version_id: str
-    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., prefix: _Optional[str] = ..., delimiter: _Optional[str] = ..., after_key: _Optional[str] = ..., limit: _Optional[int] = ..., versions: bool = ..., after_version_id: _Optional[str] = ...) -> None: ...
+    with_attributes: bool
+    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., prefix: _Optional[str] = ..., delimiter: _Optional[str] = ..., after_key: _Optional[str] = ..., limit: _Optional[int] = ..., versions: bool = ..., after_version_id: _Optional[str] = ..., with_attributes: bool = ...) -> None: ...
 
 class ListObjectsResponse(_message.Message):
     __slots__ = ("objects", "prefixes", "truncated", "next_key", "next_version_id")

@@ -33,20 +33,22 @@ class ConnectStorageRequest(_message.Message):
     def __init__(self, disk_id: _Optional[str] = ..., addresses: _Optional[_Iterable[str]] = ..., s3_endpoints: _Optional[_Iterable[str]] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., refusing: _Optional[str] = ..., machine: _Optional[str] = ..., unreached: _Optional[_Iterable[str]] = ..., reached: _Optional[_Iterable[str]] = ..., csr_der: _Optional[bytes] = ..., s3_names: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ConnectStorageResponse(_message.Message):
-    __slots__ = ("map", "ticket", "wall_clock_ms", "inline_max_bytes", "probe", "s3_certificate_pem")
+    __slots__ = ("map", "ticket", "wall_clock_ms", "inline_max_bytes", "probe", "s3_certificate_pem", "snapshots_due")
     MAP_FIELD_NUMBER: _ClassVar[int]
     TICKET_FIELD_NUMBER: _ClassVar[int]
     WALL_CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
     INLINE_MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     PROBE_FIELD_NUMBER: _ClassVar[int]
     S3_CERTIFICATE_PEM_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOTS_DUE_FIELD_NUMBER: _ClassVar[int]
     map: StorageMap
     ticket: int
     wall_clock_ms: int
     inline_max_bytes: int
     probe: _containers.RepeatedScalarFieldContainer[str]
     s3_certificate_pem: str
-    def __init__(self, map: _Optional[_Union[StorageMap, _Mapping]] = ..., ticket: _Optional[int] = ..., wall_clock_ms: _Optional[int] = ..., inline_max_bytes: _Optional[int] = ..., probe: _Optional[_Iterable[str]] = ..., s3_certificate_pem: _Optional[str] = ...) -> None: ...
+    snapshots_due: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, map: _Optional[_Union[StorageMap, _Mapping]] = ..., ticket: _Optional[int] = ..., wall_clock_ms: _Optional[int] = ..., inline_max_bytes: _Optional[int] = ..., probe: _Optional[_Iterable[str]] = ..., s3_certificate_pem: _Optional[str] = ..., snapshots_due: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StorageMap(_message.Message):
     __slots__ = ("holders", "clients", "full", "removed")

@@ -13,6 +13,7 @@ GATEWAY_LABEL: Final = "storage.cloudless.io/gateway"
 REGION: Final = "us-east-1"  # gateways accept any region; every client knows this one
 REPLICA_KEY_PREFIX: Final = "CLR-"  # followed by the replica's id
 STEP_KEY_PREFIX: Final = "CLS-"  # followed by the replica's id; for storing a workflow step's logs and files
+SNAPSHOT_KEY_PREFIX: Final = "CLB-"  # followed by the name of the bucket that a node takes a snapshot of
 
 _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*")
 _ADDRESS: Final = re.compile(r"[0-9]+(\.[0-9]+){3}")

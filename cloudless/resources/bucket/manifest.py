@@ -7,7 +7,10 @@ from dataclasses import dataclass
 from cloudless.resources import registered
 from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule
 from cloudless.resources.bucket.rules import validate_bucket
+from cloudless.resources.bucket.snapshots import BucketSnapshotPolicy
 from cloudless.resources.document import Document
+from cloudless.resources.volume.manifest import VolumeManifest
+from cloudless.resources.volume.policy import SnapshotDestination
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +45,14 @@ class BucketManifest(Document):
             "expose_headers": "Response headers that the page may read.",
             "max_age_seconds": "How long a browser may cache the answer to a preflight request.",
         },
+        BucketSnapshotPolicy: {
+            "schedule": "Cron expression, such as @hourly; @daily when left out.",
+            "time_zone": "Time zone of the schedule, such as Europe/Berlin; UTC when left out.",
+            "keep": "How many snapshots are kept; 7 when left out.",
+            "keep_for_ms": "Age at which a snapshot is deleted, unless it is the latest.",
+            "destination": "An S3 bucket outside the fabric. Required.",
+        },
+        SnapshotDestination: VolumeManifest.spec_docs[SnapshotDestination],
         BucketSpec: {
             "replication_factor": (
                 "Copies of each object; 3 when left out. With fewer storage nodes the bucket works and is degraded."
@@ -57,5 +68,6 @@ class BucketManifest(Document):
             "expiry": "Rules that delete old objects, versions and incomplete uploads.",
             "cors": "Rules for cross-origin requests from browsers.",
             "tags": "Tags of the bucket, as S3 clients set them.",
+            "snapshots": "Encrypted, incremental copies of all objects and versions outside the fabric.",
         },
     }

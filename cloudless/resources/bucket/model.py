@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.storage.bucket_access import is_internal as is_internal
+from cloudless.resources.bucket.snapshots import BucketSnapshotPolicy, BucketSnapshots, location_of
 
 REPLICATION_FACTOR: Final = 3
 HOT: Final = "hot"
@@ -59,6 +61,7 @@ class BucketSpec:
     expiry: tuple[ExpiryRule, ...] = ()
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[BucketTag, ...] = ()
+    snapshots: Annotated[BucketSnapshotPolicy | None, Since(17)] = None
 
 
 @quick_frozen
@@ -79,6 +82,13 @@ class Bucket:
     updated_at_ms: int = 0
     uid: int = 0  # the log index of its creation; a later bucket of the same name has another
     status: BucketStatus | None = None  # only in responses
+    snapshots: Annotated[BucketSnapshots | None, Since(17)] = None  # may be of an earlier destination
+
+    def current_snapshots(self) -> BucketSnapshots:
+        """What is known of the snapshots at the destination that the spec names now."""
+        policy = self.spec.snapshots
+        location = location_of(policy.destination) if policy and policy.destination else ""
+        return self.snapshots if self.snapshots and self.snapshots.location == location else BucketSnapshots(location)
 
 
 @quick_frozen

@@ -21,6 +21,7 @@ from cloudless.resources.bucket.model import (
     CorsRule,
     ExpiryRule,
 )
+from cloudless.resources.bucket.snapshots import snapshot_violations
 
 REPLICATION_FACTOR_MAX: Final = 7
 RULES_MAX: Final = 100  # of each sort
@@ -50,6 +51,8 @@ def validate_bucket_spec(spec: BucketSpec) -> Iterator[Violation]:
         yield Violation("spec.quota", "must not be negative")
     if spec.versioning not in ("", ENABLED, SUSPENDED):
         yield Violation("spec.versioning", f"{spec.versioning[:40]!r} is unknown", f"use {ENABLED} or {SUSPENDED}")
+    if spec.snapshots is not None:
+        yield from snapshot_violations(spec.snapshots)
     for field, rules in (("expiry", spec.expiry), ("cors", spec.cors)):
         if len(rules) > RULES_MAX:
             yield Violation(f"spec.{field}", f"{len(rules)} rules are too many", f"use at most {RULES_MAX}")

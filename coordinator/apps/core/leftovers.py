@@ -66,6 +66,6 @@ def in_use(state: State, resources: Members, app: App) -> set[Name]:
                 used.update(("Secret", each) for each in (*references.secret_names(spec), *spec.image_pull_secrets))
         elif kind == "Ingress":
             used.update(("Secret", each.secret) for each in (*record.spec.tls, record.spec.basic_auth) if each)
-        elif kind == "Volume" and record.spec.snapshots and record.spec.snapshots.destination:
+        elif kind in ("Volume", "Bucket") and record.spec.snapshots and record.spec.snapshots.destination:
             used.add(("Secret", record.spec.snapshots.destination.secret))
     return used

@@ -19,7 +19,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.request_reading import expected_revision
-from cloudless.coordinator.storage.buckets import gateway_api, key_api, sealing
+from cloudless.coordinator.storage.buckets import gateway_api, grants, key_api, sealing
 from cloudless.coordinator.storage.buckets.keys import bucket_not_found
 from cloudless.coordinator.storage.buckets.state import TABLE, DeleteBucket
 from cloudless.coordinator.storage.core.object_store import usage_of
@@ -31,6 +31,7 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound
 from cloudless.resources.bucket.model import Bucket, BucketSpec, BucketStatus, is_internal
 from cloudless.resources.bucket.rules import validate_bucket, validate_bucket_name
+from cloudless.resources.bucket.snapshots import BucketSnapshots
 
 
 class Buckets(KindHandlers[Bucket, BucketSpec]):
@@ -76,9 +77,19 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
         def render(bucket: Bucket) -> Message:
             usage = usage_of(state, bucket)
             status = BucketStatus(usage.objects, usage.versions, usage.uploads, usage.size_bytes, nodes)
-            return to_proto(replace(bucket, status=status), bucket_pb2.Bucket)
+            return to_proto(replace(bucket, status=status, snapshots=_snapshots(state, bucket)), bucket_pb2.Bucket)
 
         return render
+
+
+def _snapshots(state: State, bucket: Bucket) -> BucketSnapshots | None:
+    if bucket.spec.snapshots is None:
+        return None
+    known = bucket.current_snapshots()
+    if known.failures or any(grants.serves(state, node_id, bucket) for node_id in state.nodes):
+        return known
+    label = f"cloudlessctl label node NAME {grants.GATEWAY_LABEL}=true"
+    return replace(known, message=f"no node may read the bucket; as an administrator, choose one: {label}")
 
 
 SERVICERS: Final = (Buckets.servicer(), key_api.SERVICER, gateway_api.SERVICER)

@@ -106,7 +106,7 @@ class S3Gateway:
     async def GetCorsRules(self, request: pb.GetCorsRulesRequest, context: Any) -> pb.GetCorsRulesResponse:
         state, node_id = self._backend.state, current().caller.name
         bucket = bucket_named(state, request.bucket)
-        rules = bucket.spec.cors if bucket is not None and _serves(state, node_id, bucket) else ()
+        rules = bucket.spec.cors if bucket is not None and grants.serves(state, node_id, bucket) else ()
         return pb.GetCorsRulesResponse(rules=[to_proto(rule, bucket_pb2.CorsRule) for rule in rules])
 
     def _grant(self, access_key_id: str) -> Grant:
@@ -137,14 +137,6 @@ class S3Gateway:
 def _refuse_limited(grant: Grant, verb: str) -> None:
     if grant.bucket or grant.read_only:
         raise grants.denied(f"only a key from `cloudlessctl bucket credentials --all-buckets` can {verb} buckets")
-
-
-def _serves(state: State, node_id: str, bucket: Bucket) -> bool:
-    node, namespace = state.nodes.get(node_id), bucket.metadata.namespace
-    if node is None or grants.is_gateway(node):
-        return node is not None
-    uses = (grants.bucket_use(state, each) for each in state.replicas_on(node_id) if each.namespace == namespace)
-    return any(use is not None and use.name == bucket.metadata.name for use in uses)
 
 
 SERVICER: Final = Servicer(

@@ -4,6 +4,7 @@
     a replica's key               on the replica's node and on gateway nodes, until the replica ends
     a workflow step's key         on the node of the step's replica, until the replica is removed
     an internal bucket's key      on nodes that have a task for that bucket
+    a snapshot's key              on the node that takes the snapshot of that bucket, for reading
 
 An unknown key is NotFound, not Unauthenticated: the caller is the node, whose own identity is valid.
 """
@@ -19,7 +20,7 @@ from cloudless.coordinator.volumes.core.tasks import bucket_grants
 from cloudless.core.model import Node, Replica, ReplicaPhase
 from cloudless.core.spec import BucketUse
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
-from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX, STEP_KEY_PREFIX
+from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX, SNAPSHOT_KEY_PREFIX, STEP_KEY_PREFIX
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
 
@@ -63,6 +64,15 @@ def serves_buckets(state: State, node_id: str) -> bool:
         return False
     replicas = state.replicas_on(node_id)
     return is_gateway(node) or any(bucket_use(state, each) or _step_bucket(state, each) for each in replicas)
+
+
+def serves(state: State, node_id: str, bucket: Bucket) -> bool:
+    """Whether the node can read the bucket: as a gateway, or for a replica that names it."""
+    node, namespace = state.nodes.get(node_id), bucket.metadata.namespace
+    if node is None or is_gateway(node):
+        return node is not None
+    uses = (bucket_use(state, each) for each in state.replicas_on(node_id) if each.namespace == namespace)
+    return any(use is not None and use.name == bucket.metadata.name for use in uses)
 
 
 def _step_bucket(state: State, replica: Replica) -> str:
@@ -118,6 +128,11 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
         name = access_key_id.removeprefix(INTERNAL_KEY_PREFIX)
         bucket, write = bucket_named(state, name), bucket_grants(state, node.id).get(name)
         return None if bucket is None or write is None else internal_grant(bucket, node.id, write=write)
+    if access_key_id.startswith(SNAPSHOT_KEY_PREFIX):
+        bucket = bucket_named(state, access_key_id.removeprefix(SNAPSHOT_KEY_PREFIX))
+        if bucket is None or bucket.current_snapshots().node_id != node.id or not serves(state, node.id, bucket):
+            return None
+        return internal_grant(bucket, node.id, write=False)
     key = keys.find(state, access_key_id)
     if key is None or not is_gateway(node) or not keys.works(state, key, now_ms):
         return None

@@ -80,6 +80,12 @@ def derived_secret(state: State, envelope: Envelope, grant: Grant) -> str:
     return hmac.digest(_bucket_secret(state, envelope, grant.namespace, grant.bucket), message, "sha256").hex()[:40]
 
 
+def fingerprint(state: State, envelope: Envelope, bucket: Bucket, password: bytes) -> str:
+    """Tells passwords apart. It is keyed, so whoever sees it cannot test guesses."""
+    secret = _bucket_secret(state, envelope, bucket.metadata.namespace, bucket.metadata.name)
+    return hmac.digest(secret, b"cloudless password fingerprint v1/" + password, "sha256").hex()[:16]
+
+
 async def write_sealed(backend: Backend, build: Callable[[State], Command], *, suffix: str = "") -> ApplyResult:
     """Writes for the present call, and builds the command again if the master key changed meanwhile."""
     attempt = 0

@@ -23,6 +23,7 @@ from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.holders import rules
 from cloudless.coordinator.storage.holders.maps import StorageMaps
 from cloudless.coordinator.storage.holders.state import MarkStorageNode, ReportStorageNode
+from cloudless.coordinator.storage.snapshots.rules import due_on
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.core.storage.storage_node import StorageNode
@@ -130,6 +131,7 @@ class StorageSessions(LeaderLoop):
                 inline_max_bytes=self._limits[1],
                 probe=maps.probe(node_id),
                 s3_certificate_pem=session.certificate_pem,
+                snapshots_due=due_on(self._store.snapshot.state, node_id, now_ms=self._store.now_ms()),
             )
             if known != maps.version:
                 response.map.CopyFrom(maps.since(known))

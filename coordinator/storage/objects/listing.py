@@ -37,14 +37,18 @@ _UPLOADS: Final = (
 def list_objects(view: View, bucket: Bucket, request: pb.ListObjectsRequest) -> pb.ListObjectsResponse:
     key = request.after_key.encode()
     rank = _rank_behind(view, bucket, key, request.after_version_id) if request.versions else _RANK_MAX
-    entries = _entries(view, _VERSIONS if request.versions else _OBJECTS, bucket.uid, request, (key, rank), RANK_MIN)
+    statement = _VERSIONS if request.versions else _OBJECTS
+    if request.with_attributes:
+        statement = statement.replace(_COLUMNS, records.VERSION_COLUMNS)
+    entries = _entries(view, statement, bucket.uid, request, (key, rank), RANK_MIN)
     page = list(itertools.islice(entries, request.limit))
     response = pb.ListObjectsResponse(truncated=next(entries, None) is not None)
     for entry in page:
         if isinstance(entry, bytes):
             response.prefixes.append(entry.decode())
         else:
-            response.objects.append(records.object_record(bucket, StoredVersion(*entry)))
+            version = StoredVersion(*entry)
+            response.objects.append(records.object_record(bucket, version, attributes=request.with_attributes))
     if response.truncated:
         last = page[-1]
         response.next_key = (last if isinstance(last, bytes) else last[0]).decode()

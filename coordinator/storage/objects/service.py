@@ -26,6 +26,7 @@ T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
 _DELETIONS_PER_CHANGE: Final = 32  # each may rewrite a version with all its attributes
+_WITH_ATTRIBUTES_MAX: Final = 128  # of the largest objects' records, so many fit into a response
 _OFFSET_MAX: Final = PARTS_MAX * limits.BLOB_BYTES_MAX
 
 
@@ -55,7 +56,8 @@ class ObjectStore:
         return await self._read(caller, request, lambda view, bucket: reads.list_extents(view, bucket, request))
 
     async def ListObjects(self, caller: Caller, request: pb.ListObjectsRequest) -> pb.ListObjectsResponse:
-        limits.check_range("limit", request.limit, 1, limits.LIST_MAX)
+        most = _WITH_ATTRIBUTES_MAX if request.with_attributes else limits.LIST_MAX
+        limits.check_range("limit", request.limit, 1, most)
         return await self._read(caller, request, lambda view, bucket: listing.list_objects(view, bucket, request))
 
     async def ListUploads(self, caller: Caller, request: pb.ListUploadsRequest) -> pb.ListUploadsResponse:

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import codecs
 import hmac
-from collections.abc import Mapping
 from typing import Any, Final
 
 from prometheus_client import Counter
 
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.backups.remote import PASSWORD_LENGTH_MIN
-from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
+from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import AGENT
@@ -25,16 +22,11 @@ from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, results
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
-from cloudless.core.secret import SecretRecord
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
-from cloudless.errors import FailedPrecondition
-from cloudless.repository.about import external_key
-from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 
 PROGRESS_INTERVAL_MS: Final = 1_500  # between two entries of one task that only update its progress
 _REGION: Final = "us-east-1"
-_REQUIRED: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "PASSWORD")
 
 RESULTS = Counter("cloudless_volume_task_results_total", "Results of volume tasks.", ["task", "result"])
 
@@ -59,22 +51,6 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
     return None if results.is_fenced(assigned.task.capture, status) else RecordVolumeTask(node_id, status)
 
 
-def credentials_of(data: Mapping[str, bytes], what: str, *, remedy: str) -> dict[str, bytes]:
-    """A secret's values without what editors add to a file, which must not change the key of the snapshots. Raises
-    FailedPrecondition."""
-    values = {key: value.removeprefix(codecs.BOM_UTF8).strip() for key, value in data.items()}
-    if lacking := [key for key in _REQUIRED if not values.get(key)]:
-        raise FailedPrecondition(f"{what} has no {', '.join(lacking)}", reason="BadCredentials", remedy=remedy)
-    if len(values["PASSWORD"]) < PASSWORD_LENGTH_MIN or values["PASSWORD"] == values["AWS_SECRET_ACCESS_KEY"]:
-        raise FailedPrecondition(
-            f"PASSWORD in {what} must have at least {PASSWORD_LENGTH_MIN} characters, and differ from the secret "
-            "access key",
-            reason="WeakPassword",
-            remedy="generate one with `openssl rand -hex 24`",
-        )
-    return values
-
-
 class VolumeTasks:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -88,7 +64,9 @@ class VolumeTasks:
         key_holders.require_trusted(state, current().caller.name, assigned)
         destination = state.table(VolumeRepository)[namespace, name].destination
         if destination is not None:
-            return await self._external(state, namespace, name, destination)
+            now_ms = self._backend.clock.now_ms()
+            values = destinations.credentials(state, self._envelope, namespace, destination, now_ms=now_ms)
+            return await asyncio.to_thread(destinations.opened, destination, name, values)
         key_id, secret, data_key = await internal_bucket(self._backend, namespace, BUCKET_PREFIX + name)
         return pb.OpenVolumeTaskResponse(
             repository_key=hmac.digest(data_key, b"cloudless volume repository v1", "sha256"),
@@ -106,29 +84,6 @@ class VolumeTasks:
         if recorded and status.state is not VolumeTaskState.RUNNING:
             RESULTS.labels(verb, str(status.state).lower()).inc()
         return pb.ReportVolumeTaskResponse(recorded=recorded)
-
-    async def _external(
-        self, state: State, namespace: str, repository: str, to: SnapshotDestination
-    ) -> pb.OpenVolumeTaskResponse:
-        record, what = state.table(SecretRecord).get((namespace, to.secret)), f"secret {namespace}/{to.secret}"
-        remedy = f"cloudlessctl secret create generic {to.secret} -n {namespace}, with {', '.join(_REQUIRED)}"
-        if record is None:
-            raise FailedPrecondition(f"{what} does not exist", reason="SecretMissing", remedy=remedy)
-        if record.secret.audiences:
-            raise FailedPrecondition(f"{what} is only for its audiences", reason="SecretWrongAudience", remedy=remedy)
-        refuse_expired(record.secret, now_ms=self._backend.clock.now_ms())
-        values = credentials_of(self._envelope.open(record), what, remedy=remedy)
-        text = {key: values.get(key, b"").decode(errors="replace") for key in (*_REQUIRED[:2], "CA_PEM")}
-        return pb.OpenVolumeTaskResponse(
-            repository_key=await asyncio.to_thread(external_key, values["PASSWORD"], repository),
-            endpoint=to.endpoint.rstrip("/"),
-            region=to.region or _REGION,
-            bucket=to.bucket,
-            prefix=f"{to.prefix.rstrip('/')}/{repository}/".lstrip("/"),
-            access_key_id=text["AWS_ACCESS_KEY_ID"],
-            secret_access_key=text["AWS_SECRET_ACCESS_KEY"],
-            ca_pem=text["CA_PEM"],
-        )
 
 
 def _verb(assigned: BoundTask) -> str:

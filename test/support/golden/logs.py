@@ -77,6 +77,7 @@ from cloudless.testing.golden import app_networks as golden_app_networks
 from cloudless.testing.golden import app_updates as golden_app_updates
 from cloudless.testing.golden import audit as golden_audit
 from cloudless.testing.golden import authority as golden_authority
+from cloudless.testing.golden import bucket_snapshots as golden_bucket_snapshots
 from cloudless.testing.golden import certificates as golden_certificates
 from cloudless.testing.golden import image_digests as golden_image_digests
 from cloudless.testing.golden import master_keys as golden_master_keys
@@ -206,6 +207,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),
+    "bucket_snapshots": lambda: _encoded(golden_bucket_snapshots.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
     "schema_17": lambda: _encoded(golden_schema_17.commands()),

@@ -53,7 +53,7 @@ def test_tags_are_permanent():
         "start_authority_rotation": 115, "acknowledge_authority": 116, "finish_authority_rotation": 117,
         "abort_authority_rotation": 118, "record_certificates": 119,
         "put_bucket": 130, "delete_bucket": 131, "configure_bucket": 132, "add_bucket_key": 133,
-        "remove_bucket_key": 134,
+        "remove_bucket_key": 134, "record_bucket_snapshots": 226,
         "report_storage_node": 138, "mark_storage_node": 139, "remove_storage_node": 140,
         "assign_repair": 142, "finish_repair": 143, "drop_copies": 144, "correct_copies": 145, "begin_sweep": 146,
         "request_maintenance": 147, "record_scrub": 148, "record_storage_health": 149,

@@ -3,6 +3,7 @@
 import pytest
 
 from cloudless.coordinator.access.quotas.state import PutQuota
+from cloudless.coordinator.access.secrets.destinations import credentials_of
 from cloudless.coordinator.core.commands import AnnounceCoordinator, DeleteWorkload, RemoveNode, RestartWorkload
 from cloudless.coordinator.metrics.volume_snapshots import samples
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
@@ -10,7 +11,7 @@ from cloudless.coordinator.volumes.core.tasks import assigned_tasks, bucket_gran
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
 from cloudless.coordinator.volumes.snapshots import captures
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
-from cloudless.coordinator.volumes.snapshots.task_api import credentials_of, report_entry
+from cloudless.coordinator.volumes.snapshots.task_api import report_entry
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
