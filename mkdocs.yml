@@ -60,6 +60,8 @@ nav:
       - Store data:
           - Keep data in volumes: volumes.md
           - Snapshot, restore and move volumes: volume-snapshots.md
+          - Recover from off-site snapshots: offsite.md
+          - The snapshot format: snapshot-format.md
           - Store objects: storage.md
       - Automate work:
           - Run a workflow: workflows.md

@@ -1,6 +1,6 @@
 """Creates, mounts, grows and deletes the persistent volumes below one directory.
 
-    UID/volume.json   namespace, name, file system, size and epoch
+    UID/volume.json   its format, namespace, name, file system, size and epoch
     UID/disk.img      the file system; all its blocks are allocated, so a volume never competes for the node's disk
     UID/mount/        where it is mounted, from the first scan until it is deleted
     UID/mount/data/   the part that containers see; the agent's own files and lost+found are beside it
@@ -40,6 +40,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.commands import run_command
 from cloudless.host.files import make_private_directory, sync_directory, write_private
+from cloudless.repository import about
 from cloudless.resources.volume.thin import thin_size
 
 log = structlog.get_logger(__name__)
@@ -52,8 +53,9 @@ _SHORT: Final = "its node is running out of space for volumes; ask the owner to 
 _AT_RESTART: Final = "it gets its size when all its replicas have stopped or restarted (cloudlessctl rollout restart)"
 _COPY_TIMEOUT_S: Final = 48 * 3600
 _RESTORING, _RESTORED = "restoring", "restored"
-INCOMPLETE: Final = "incomplete"  # marker beside the data: the volume is only the advance copy of a move
+INCOMPLETE: Final = about.INCOMPLETE  # marker beside the data: the volume is only the advance copy of a move
 IMPORTING: Final = "importing"  # marker beside the data: an import has not ended; see `imports`
+_FORMAT: Final = 1  # of the record and the directory's layout; also of a record that states none
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
@@ -68,6 +70,7 @@ class _Record:
     filesystem: str
     size_bytes: int  # the file system's size; the image is larger during growth. Thin: its last known use
     epoch: int = 0
+    format: int = _FORMAT
 
 
 class VolumeStore:
@@ -497,6 +500,8 @@ class VolumeStore:
             path = self._directory(uid) / _RECORD
             try:
                 fields = json.loads(path.read_bytes())
+                if (found := dict(fields).get("format", _FORMAT)) > _FORMAT:
+                    raise OSError(errno.ENOTSUP, f"{path} has format {found}, which needs a newer agent; upgrade it")
                 namespace, name, kind = (str(fields[key]) for key in ("namespace", "name", "filesystem"))
                 if kind not in (filesystems.XFS, filesystems.EXT4, filesystems.POOL):
                     raise ValueError(kind)

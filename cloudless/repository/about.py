@@ -9,6 +9,7 @@ import msgspec
 
 VOLUME: Final = "volume"  # values of `About.kind`
 BUCKET: Final = "bucket"
+INCOMPLETE: Final = "incomplete"  # the note that marks the advance copy of a move, also in a root without `About`
 
 _Name = Annotated[str, msgspec.Meta(pattern=r"^[!-~]{0,253}\Z")]  # it is printed
 _Amount = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]

@@ -70,6 +70,8 @@ class S3Directory:
     Every method raises Unavailable if a retry may succeed, and otherwise NotFound (NoSuchKey), PermissionDenied or
     FailedPrecondition."""
 
+    _LISTING = ("list_objects_v2", "Contents")  # the operation, and the field of its pages
+
     def __init__(self, location: S3Location) -> None:
         import botocore.session  # slow to import, and most programs never get here
         from botocore.config import Config
@@ -162,14 +164,34 @@ class S3Directory:
 
     def sizes(self, prefix: str = "") -> dict[str, int]:
         """Of the objects whose names start with `prefix`, by name."""
-        found: dict[str, int] = {}
         with self._translated("list"):
-            paginator = self._client.get_paginator("list_objects_v2")
-            for page in paginator.paginate(Bucket=self._bucket, Prefix=self._prefix + prefix):
-                found |= {one["Key"].removeprefix(self._prefix): one["Size"] for one in page.get("Contents", ())}
-                if len(found) > _LISTED_MAX:
-                    raise FailedPrecondition(f"{self.url} has more than {_LISTED_MAX} objects", reason="TooManyObjects")
-        return found
+            return {name: one["Size"] for name, one in self._listed(prefix)}
+
+    def times(self, prefix: str = "") -> dict[str, int]:
+        """When each object whose name starts with `prefix` was written, in ms, by name; 0: unknown."""
+        with self._translated("list"):
+            return {
+                name: int(one["LastModified"].timestamp() * 1000) if "LastModified" in one else 0
+                for name, one in self._listed(prefix)
+            }
+
+    def directories(self, prefix: str = "") -> list[str]:
+        """The directories directly below `prefix`, which is empty or ends with a slash, as they do."""
+        with self._translated("list"):
+            found = (one for page in self._pages(prefix, Delimiter="/") for one in page.get("CommonPrefixes", ()))
+            return sorted({one["Prefix"].removeprefix(self._prefix) for one in found})
+
+    def _listed(self, prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        for page in self._pages(prefix):
+            yield from ((one["Key"].removeprefix(self._prefix), one) for one in page.get(self._LISTING[1], ()))
+
+    def _pages(self, prefix: str, **options: str) -> Iterator[dict[str, Any]]:
+        paginator, count = self._client.get_paginator(self._LISTING[0]), 0
+        for page in paginator.paginate(Bucket=self._bucket, Prefix=self._prefix + prefix, **options):
+            count += max(1, len(page.get(self._LISTING[1], ())) + len(page.get("CommonPrefixes", ())))
+            if count > _LISTED_MAX:
+                raise FailedPrecondition(f"{self.url} has more than {_LISTED_MAX} objects", reason="TooManyObjects")
+            yield page
 
     def _send(self, request: Any, **_: Any) -> Any:
         """Replaces botocore's sender, which would read a response of any size and pass it to ElementTree."""

@@ -4,7 +4,7 @@
     tID, eID      a token, an effect
     ID/NAME       a value of token ID, as canonical JSON; the names are below
 
-Like the graph, this is a stored format.
+Like the graph, this is a stored format. Its version is `Header.format`.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from cloudless.core.since import Since
 from cloudless.workflow.engine.graph import Stored
 from cloudless.workflow.engine.values import json_values
 
+FORMAT: Final = 0  # the newest that this version reads
 HEADER: Final = "run"
 ROOT_TOKEN: Final = 1  # its values outlive it
 
@@ -176,6 +177,13 @@ class Header(Stored, frozen=True):
     # The latest failed hooks, one for each step; no `node`: a lineage event. An older member that advances the run
     # drops them from the text that it proposes, so members still agree, and `warnings` keeps their number.
     undelivered: Annotated[tuple[Failure, ...], Since(17)] = ()
+    format: Annotated[int, Since(17)] = 0  # of all the run's parts; like every default, 0 is left out of the text
+
+
+class _Versioned(Stored, frozen=True):
+    """The one field that the header has in every format."""
+
+    format: int = 0
 
 
 class _Effect(Stored, frozen=True, tag=True):
@@ -265,6 +273,7 @@ def output_of(run: Run) -> str:
 
 _ENCODE: Final = msgspec.json.Encoder().encode
 _HEADER: Final = msgspec.json.Decoder(Header).decode
+_VERSIONED: Final = msgspec.json.Decoder(_Versioned).decode
 _TOKEN: Final = msgspec.json.Decoder(Token).decode
 _EFFECT: Final = msgspec.json.Decoder(Effect).decode
 
@@ -274,11 +283,15 @@ def encode_part(part: Header | Token | Effect) -> str:
 
 
 def decode_header(parts: Mapping[str, str]) -> Header:
+    """Raises ValueError."""
+    if (found := _VERSIONED(parts[HEADER]).format) > FORMAT:
+        raise ValueError(f"the run is stored in format {found}, which needs a newer version")
     return _HEADER(parts[HEADER])
 
 
 def decode(parts: Mapping[str, str], before: tuple[Mapping[str, str], Run] | None = None) -> Run:
     """`before` is an earlier state of the run with its parts; only the parts that differ from those are decoded."""
+    header = decode_header(parts)
     known, run = before or ({}, None)
     tokens, values, outbox = (dict(run.tokens), dict(run.values), dict(run.outbox)) if run else ({}, {}, {})
     changed: list[tuple[str, str | None]] = [(key, text) for key, text in parts.items() if known.get(key) != text]
@@ -298,7 +311,7 @@ def decode(parts: Mapping[str, str], before: tuple[Mapping[str, str], Run] | Non
     for owner, own in copied.items():
         _set(values, owner, own or None)
     # Tokens and effects are handled in the order of their ids, whatever the order of the parts.
-    return Run(decode_header(parts), dict(sorted(tokens.items())), values, dict(sorted(outbox.items())))
+    return Run(header, dict(sorted(tokens.items())), values, dict(sorted(outbox.items())))
 
 
 def _set(mapping: dict[Any, Any], key: object, value: object) -> None:

@@ -3,5 +3,7 @@
 from __future__ import annotations
 
 from cloudless.ctl.cli.tree import group
+from cloudless.ctl.commands.backup import extract, listing, verify
 
 backup = group("backup", "Show which data has copies, and recover from them.")
+backup.add(listing.list_snapshots, verify.verify, extract.extract)

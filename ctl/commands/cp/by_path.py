@@ -77,7 +77,8 @@ class Unpacker:
             raise OSError(0, "it was not requested")
         key = f"{self._rename or top}{slash}{rest}"
         if member.isdir():
-            local_files.make_directory(self._base, key)
+            if key != ".":
+                local_files.make_directory(self._base, key)
         elif member.isfile() and (content := archive.extractfile(member)) is not None:
             with local_files.below(self._base, key) as target:
                 shutil.copyfileobj(content, target.file)

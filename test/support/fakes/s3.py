@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
 import threading
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -48,12 +50,14 @@ class MemoryObjects:
 
 
 @contextlib.contextmanager
-def served(objects: MemoryObjects) -> Iterator[S3Location]:
-    """It checks the access key ID, but no signature. An OSError from `objects.before` becomes status 503."""
+def served(objects: MemoryObjects, *, locked: bool = False) -> Iterator[S3Location]:
+    """It checks the access key ID, but no signature. An OSError from `objects.before` becomes status 503.
+    `locked`: it refuses an upload without Content-MD5, as AWS documents for Object Lock. SeaweedFS does not."""
     parts: dict[str, bytes] = {}
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True  # otherwise each body waits 40 ms for the ACK of its headers
 
         def answer(self, body: bytes) -> tuple[int, bytes]:
             url = urlsplit(self.path)
@@ -63,7 +67,12 @@ def served(objects: MemoryObjects) -> Iterator[S3Location]:
                 return 403, _error("InvalidAccessKeyId")
             if bucket != BUCKET:
                 return 404, _error("NoSuchBucket")
+            digest = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
+            if self.command == "PUT" and self.headers.get("Content-MD5", "" if locked else digest) != digest:
+                return 400, _error("InvalidRequest")
             match self.command:
+                case "GET" if "delimiter" in query:
+                    return 200, _directories(objects.sizes(query["prefix"]), query["prefix"])
                 case "GET" if not name:
                     return 200, _listing(objects.sizes(query["prefix"]), query.get("continuation-token", ""))
                 case "GET":
@@ -113,6 +122,13 @@ def served(objects: MemoryObjects) -> Iterator[S3Location]:
 
 def _error(code: str) -> bytes:
     return f"<Error><Code>{code}</Code><Message>refused</Message></Error>".encode()
+
+
+def _directories(sizes: dict[str, int], prefix: str) -> bytes:
+    below = (name.removeprefix(prefix).partition("/") for name in sizes)
+    names = sorted({escape(prefix + first) for first, slash, _ in below if slash})
+    rows = "".join(f"<CommonPrefixes><Prefix>{name}/</Prefix></CommonPrefixes>" for name in names)
+    return f"<ListBucketResult>{rows}</ListBucketResult>".encode()
 
 
 def _listing(sizes: dict[str, int], after: str) -> bytes:

@@ -20,9 +20,11 @@ import pytest
 from cloudless.agent.snapshots import capture, reflinks, staging
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.ctl.commands.backup.extract import unpack
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
 from cloudless.repository.prune import prune
 from cloudless.repository.repository import Reference
+from cloudless.repository.tar_export import tar_stream
 from cloudless.testing.missing import missing
 from cloudless.testing.soak import repetitions
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
@@ -113,6 +115,34 @@ def test_every_kind_of_file_is_kept_and_nothing_is_readable_in_the_bucket(
     assert sorted(os.listdir(target.parent)) == ["copied.json", "data", "lost+found", "seeded"]
     assert len(snapshots.objects.stored) == 2  # small files share a pack
     assert not any(word in data for data in snapshots.objects.stored.values() for word in (b"secret", b"sparse"))
+
+
+def test_every_kind_of_file_is_extracted_without_a_node_also_by_gnu_tar(source: Path, tmp_path: Path) -> None:
+    fill_with_every_kind(source, "/nonexistent")
+    snapshots = Snapshots()
+    root = snapshots.repository.root(snapshots.take(source))
+    archive = b"".join(tar_stream(snapshots.repository, snapshots.repository.entries(root), root.locations))
+    assert not unpack([archive], tmp_path / "ours").left_out
+    expected = described(source)
+    assert described(tmp_path / "ours") == expected
+    assert (tmp_path / "ours/sparse").stat().st_blocks * 512 < MIB
+
+    (tmp_path / "gnu").mkdir()
+    flags = ("--xattrs", "--xattrs-include=*", "--numeric-owner")
+    subprocess.run(["tar", "-xp", *flags, "-C", tmp_path / "gnu"], input=archive, check=True, capture_output=True)
+    expected["socket"][0] = "p" + expected["socket"][0][1:]  # tar has no sockets
+    assert described(tmp_path / "gnu") == expected
+
+
+def test_a_record_of_a_newer_format_is_left_alone_and_one_without_a_format_is_read(store: VolumeStore) -> None:
+    path = new_volume(store, "data").parent.parent / "volume.json"
+    fields = json.loads(path.read_text())
+    assert fields.pop("format") == 1
+    path.write_text(json.dumps(fields))
+    assert VolumeStore(store.root.parent).open("data", name="data").is_dir()
+    path.write_text(json.dumps({"format": 2}))
+    with pytest.raises(FailedPrecondition, match="has format 2, which needs a newer agent"):
+        VolumeStore(store.root.parent).open("data", name="data")
 
 
 def test_a_snapshot_of_format_1_is_restored(target: Path) -> None:

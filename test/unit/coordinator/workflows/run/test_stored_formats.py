@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from cloudless.coordinator.core.disk_table import PutRow
 from cloudless.coordinator.fsm import machine, snapshot
 from cloudless.testing.golden import logs as golden_log
@@ -21,6 +23,12 @@ def test_a_stored_run_goes_on_to_its_end():
     assert (run.step_key(run.tokens[4]), run.tokens[4].deadline_ms) == ("u/a/3", 62_000)
     run = advance(stored, run, events.Complete(4, 2, "9"), 3000).run
     assert (run.header.phase, runs.output_of(run)) == ("Succeeded", "[7,[8,9]]")
+
+
+def test_a_run_of_a_newer_format_is_refused_before_any_part_is_read():
+    assert runs.decode(PARTS).header.format == runs.FORMAT
+    with pytest.raises(ValueError, match="format 1, which needs a newer version"):
+        runs.decode({"run": '{"format":1,"origin":7}', "t1": "another encoding"})
 
 
 def test_the_rows_keep_their_columns():

@@ -1,0 +1,119 @@
+"""The arguments that name an external bucket, and the search for its snapshots."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.output.times import instant_and_age
+from cloudless.errors import Corrupt, FailedPrecondition, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.backups.remote import Destination
+    from cloudless.repository.catalog import Stored
+
+_FILE = options.PathType(dir_okay=False)
+
+Url = Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]")]
+Snapshot = Annotated[str, typer.Argument(metavar="SNAPSHOT")]
+Endpoint = Annotated[str, typer.Option("--endpoint", metavar="URL", help="The S3 endpoint.")]
+CredentialsFile = Annotated[
+    Path,
+    typer.Option(
+        "--credentials-file",
+        metavar="FILE",
+        click_type=_FILE,
+        help="Has the lines AWS_ACCESS_KEY_ID=, AWS_SECRET_ACCESS_KEY= and PASSWORD=.",
+    ),
+]
+Region = Annotated[str, typer.Option("--region", metavar="REGION", help="The bucket's region.")]
+CaFile = Annotated[
+    Path | None, typer.Option("--ca-file", metavar="FILE", click_type=_FILE, help="The endpoint's CA certificate.")
+]
+IncludeDeleted = Annotated[
+    bool,
+    typer.Option("--include-deleted", help="Also read what versioning or Object Lock has kept after a deletion."),
+]
+
+
+def destination(url: str, endpoint: str, credentials_file: Path, region: str, ca_file: Path | None) -> Destination:
+    """Raises InvalidArgument."""
+    from cloudless.backups import remote
+
+    bucket, _, prefix = url.removeprefix("s3://").partition("/")
+    if not url.startswith("s3://") or not bucket:
+        raise usage("the source must look like s3://BUCKET/PREFIX")
+    return remote.destination(
+        endpoint=endpoint,
+        bucket=bucket,
+        prefix=prefix,
+        region=region,
+        credentials_file=credentials_file,
+        ca_file=ca_file,
+    )
+
+
+@contextlib.contextmanager
+def snapshots(app: App, at: Destination, *, include_deleted: bool) -> Iterator[list[Stored]]:
+    """Oldest first, and at least one is readable. They can be read until the block ends."""
+    try:
+        from cloudless.repository import catalog
+    except ModuleNotFoundError as error:
+        raise FailedPrecondition(
+            f"reading snapshots needs the package {error.name}", reason="FeatureMissing", remedy="use a 64-bit machine"
+        ) from None
+    from cloudless.s3.versions import open_directory
+
+    with contextlib.closing(open_directory(at.location, include_deleted=include_deleted)) as objects:
+        with Progress(app) as line:
+            line.show(f"searching {objects.url}")
+            found = catalog.find(objects, at.password, on_found=lambda count: line.show(f"found {count} snapshots"))
+        if not found:
+            deleted = "" if include_deleted else "; if they were deleted, try --include-deleted"
+            remedy = f"use the bucket and the prefix of snapshots.destination{deleted}"
+            raise NotFound(f"there is no snapshot at {objects.url}", reason="SnapshotNotFound", remedy=remedy)
+        if all(each.problem for each in found):
+            raise Corrupt(
+                f"cannot read any snapshot at {objects.url}: the password is wrong, or {found[-1].problem}",
+                reason="SnapshotCorrupt",
+                remedy="use the PASSWORD that the destination's secret had when the snapshots were taken",
+            )
+        yield found
+
+
+def chosen(app: App, found: list[Stored], wanted: str) -> Stored:
+    """Also tells the user which one it is, and how old."""
+    from cloudless.repository import catalog
+
+    stored = catalog.choose(found, wanted)
+    taken = instant_and_age(stored.about.taken_at_ms, app.clock.now_ms())
+    app.note(f"using snapshot {stored.id} of {stored.source or 'an unknown volume'}, taken {taken}")
+    if unknown := [each for each in found if each.problem and not each.source]:
+        app.note(f"warning: {len(unknown)} snapshots have another password or are damaged, and may be newer")
+    return stored
+
+
+def data(stored: Stored) -> dict[str, Any]:
+    """For `-o json`. The amounts of a snapshot without a description are null."""
+    about = stored.about
+    return {
+        "id": stored.id,
+        "name": about.name,
+        "kind": about.kind,
+        "namespace": about.namespace,
+        "source": about.source,
+        "fabric": about.fabric,
+        "takenAtMs": about.taken_at_ms,
+        "sizeBytes": about.size_bytes if stored.described else None,
+        "files": about.files if stored.described else None,
+        "repository": stored.repository_id,
+        "problem": stored.problem,
+    }

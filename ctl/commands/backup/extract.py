@@ -1,0 +1,126 @@
+"""`backup extract`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from cloudless.archive.report import Report
+from cloudless.archive.tarstream import BadArchive
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.backup import external
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.repository.catalog import Stored
+
+_STDOUT: Final = "-"
+
+
+@command("extract")
+def extract(
+    app: App,
+    *,
+    url: external.Url,
+    snapshot: external.Snapshot,
+    directory: Annotated[str, typer.Argument(metavar="DIRECTORY")],
+    endpoint: external.Endpoint,
+    credentials_file: external.CredentialsFile,
+    region: external.Region = "us-east-1",
+    ca_file: external.CaFile = None,
+    include_deleted: external.IncludeDeleted = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Write the files of a snapshot in an external S3 bucket to a local directory. It needs no fabric.
+
+    SNAPSHOT is an ID or a name from `backup list`, or volume/NAME for the latest. DIRECTORY must be new or empty; with
+    `-`, a tar archive goes to stdout. Only root on Linux gets the owners, extended attributes and special files.
+
+    \b
+    cloudlessctl backup extract s3://backups volume/db ./db --endpoint https://s3.example --credentials-file s3.env
+    """
+    at = external.destination(url, endpoint, credentials_file, region, ca_file)
+    if directory == _STDOUT and (sys.stdout.isatty() or format != "table"):
+        raise usage("a tar archive needs stdout to itself", "redirect stdout or pipe it into `tar x`, without -o")
+    try:
+        if directory != _STDOUT and os.path.lexists(directory) and set(os.listdir(directory)) - {"lost+found"}:
+            raise FailedPrecondition(f"{directory} is not empty", reason="NotEmpty", remedy="name a new directory")
+        with external.snapshots(app, at, include_deleted=include_deleted) as found:
+            stored = external.chosen(app, found, snapshot)
+            report = _volume(app, stored, directory)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise FailedPrecondition(f"cannot write to {directory}: {error.strerror}", reason="CannotWrite") from None
+    if report is None:
+        return
+    for left_out in report.left_out:
+        app.note(f"warning: skipped {left_out}")
+    if report.left_out_count:
+        raise FailedPrecondition(
+            f"{report.left_out_count} entries are missing from {directory}; {report.files} files were written",
+            reason="EntriesSkipped",
+            remedy="run it as root on Linux, or write a tar archive with `-` as the directory",
+        )
+    value = external.data(stored) | {"directory": directory}
+    formats.print_result(app, format, value, f"wrote {report.files} files of snapshot {stored.id} to {directory}")
+
+
+def _volume(app: App, stored: Stored, directory: str) -> Report | None:
+    from cloudless.repository.tar_export import tar_stream
+
+    root = stored.root()
+    entries = stored.repository.entries(root)
+    total_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
+    with Progress(app) as line:
+
+        def archive() -> Iterator[bytes]:
+            done_bytes = 0
+            for data in tar_stream(stored.repository, entries, root.locations):
+                done_bytes = min(total_bytes, done_bytes + len(data))
+                line.show(f"{rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")
+                yield data
+
+        try:
+            if directory != _STDOUT:
+                return unpack(archive(), Path(directory))
+            sys.stdout.buffer.writelines(archive())
+            sys.stdout.buffer.flush()
+        except BadArchive as error:
+            raise FailedPrecondition(f"cannot extract an entry: {error}", reason="BadArchive") from None
+        except CloudlessError as error:
+            error.message += f"; {'the archive' if directory == _STDOUT else directory} is incomplete"
+            raise
+    return None
+
+
+def unpack(archive: Iterable[bytes], directory: Path) -> Report:
+    from cloudless.archive.unpacking import Owners, Unpacker
+    from cloudless.ctl.commands.cp import by_path
+
+    directory.mkdir(0o700, parents=True, exist_ok=True)
+    with contextlib.ExitStack() as stack:
+        unpacker: Unpacker | by_path.Unpacker
+        if os.open not in os.supports_dir_fd:
+            unpacker = by_path.Unpacker(str(directory), rename=None, only="")
+        else:
+            stack.callback(os.close, base := os.open(directory, os.O_RDONLY))
+            exact = sys.platform == "linux" and os.geteuid() == 0
+            owners, mask = (Owners.ARCHIVE, 0o7777) if exact else (Owners.PROCESS, 0o777)
+            unpacker = Unpacker(base, owners=owners, mode_mask=mask, exact=exact)
+        stack.callback(unpacker.abandon)
+        for data in archive:
+            unpacker.feed(data)
+        return unpacker.finish()

@@ -1,0 +1,50 @@
+"""`backup list`."""
+
+from __future__ import annotations
+
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.backup import external
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import age, instant
+from cloudless.ctl.resources.cells import rough_bytes
+
+
+@command("list")
+def list_snapshots(
+    app: App,
+    *,
+    url: external.Url,
+    endpoint: external.Endpoint,
+    credentials_file: external.CredentialsFile,
+    region: external.Region = "us-east-1",
+    ca_file: external.CaFile = None,
+    include_deleted: external.IncludeDeleted = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """List the snapshots in an external S3 bucket, oldest first. It needs no fabric.
+
+    The other commands take a snapshot's ID or NAME, or its SOURCE for the latest one.
+
+    \b
+    cloudlessctl backup list s3://backups --endpoint https://s3.example.com --credentials-file s3.env
+    """
+    at = external.destination(url, endpoint, credentials_file, region, ca_file)
+    with external.snapshots(app, at, include_deleted=include_deleted) as found:
+        rows = [
+            (
+                each.id,
+                each.source or "-",
+                "(unreadable)" if each.problem else each.about.name or "-",
+                instant(each.about.taken_at_ms),
+                age(each.about.taken_at_ms, app.clock.now_ms()),
+                rough_bytes(each.about.size_bytes) if each.described else "-",
+            )
+            for each in found
+        ]
+    formats.print_list(app, format, map(external.data, found), ("ID", "SOURCE", "NAME", "TAKEN", "AGE", "SIZE"), rows)
+    if count := sum(bool(each.problem) for each in found):
+        app.note(
+            f"warning: {count} of {len(found)} snapshots have another password or are damaged; see `backup verify`"
+        )

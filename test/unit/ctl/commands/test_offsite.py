@@ -1,0 +1,190 @@
+"""`backup list`, `verify` and `extract` with only a bucket and its password.
+
+In the golden repository, release 0.1.0 wrote snapshot 10 and the advance copy 11; snapshot 20 has a description."""
+
+import contextlib
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from cloudless.repository.about import About, external_key
+from cloudless.repository.manifest import Entry
+from cloudless.repository.repository import Repository, SnapshotWriter
+from cloudless.s3.endpoint import PART_BYTES, S3Directory
+from cloudless.testing.fakes import s3
+
+pytestmark = pytest.mark.slow
+
+TOP = Path(__file__).parents[4]
+GOLDEN = TOP / "test/golden/snapshots/external"
+PASSWORD = "correct horse battery staple"
+HOME = f"fabric/{'5f' * 16}/"
+OLD, _, NEW = (path.name[20:32] for path in sorted((GOLDEN / HOME).glob("roots/*")))
+
+
+@pytest.fixture
+def bucket():
+    objects = s3.MemoryObjects()
+    objects.stored = {str(path.relative_to(GOLDEN)): path.read_bytes() for path in GOLDEN.glob("*/*/*/*")}
+    return objects
+
+
+@pytest.fixture
+def backup(ctl, bucket, tmp_path):
+    """Runs a subcommand without a context, and fails if it changed the bucket."""
+    ctl.config.unlink()
+    with s3.served(bucket) as location:
+
+        def run(verb, *arguments, url="s3://backups", password=PASSWORD):
+            file, before = tmp_path / "s3.env", dict(bucket.stored)
+            file.write_text(f"AWS_ACCESS_KEY_ID={s3.KEY_ID}\nAWS_SECRET_ACCESS_KEY=x\nPASSWORD='{password}'")
+            flags = ("--endpoint", location.endpoint, "--credentials-file", str(file))
+            outcome = ctl("backup", verb, url, *map(str, arguments), *flags)
+            assert bucket.stored == before
+            return outcome
+
+        yield run
+
+
+def add_snapshot(bucket, content, *, password=PASSWORD, **about):
+    objects, name = s3.MemoryObjects(), "ab" * 16
+    with contextlib.closing(SnapshotWriter(Repository(objects, external_key(password.encode(), name)), 5)) as writer:
+        file = Entry((b"data",), b"note", 0o100644, size=len(content), pieces=writer.add([content]))
+        written = writer.finish([Entry((), b"data", 0o40755), file], {}, About(namespace="default", **about))
+    bucket.stored |= {f"other/deep/{name}/{key}": data for key, data in objects.stored.items()}
+    return written.root[:12]
+
+
+def stored(bucket, kind, number):
+    return next(name for name in bucket.stored if name.startswith(f"{HOME}{kind}/{number:019}"))
+
+
+def flip(bucket, name, at=40):
+    data = bytearray(bucket.stored[name])
+    data[at] ^= 1
+    bucket.stored[name] = bytes(data)
+
+
+def results(outcome):
+    return {each["id"]: each["problem"] for each in json.loads(outcome.out)["items"]}
+
+
+@pytest.mark.parametrize("url", ["s3://backups", "s3://backups/fabric/", f"s3://backups/{HOME}"])
+def test_the_list_names_released_snapshots_after_later_ones_and_hides_advance_copies(backup, url):
+    old, new = (line.split() for line in backup("list", url=url).out.splitlines()[1:])
+    assert old[:3] == [OLD, "volume/default/notes", "-"]
+    assert new[:4] == [NEW, "volume/default/notes", "nightly", "2023-11-14T22:15:00Z"]
+
+
+def test_a_repository_with_only_released_snapshots_is_extracted_by_id(backup, bucket, tmp_path):
+    del bucket.stored[stored(bucket, "roots", 20)]
+    (item,) = json.loads(backup("list", "-o", "json").out)["items"]
+    assert (item["id"], item["source"], item["sizeBytes"]) == (OLD, "", None)
+    assert backup("extract", OLD, tmp_path / "out").code == 0
+    assert (tmp_path / "out/note").read_text() == "released"
+
+
+@pytest.mark.parametrize(
+    ("wanted", "uid"), [("nightly", os.geteuid()), ("volume/notes", 1000), ("volume/default/notes", 1000)]
+)
+def test_extract_writes_the_chosen_snapshot(backup, tmp_path, monkeypatch, wanted, uid):
+    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    outcome = backup("extract", wanted, out := tmp_path / "out")
+    assert outcome.code == 0, outcome
+    assert f"using snapshot {NEW} of volume/default/notes, taken 2023-11-14T22:15:00Z" in outcome.err
+    assert (out / "note").read_text() == "described"
+    assert ((out / "link").readlink(), (out / "link").read_text()) == (Path("dir/kept"), "kept. " * 1000)
+    assert ((out / "dir/kept").stat().st_mode, (out / "dir/kept").stat().st_mtime) == (0o100640, 1_700_000_000)
+
+
+def test_extract_overwrites_nothing(backup, tmp_path):
+    (tmp_path / "note").write_text("mine")
+    assert "is not empty" in backup("extract", NEW, tmp_path).err
+    assert "Not a directory" in backup("extract", NEW, tmp_path / "note").err
+    assert (tmp_path / "note").read_text() == "mine"
+
+
+def test_the_empty_volume_of_a_new_fabric_is_not_taken_for_the_latest(backup, bucket, tmp_path):
+    empty = add_snapshot(bucket, b"", source="notes", taken_at_ms=1_800_000_000_000)
+    outcome = backup("extract", "volume/notes", tmp_path / "out")
+    assert outcome.code == 1
+    assert f"the latest of each: {empty} (volume/default/notes), {NEW} (volume/default/notes)" in outcome.err
+
+
+def test_a_damaged_latest_snapshot_is_not_passed_over(backup, bucket, tmp_path):
+    bucket.stored[f"{HOME}roots/{30:019}-{'0' * 64}"] = b"CLSN"
+    assert "cannot read snapshot 000000000000" in backup("extract", "volume/notes", tmp_path / "out").err
+    assert backup("extract", NEW, tmp_path / "out").code == 0
+
+
+def test_an_old_root_under_a_newer_name_is_refused(backup, bucket):
+    name = stored(bucket, "roots", 20)
+    bucket.stored[name.replace(f"{20:019}", f"{99:019}")] = bucket.stored.pop(name)
+    assert "written under another name" in results(backup("verify", "-o", "json"))[NEW]
+
+
+def test_verify_names_each_damaged_snapshot(backup, bucket):
+    assert results(backup("verify", "-o", "json")) == {OLD: "", NEW: ""}
+    flip(bucket, stored(bucket, "packs", 20))
+    outcome = backup("verify", "-o", "json")
+    assert (outcome.code, results(outcome)[OLD]) == (1, "")
+    assert "was altered" in results(outcome)[NEW]
+    assert backup("verify", OLD).code == 0
+    flip(bucket, stored(bucket, "packs", 10))
+    assert "2 of 2 snapshots cannot be restored" in backup("verify").err
+
+
+@pytest.mark.parametrize("damage", ["flipped", "truncated", "missing"])
+def test_damaged_data_fails_verify_and_extract(backup, bucket, tmp_path, damage):
+    pack = stored(bucket, "packs", 10)
+    if damage == "flipped":
+        flip(bucket, pack)
+    elif damage == "truncated":
+        bucket.stored[pack] = bucket.stored[pack][:20]
+    else:
+        del bucket.stored[pack]
+    assert backup("verify", NEW).code == 1
+    outcome = backup("extract", NEW, tmp_path / "out")
+    assert (outcome.code, outcome.out) == (1, "")
+    assert "out is incomplete" in outcome.err
+
+
+def test_errors_name_the_cause(backup, bucket, tmp_path):
+    assert "the password is wrong" in backup("list", password="another password, as long").err
+    assert "there is no snapshot at" in backup("list", url="s3://backups/elsewhere").err
+    assert "must look like s3://" in backup("list", url="backups").err
+    assert "has no snapshot 'volume/absent'" in backup("extract", "volume/absent", tmp_path / "out").err
+    add_snapshot(bucket, b"x", password="the password of another team", source="theirs")
+    outcome = backup("list")
+    assert (outcome.code, outcome.out.count("(unreadable)")) == (0, 1)
+    assert "1 of 3 snapshots have another password" in outcome.err
+    assert backup("verify").code == 1
+
+
+def test_a_file_of_several_windows_is_extracted(backup, bucket, tmp_path, monkeypatch):
+    monkeypatch.setattr("cloudless.repository.tar_export._WINDOW_BYTES", 2**20)
+    content = random.Random(1).randbytes(2**21) * 2
+    assert backup("extract", add_snapshot(bucket, content), tmp_path / "out").code == 0
+    assert (tmp_path / "out/note").read_bytes() == content
+
+
+@pytest.mark.parametrize(("number", "text"), [(10, "released"), (20, "described")])
+def test_the_reader_in_the_manual_reads_a_snapshot(bucket, number, text):
+    (program,) = re.findall(r"```python\n(.*?)```", (TOP / "docs/snapshot-format.md").read_text(), re.S)
+    for path, expected in (("note", text), ("dir/kept", "kept. " * 1000)):
+        command = [sys.executable, "-I", "-c", program, GOLDEN / stored(bucket, "roots", number), path]
+        assert subprocess.check_output(command, input=PASSWORD, text=True) == expected
+
+
+def test_every_upload_has_the_checksum_that_object_lock_requires():
+    objects = s3.MemoryObjects()
+    with s3.served(objects, locked=True) as location, contextlib.closing(S3Directory(location)) as directory:
+        directory.put("small", b"x")
+        directory.upload("parts", [bytes(PART_BYTES + 1)])
+    assert objects.sizes() == {"parts": PART_BYTES + 1, "small": 1}
