@@ -180,7 +180,7 @@ class Header(Stored, frozen=True):
     format: Annotated[int, Since(17)] = 0  # of all the run's parts; like every default, 0 is left out of the text
 
 
-class _Versioned(Stored, frozen=True):
+class _Versioned(msgspec.Struct, frozen=True):
     """The one field that the header has in every format."""
 
     format: int = 0
