@@ -31,6 +31,8 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.recovery.server import RecoveryServer
+from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.runtime import service_accounts
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime.process.records import boot_id
@@ -368,6 +370,14 @@ class Agent:
             target = await tunnel.route(address)
             return Connection(address, renewer.credentials, clock, target=target, on_error=tunnel.notice).connect()
 
+        handout = RecoveryServer(
+            store=RecoveryStore(config.data_dir),
+            listen=config.mesh.listen,
+            port=discovery.call_port,
+            credentials=lambda: renewer.credentials,
+            revision=lambda: supervisor.revision,
+            coordinator=lambda: next(iter(calls.connected_first(())), ""),
+        )
         trust = TrustFollower(tunnel, on_removed=lease_tracker.shorten)
         link_services = LinkServices(
             node=supervisor,
@@ -388,6 +398,8 @@ class Agent:
             learn_storage_role=self._storage.want,
             ingress=self._ingress,
             call_port=discovery.call_port,
+            signed_lease=lambda: supervisor.signed_lease,
+            recovery_copy_index=handout.newest_index,
             next_port_report=network.services.entrances.next_report if network.services is not None else None,
         )
         session = calls.session = Session(
@@ -446,6 +458,7 @@ class Agent:
             volume_tasks.run(),
             steps.run(supervisor),
             discovery.run(session),
+            handout.run(),
             session.run(),
             renewer.run(),
             trust.run(renewer, addresses=addresses, connected=lambda: session.connected, jitter=jitter),

@@ -8,6 +8,7 @@ import json
 import random
 from collections.abc import Coroutine, Iterable
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,6 +16,7 @@ import structlog
 
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import cancel_all
+from cloudless.backups import recovered
 from cloudless.backups.file_format import BackupInfo
 from cloudless.config import CoordinatorConfig, MetricsConfig
 from cloudless.coordinator import bootstrap, engine_factory
@@ -23,7 +25,7 @@ from cloudless.coordinator.access.audit.recorder import Recorder
 from cloudless.coordinator.access.secrets import key_api
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.key_controller import KeyController
-from cloudless.coordinator.backup import restore
+from cloudless.coordinator.backup import fence, restore
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
 from cloudless.coordinator.cluster import clone_detection, join, membership
@@ -57,7 +59,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.discovery.choice import MDNS
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 from cloudless.host.files import write_private
-from cloudless.identity.signing import Signer
+from cloudless.identity.signing import Signer, Verifier
 from cloudless.observe import lateness, metrics
 from cloudless.release.installation import COORDINATOR
 from cloudless.release.staging import Staging
@@ -121,6 +123,7 @@ class Coordinator:
         join.check_id(config)
         await clone_detection.refuse_second(config)
         restored = await asyncio.to_thread(restore.restore_if_asked, config)
+        fence.refuse_superseded(config.data_dir)
         if restored is None:  # a restored fabric never joins another, even if join_token_file is still set
             await join.join_if_asked(config, clock, jitter=self._random.random)
         self.config = config = await asyncio.to_thread(with_trust_domain, config, clock)
@@ -143,6 +146,15 @@ class Coordinator:
         peers = GrpcPeers(directory, identity.certificate, clock)
         stack.push_async_callback(peers.close)
         caller = Caller(config, clock, lambda: store.snapshot.state.nodes)
+        recovery = recovered.read(config.data_dir)
+        if restored is not None and recovery is not None:
+            caller.expect(recovery.contacts)
+        fenced = fence.Fence(
+            store,
+            verifier=lambda: Verifier(identity.authority.history_pem, identity.authority.trust_domain),
+            save=partial(fence.save, config.data_dir),
+            recovered=recovery,
+        )
         self.hub = SessionHub(
             store,
             clock,
@@ -156,6 +168,7 @@ class Coordinator:
             storage_role=lambda node_id: storage_rules.role(store.snapshot.state, node_id),
             ingress=Feed(store, clock, lambda: Envelope.of(self.keyring)),
             on_session=caller.connected,
+            admit=fenced.admit,
         )
         backups = ScheduledBackups(config, store, lambda: join.read_identity(config.data_dir), clock)
         recorder = Recorder(store, clock, coordinator_id=config.id)
@@ -179,6 +192,7 @@ class Coordinator:
             ready=lambda: self._serving and self.presence.ready,
             staging=Staging(COORDINATOR),
             take_backup=backups.take_now,
+            supersede=fenced.supersede,
             left_behind=caller.left_behind,
             audit_recorder=recorder,
             audit_checkpoints=checkpoints,
@@ -222,6 +236,10 @@ class Coordinator:
         )
         self._run(rotation.run(), "ca-rotation")
         self._run(self._fail_with_store(), "store-watchdog")
+        self._run(fenced.run(), "fence")
+        if recovery is not None:
+            call = partial(fence.call, lambda: identity.certificate.current)
+            self._run(fence.fence_former(recovery, clock, call), "former-coordinators")
         for loop in subsystems.loops(backend):
             self._run(loop.run(), type(loop).__name__)
         self._run(lateness.watch(), "event-loop-lateness")

@@ -2,7 +2,8 @@
 
 Exit codes: 0 graceful shutdown; 1 failure; 2 invalid settings or an inaccessible file; 3 an address is in use; 4 the
 data directory is in use, or its coordinator or fabric runs elsewhere; 5 stored data is corrupt or missing; 6 this
-coordinator was removed from the fabric. The last log line gives the cause and the next step.
+coordinator was removed from the fabric, or superseded by a recovery. The last log line gives the cause and the next
+step.
 """
 
 from __future__ import annotations
@@ -109,7 +110,7 @@ def exit_code(error: CloudlessError) -> int:
     # A restart could succeed while the others are briefly down, and create a duplicate fabric or member.
     if error.reason in ("DataDirectoryInUse", "CoordinatorIdInUse", "OldCoordinatorsRun"):
         return EXIT_DIRECTORY_IN_USE
-    if error.reason in ("MemberRemoved", "CoordinatorRemoved"):
+    if error.reason in ("MemberRemoved", "CoordinatorRemoved", "CoordinatorSuperseded"):
         return EXIT_REMOVED
     if isinstance(error, Corrupt) or error.reason == "MemberLostDisk":
         return EXIT_DAMAGED

@@ -14,7 +14,7 @@ restart:
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from cloudless.core.leases import lease_ms, renewal_ms
@@ -27,12 +27,13 @@ REMOVED_LEASE_MS: Final = 24 * 3_600_000
 @dataclass(frozen=True, slots=True)
 class Lease:
     """A coordinator's lease on one set of assignments, with a verified signature. Times are the coordinator's wall
-    clock; `digest` is the SHA-256 of the assignments as sent."""
+    clock; `digest` is the SHA-256 of the assignments as sent. `signed` is the SignedLease, as proof to others."""
 
     revision: int
     digest: bytes
     issued_at_ms: int
     expires_at_ms: int
+    signed: bytes = field(default=b"", compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,7 @@ from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
+from cloudless.backups.histories import RECOVERED_MIN
 from cloudless.core.model import Assignment, DeviceInfo, NodeUsage
 from cloudless.errors import Corrupt, Unauthenticated, Unavailable
 
@@ -98,6 +99,8 @@ class LinkServices:
     ingress: Ingress | None = None
     next_port_report: Callable[[NodePortReport | None], Awaitable[NodePortReport]] | None = None
     call_port: Callable[[], int] = int
+    signed_lease: Callable[[], bytes] = bytes
+    recovery_copy_index: Callable[[], int] = int
     catalogue_position: CataloguePosition = field(default_factory=CataloguePosition)
 
 
@@ -149,6 +152,8 @@ class Link:
             adaptive_heartbeat=True,
             assignment_patches=True,
             call_port=services.call_port(),
+            signed_lease=services.signed_lease() if services.node.revision >= RECOVERED_MIN else b"",
+            recovery_copy_index=services.recovery_copy_index(),
         )
         services.catalogue_position.offer(hello, self._identity)
         self._hello_device = to_proto(services.device(), types_pb2.DeviceInfo)

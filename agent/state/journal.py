@@ -358,7 +358,8 @@ class Journal:
 
 
 def _renews(renewed: Lease, lease: Lease) -> bool:
-    return renewed.digest == lease.digest and renewed.issued_at_ms > lease.issued_at_ms
+    newer = renewed.issued_at_ms > lease.issued_at_ms and renewed.revision >= lease.revision
+    return renewed.digest == lease.digest and newer
 
 
 def _message(message_type: type[M], payload: bytes) -> M:

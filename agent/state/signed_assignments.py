@@ -78,9 +78,8 @@ class AssignmentVerifier:
             raise Unauthenticated(
                 f"these assignments are for {lease.node_id} of {lease.trust_domain}", reason="OtherNode"
             )
-        return Renewal(
-            Lease(lease.revision, lease.assignments_sha256, lease.issued_at_ms, lease.expires_at_ms), message
-        )
+        times = (lease.issued_at_ms, lease.expires_at_ms)
+        return Renewal(Lease(lease.revision, lease.assignments_sha256, *times, message.SerializeToString()), message)
 
     def granted(self, message: pb.SignedAssignments) -> VerifiedAssignments:
         """As `renewal`, for a whole set. Raises Unauthenticated with reason `AssignmentsAltered`, too."""

@@ -33,6 +33,7 @@ from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.tracing import TraceParents
 from cloudless.agent.supervisor.volumes import VolumeDisk, Volumes
 from cloudless.aio.clock import Clock
+from cloudless.backups import histories
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import WorkloadSpec, all_containers
 
@@ -168,7 +169,8 @@ class Supervisor:
                 log.warning("assignments.stale", revision=revision, known=self.revision)
                 return False
             wanted = {a.replica_id: a for a in assignments}
-            if wanted == self._assignments and self._lease_tracker.covers(granted):
+            recovered = histories.superseded(self.revision, by=revision)  # the journaled revision is the fence
+            if wanted == self._assignments and self._lease_tracker.covers(granted) and not recovered:
                 self.revision = revision
                 if granted is not None:
                     self.volumes.assign_tasks(granted.volume_tasks)  # a restarted agent has not resumed these tasks
@@ -192,6 +194,11 @@ class Supervisor:
                 if granted is not None and granted.volumes:
                     self._apply_hold()
             return True
+
+    @property
+    def signed_lease(self) -> bytes:
+        """A coordinator's signature of `revision`; empty if there is none."""
+        return lease.signed if (lease := self._lease_tracker.lease) is not None else b""
 
     async def renew(self, renewal: Renewal) -> bool:
         """Extends the current set's lease, and journals it if possible. False: the renewal is for another set."""

@@ -48,6 +48,37 @@ def destination(
 ) -> Destination:
     """`credentials_file` has lines of NAME=VALUE, as in a shell script or the AWS CLI's file. Raises InvalidArgument,
     which never quotes the file."""
+    _, secret_key, password = _variables(credentials_file, _VARIABLES)
+    if len(password) < PASSWORD_LENGTH_MIN or password == secret_key:
+        raise InvalidArgument(
+            f"PASSWORD in {credentials_file} must have at least {PASSWORD_LENGTH_MIN} characters, and differ from the "
+            "secret access key",
+            reason="WeakPassword",
+            remedy="generate one with `openssl rand -hex 24`",
+        )
+    found = location(
+        endpoint=endpoint, bucket=bucket, prefix=prefix, region=region, credentials_file=credentials_file, ca_file=ca_file
+    )
+    return Destination(found, password)
+
+
+def location(
+    *, endpoint: str, bucket: str, prefix: str, region: str, credentials_file: Path, ca_file: Path | None
+) -> S3Location:
+    """As `destination`, without the password."""
+    key_id, secret_key = _variables(credentials_file, _VARIABLES[:2])
+    return S3Location(
+        endpoint=endpoint,
+        bucket=bucket,
+        prefix=prefix,
+        region=region,
+        access_key_id=key_id,
+        secret_access_key=secret_key,
+        ca_pem=_read(ca_file) if ca_file else "",
+    )
+
+
+def _variables(credentials_file: Path, required: tuple[str, ...]) -> list[str]:
     found: dict[str, str] = {}
     for number, line in enumerate(_read(credentials_file).splitlines(), 1):
         if (assignment := _ASSIGNMENT.match(line)) and (name := assignment[1].upper()) in _VARIABLES:
@@ -65,28 +96,11 @@ def destination(
                     reason="BadCredentialsFile",
                     remedy="keep only one",
                 )
-    if absent := [name for name in _VARIABLES if not found.get(name)]:
+    if absent := [name for name in required if not found.get(name)]:
         raise InvalidArgument(
             f"{credentials_file} lacks {' and '.join(absent)}", reason="BadCredentialsFile", remedy="add NAME=VALUE"
         )
-    key_id, secret_key, password = (found[name] for name in _VARIABLES)
-    if len(password) < PASSWORD_LENGTH_MIN or password == secret_key:
-        raise InvalidArgument(
-            f"PASSWORD in {credentials_file} must have at least {PASSWORD_LENGTH_MIN} characters, and differ from the "
-            "secret access key",
-            reason="WeakPassword",
-            remedy="generate one with `openssl rand -hex 24`",
-        )
-    location = S3Location(
-        endpoint=endpoint,
-        bucket=bucket,
-        prefix=prefix,
-        region=region,
-        access_key_id=key_id,
-        secret_access_key=secret_key,
-        ca_pem=_read(ca_file) if ca_file else "",
-    )
-    return Destination(location, password)
+    return [found[name] for name in required]
 
 
 def encrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:

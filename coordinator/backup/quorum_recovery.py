@@ -27,7 +27,7 @@ from cloudless.backups import file_format as backup
 from cloudless.backups import recovery
 from cloudless.backups.file_format import BackupInfo, BackupWriter
 from cloudless.config import CoordinatorConfig
-from cloudless.coordinator.backup import schedule
+from cloudless.coordinator.backup import fence, schedule
 from cloudless.coordinator.cluster import join, stale_members
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.fsm import snapshot as states
@@ -129,5 +129,6 @@ def _move_away(data_dir: Path, target: Path) -> None:
 
 
 def may_stay(name: str) -> bool:
-    """Whether a restore target may contain this entry: scheduled backups, or data set aside by a recovery."""
-    return name == schedule.FOLDER or name.startswith(LEFT)
+    """Whether a restore target may contain this entry: scheduled backups, data set aside by a recovery, or the index
+    of a later history, which the restored log must pass."""
+    return name in (schedule.FOLDER, fence.FILE) or name.startswith(LEFT)

@@ -11,6 +11,9 @@ where the coordinator's first start finds it. The files appear in this order:
       restored-at          stays; scheduled backups from before its time are kept until `storage resume`
       restored.json        exists until the old coordinators' records are removed (`after_restore`)
 
+`cloudlessctl backup recover` adds the log entries that followed the backup (`cloudless.backups.recovered`). They are
+replayed in .restoring/, and the log continues at the index that the command chose.
+
 restore.backup and .restored/ are then deleted. The directory now looks like a first start that was interrupted before
 its last step, so `bootstrap` finishes it and writes the admin context.
 
@@ -27,16 +30,20 @@ removed and exit (`cluster.membership`).
 from __future__ import annotations
 
 import shutil
+import time
 from contextlib import closing, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
 import structlog
 
 from cloudless.backups import file_format as backup
+from cloudless.backups import histories, recovered
 from cloudless.backups.file_format import FORCE_FILE, LOCK_FILE, REQUEST_FILE, STATE, TABLES, BackupInfo
 from cloudless.config import CoordinatorConfig
-from cloudless.coordinator.backup import quorum_recovery
+from cloudless.coordinator.backup import copy_replay, fence, quorum_recovery
 from cloudless.coordinator.backup.directory import RESTORED_FILE
 from cloudless.coordinator.cluster import stale_members
 from cloudless.coordinator.cluster.join import AUTHORITY, IDENTITY_FILES, IDENTITY_OPTIONAL
@@ -53,7 +60,7 @@ from cloudless.core.model import Severity
 from cloudless.errors import Compacted, Corrupt, FailedPrecondition, InvalidArgument, WatchLagged
 from cloudless.host.files import sync_directory, write_private
 
-REVISION_GAP: Final = 1_000_000_000
+REVISION_GAP: Final = histories.REVISION_GAP
 LOG: Final = "log"
 PENDING_FILE: Final = "restored.json"
 
@@ -86,6 +93,10 @@ def restore_if_asked(config: CoordinatorConfig) -> BackupInfo | None:
                 remedy=f"set identity.trust_domain to {info.trust_domain}",
             )
         restore(data_dir / REQUEST_FILE, data_dir, coordinator_id=config.id)
+    elif (data_dir / recovered.SEGMENTS_FILE).exists():
+        raise Corrupt(
+            f"the recovery into {data_dir} was interrupted", reason="BackupMissing", remedy="run the same command again"
+        )
     pending = data_dir / PENDING_FILE
     return backup.decode_header(pending.read_bytes()) if pending.exists() else None
 
@@ -98,11 +109,13 @@ def restore(path: Path, data_dir: Path, *, coordinator_id: str) -> BackupInfo:
     InvalidArgument (CoordinatorIdUsed), DiskFull, OSError.
     """
     known = {path.name for path in data_dir.iterdir() if quorum_recovery.may_stay(path.name)}
+    if (data_dir / recovered.SEGMENTS_FILE).exists():
+        known |= {recovered.SEGMENTS_FILE, recovered.FILE, recovered.STAGING}
     backup.refuse_used(data_dir, except_for=frozenset({REQUEST_FILE, LOCK_FILE, FORCE_FILE, _DRAFT}) | known)
     draft = data_dir / _DRAFT
     shutil.rmtree(draft, ignore_errors=True)
     try:
-        info = _extract(path, draft, coordinator_id)
+        info, index = _extract(path, draft, coordinator_id)
     except BaseException:
         shutil.rmtree(draft, ignore_errors=True)
         raise
@@ -112,13 +125,14 @@ def restore(path: Path, data_dir: Path, *, coordinator_id: str) -> BackupInfo:
     sync_directory(data_dir)
     _publish(data_dir)
     log.warning(
-        "restore.done", source=str(path), index=info.index, continues_at=info.index + REVISION_GAP, term=info.term,
+        "restore.done", source=str(path), index=info.index, continues_at=index, term=info.term,
         state_hash=info.state_hash, trust_domain=info.trust_domain,
     )  # fmt: skip
     return info
 
 
-def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
+def _extract(path: Path, draft: Path, coordinator_id: str) -> tuple[BackupInfo, int]:
+    """Also returns the index at which the log continues."""
     info = backup.extract(path, draft)
     if info.schema > SCHEMA:
         raise FailedPrecondition(
@@ -137,6 +151,15 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
         # Hashing the decoded state shows whether this version dropped fields that it does not know.
         if states.state_hash(state) != info.state_hash:
             raise _unusable(path, "this version does not understand all of its state")
+        index = info.index + REVISION_GAP
+        _place_tables(path, draft, rows_index=state.rows_index, index=index)
+        if (recovery := recovered.read(draft.parent)) is not None:
+            state, info = copy_replay.replay(draft, state, info, recovery)
+            index = recovery.first_index
+            former = (each.api_addresses for each in state.coordinators.values() if not each.removed)
+            write_private(draft / recovered.FILE, replace(recovery, former=tuple(sorted(set().union(*former)))).encode())
+        elif later := fence.superseded_by(draft.parent):
+            index = histories.first_index(seen=max(later, info.index), now_ms=time.time_ns() // 1_000_000)
         known = state.coordinators.get(coordinator_id)
         if known is not None and known.removed:
             raise InvalidArgument(
@@ -144,13 +167,11 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
                 reason="CoordinatorIdUsed",
                 remedy="set id to one that this fabric has never used",
             )
-        index = info.index + REVISION_GAP
         body = states.encode(state, index=index, term=info.term)
     stale_members.refuse_running(state, draft.parent, root=draft / AUTHORITY / "root.pem")
     Snapshots(OsFilesystem(), draft / LOG / "snapshots").save(StoredSnapshot(index, info.term, body))
-    _place_tables(path, draft, rows_index=state.rows_index, index=index)
     (draft / STATE).unlink()
-    return info
+    return info, index
 
 
 def _place_tables(path: Path, draft: Path, *, rows_index: int, index: int) -> None:
@@ -178,8 +199,8 @@ def _publish(data_dir: Path) -> None:
     for made in sorted(whole.iterdir()):
         made.rename(data_dir / made.name)
     sync_directory(data_dir)
-    (data_dir / REQUEST_FILE).unlink(missing_ok=True)
-    (data_dir / FORCE_FILE).unlink(missing_ok=True)
+    for name in (REQUEST_FILE, FORCE_FILE, recovered.SEGMENTS_FILE, fence.FILE):
+        (data_dir / name).unlink(missing_ok=True)
     whole.rmdir()
     sync_directory(data_dir)
 
@@ -193,6 +214,13 @@ async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, d
     # Request ids must be stable across retries. They must also differ between restores, because the state may still
     # cache an earlier restore's results.
     origin = f"restore/{info.state_hash[:32]}/{info.created_at_ms}"
+    description = f"restored from a backup of index {info.index}; later changes are lost"
+    if (recovery := recovered.read(data_dir)) is not None:
+        moment = datetime.fromtimestamp(recovery.at_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        description = (
+            f"recovered from {recovery.source} with every change up to {moment}, index {info.index}; later changes "
+            "are lost, so repeat any later removal of a node and revocation of a user or token"
+        )
     known = store.snapshot.state.coordinators
     for name in sorted(known):
         if name != own_id and not known[name].removed:
@@ -202,7 +230,7 @@ async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, d
             type="cluster.restored",
             severity=Severity.WARNING,
             resource=actor,
-            description=f"restored from a backup of index {info.index}; later changes are lost",
+            description=description,
             metadata={
                 "index": str(info.index),
                 "term": str(info.term),

@@ -7,6 +7,7 @@ authenticated session; nothing that a node or a user states can change it.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import json
 from collections.abc import Callable, Mapping
@@ -49,6 +50,13 @@ class Caller:
         if host := host_of_peer(peer):
             self._contacts[node_id] = Contact(host, port if 0 < port <= _PORT_MAX else 0, self._here)
             self._changed.set()
+
+    def expect(self, contacts: Mapping[str, str]) -> None:
+        """Takes the addresses (host:port, by node id) that a recovery copy has from the former coordinators."""
+        for name, address in contacts.items():
+            with contextlib.suppress(ValueError):
+                host, port = ip_address(choice.host_of(address)), int(address.rpartition(":")[2])
+                self._contacts.setdefault(name, Contact(str(host), port & _PORT_MAX, ""))
 
     def left_behind(self) -> dict[str, str]:
         """The nodes that have not connected since this coordinator moved, each with the address that it used."""

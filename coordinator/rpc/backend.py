@@ -60,6 +60,7 @@ class Backend:
     ready: Callable[[], bool] = field(kw_only=True)
     staging: Staging = field(kw_only=True)
     take_backup: Callable[[], Awaitable[Path]] = field(kw_only=True)
+    supersede: Callable[[int], Awaitable[None]] = field(kw_only=True)
     left_behind: Callable[[], Mapping[str, str]] = dict  # nodes not seen since it moved, with the address they used
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)

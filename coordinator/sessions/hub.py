@@ -82,7 +82,7 @@ class SessionHub:
     """All sessions of one coordinator. `coordinator_addresses` is called for each Welcome and whenever the
     coordinators' records change. `peers` reaches the other coordinators. `signer` signs the assignments that nodes
     store (None: they are sent unsigned). `services_network` is the range of virtual IPs. `new_channel_id` returns
-    unguessable ids, and `jitter` returns numbers in [0, 1)."""
+    unguessable ids, and `jitter` returns numbers in [0, 1). `admit` may refuse a node by its Hello."""
 
     def __init__(
         self,
@@ -101,7 +101,9 @@ class SessionHub:
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
         ingress: IngressFeed | None = None,
         on_session: Callable[[str, str, int], None] = lambda node_id, address, call_port: None,
+        admit: Callable[[str, session_pb2.Hello], Awaitable[None]] | None = None,
     ) -> None:
+        self._admit_history = admit
         self._ingress = ingress
         self._on_session = on_session
         self._storage_role = storage_role  # whether a node should run a storage process, and whether as a gateway
@@ -224,6 +226,8 @@ class SessionHub:
             return
         if hello.only_with_leader and self._leaderless():
             raise Unavailable("this coordinator has no leader either", reason="NoLeader")
+        if self._admit_history is not None:
+            await self._admit_history(node_id, hello)
         address = address[:_ADDRESS_LENGTH_MAX]
         await self._conflicts.settle(
             node_id,

@@ -11,7 +11,7 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +24,7 @@ from cloudless.coordinator.tables.file import DIRECTORY, EntryRows, TableFile
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.inspect import Inspector
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 
 _BATCH_ENTRIES: Final = 256
@@ -90,6 +91,19 @@ def replayed(directory: Path, *, trust_domain: str) -> Iterator[tuple[State, int
         yield state, index, term, scratch.path if scratch.index else None
     finally:
         own.remove(scratch.path)
+
+
+def continued(state: State, entries: Iterable[LogEntry], tables: TableFile | None) -> State:
+    """Applies entries that follow `state`, and writes their rows durably. Raises as the machine and the file do."""
+    replaying = _Replaying(state.trust_domain, tables)
+    for entry in entries:
+        if not is_internal(entry.data):
+            state = replaying.apply(state, entry.data, index=entry.index, term=entry.term).state
+    replaying.flush()
+    if tables is not None:
+        tables.write([], durable=True)
+        tables.merge_journal()
+    return state
 
 
 def reset(directory: Path, *, force: bool = False) -> Path:

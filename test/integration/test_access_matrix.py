@@ -89,7 +89,7 @@ EXPECTED = {
     """,
     "worker": "PollBuiltinTasks GetBuiltinTaskSecrets RenewBuiltinTask SettleBuiltinTask",
     "follower": "WaitForGitWork GetGitSecrets GetGitDeployment ReportGitProgress ApplyGitCommit ImportBuiltImage",
-    "coordinator": "FetchIdentity AddLearner Observe RelayChannel CopyRelease",
+    "coordinator": "FetchIdentity AddLearner Observe RelayChannel Supersede CopyRelease",
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin

@@ -82,6 +82,11 @@ class Members(BaseHandlers):
         async with await self._backend.hub.open_channel_here(node_id, start.open) as channel:
             await relay(channel, stream)
 
+    async def Supersede(self, request: pb.SupersedeRequest, context: Any) -> pb.SupersedeResponse:
+        """The caller began after this coordinator's log ended, so only its certificate can admit it."""
+        await self._backend.supersede(request.first_index)
+        return pb.SupersedeResponse()
+
     async def _admitted(self) -> str:
         """The calling coordinator, which the fabric has admitted and not removed."""
         name = current().caller.name
@@ -110,5 +115,6 @@ SERVICER: Final = Servicer(
         Method("AddLearner", MEMBER, WRITE, None),
         Method("Observe", MEMBER, LOCAL, None),
         Method("RelayChannel", MEMBER, LOCAL, None),
+        Method("Supersede", MEMBER, LOCAL, None),
     ),
 )

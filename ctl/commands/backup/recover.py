@@ -1,0 +1,187 @@
+"""`backup recover`: prepares a new coordinator from the newest recovery copy."""
+
+from __future__ import annotations
+
+import getpass
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.output.times import instant_and_age
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.backups.recovery_key import RecoveryKey
+    from cloudless.backups.retrieval import Retrieval, Source, Verified
+
+_FILE: Final = options.PathType(dir_okay=False)
+_KEY_FILE_BYTES_MAX: Final = 4096
+
+KeyFile = Annotated[
+    str, typer.Option("--key-file", metavar="FILE", help="Has the recovery key; - for stdin.  [default: ask for it]")
+]
+Endpoint = Annotated[str, typer.Option("--endpoint", metavar="URL", help="The S3 endpoint of a bucket.")]
+CredentialsFile = Annotated[
+    Path | None,
+    typer.Option(
+        "--credentials-file", metavar="FILE", click_type=_FILE, help="For a bucket: as backup.s3.credentials_file."
+    ),
+]
+CaFile = Annotated[
+    Path | None, typer.Option("--ca-file", metavar="FILE", click_type=_FILE, help="The endpoint's CA certificate.")
+]
+Force = Annotated[
+    bool, typer.Option("--force", help="Recover although a coordinator still runs, or a newer copy may exist.")
+]
+
+
+@command("recover")
+def recover(
+    app: App,
+    *,
+    sources: Annotated[tuple[str, ...], typer.Argument(metavar="SOURCE...")],
+    directory: Annotated[
+        Path | None, options.directory("--data-dir", "The new coordinator's data directory; must be empty or absent.")
+    ] = None,
+    check: Annotated[bool, typer.Option("--check", help="Only verify the copy and report its age.")] = False,
+    key_file: KeyFile = "",
+    endpoint: Endpoint = "",
+    credentials_file: CredentialsFile = None,
+    region: Annotated[str, typer.Option("--region", metavar="REGION", help="The bucket's region.")] = "us-east-1",
+    ca_file: CaFile = None,
+    force: Force = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Recover a fabric that has lost its coordinators, with the recovery key.
+
+    A SOURCE is any node's HOST[:PORT] (TCP, by default 8445), s3://BUCKET[/PREFIX], or the path of a node's data
+    directory. One is enough: it names the other nodes that have a copy. The newest copy that can be verified is placed
+    in the data directory. A coordinator started there continues the fabric, calls the nodes, and stops any former
+    coordinator that returns. Replicas keep running.
+
+    `cloudlessctl machine init HOST --recover SOURCE` also installs and starts that coordinator. With --check, nothing
+    changes, so you can test the key on a running fabric.
+
+    \b
+    cloudlessctl backup recover 192.168.1.20 --check
+    cloudlessctl backup recover 192.168.1.20 --data-dir /var/lib/cloudless/coordinator
+    cloudlessctl backup recover s3://backups/home --check --endpoint https://s3.example --credentials-file s3.env
+    """
+    from cloudless.backups import histories, recovered, remote
+    from cloudless.backups.retrieval import Retrieval
+    from cloudless.ctl.commands.backup import recovery_sources as places
+    from cloudless.s3.endpoint import S3Directory
+
+    if check == (directory is not None):
+        raise usage("specify exactly one of --data-dir and --check")
+    buckets = [each.removeprefix("s3://").partition("/") for each in sources if each.startswith("s3://")]
+    addresses = check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
+    with ExitStack() as stack:
+        scratch = directory and stack.enter_context(recovered.staging(directory.absolute()))
+        key = read_key(key_file)
+        found: list[Source] = [
+            places.DirectorySource(Path(each)) for each in sources if "/" in each and not each.startswith("s3://")
+        ]
+        for bucket, _, prefix in buckets:
+            assert credentials_file is not None
+            location = remote.location(
+                endpoint=endpoint, bucket=bucket, prefix=prefix, region=region, credentials_file=credentials_file,
+                ca_file=ca_file,
+            )  # fmt: skip
+            found.append(places.BucketSource(stack.enter_context(closing(S3Directory(location)))))
+
+        def ask(addresses: Sequence[str], *, needed: bool = False) -> list[Source]:
+            answers = places.ask_nodes(addresses, key)
+            errors = [each for each in answers if isinstance(each, CloudlessError)]
+            if needed and len(errors) == len(answers):
+                raise errors[0]
+            for error in errors:
+                _warn(app, error.message)
+            return [each for each in answers if not isinstance(each, CloudlessError)]
+
+        found += ask(addresses, needed=not found)
+        with Progress(app) as progress:
+            retrieval = Retrieval(
+                key, found, ask, scratch, lambda source, size: progress.show(f"{source.label}: {size / 1e6:.1f} MB")
+            )
+            copy = retrieval.newest()
+        now_ms = app.clock.now_ms()
+        _judge(app, retrieval, copy, accepted=force or check)
+        if directory is not None and copy.directory is not None:
+            record = recovered.Recovered(
+                index=copy.index,
+                at_ms=copy.at_ms,
+                source=copy.source.label,
+                first_index=histories.first_index(seen=retrieval.highest_index(copy), now_ms=now_ms),
+                recovered_at_ms=now_ms,
+                contacts=retrieval.contacts(copy),
+            )
+            recovered.place(copy.directory, directory.absolute(), record, force=force)
+    data = {
+        "source": copy.source.label,
+        "trustDomain": copy.card.trust_domain,
+        "index": copy.index,
+        "completeAtMs": copy.at_ms,
+        "ageMs": now_ms - copy.at_ms,
+        "silentHolders": retrieval.silent_holders(copy),
+    }
+    text = f"The copy from {copy.source.label} has every change up to {instant_and_age(copy.at_ms, now_ms)}"
+    formats.print_result(app, format, data, table.safe(f"{text}, entry {copy.index}"))
+    if directory is not None:
+        _warn(app, "later changes are lost: if you removed a node or revoked a user or token since, do so again")
+        app.note(f"# start it with: cloudless-coordinator --data-dir {directory}")
+
+
+def check_sources(sources: Sequence[str], *, endpoint: str, credentials_file: Path | None) -> list[str]:
+    """Returns the nodes' addresses among them. Raises InvalidArgument."""
+    from cloudless.ctl.commands.backup.recovery_sources import node_address
+
+    if any(each.upper().startswith("CLRK1-") for each in sources):
+        raise usage("the recovery key is not an argument", "enter it at the prompt, or use --key-file")
+    if any(each.startswith("s3://") for each in sources) and not (endpoint and credentials_file):
+        raise usage("a bucket needs --endpoint and --credentials-file")
+    return [node_address(each) for each in sources if "/" not in each]
+
+
+def read_key(file: str) -> RecoveryKey:
+    """From a file, standard input (`-`), or the terminal (empty). Raises InvalidArgument, OSError."""
+    from cloudless.backups.recovery_key import RecoveryKey
+
+    if file not in ("", "-"):
+        with Path(file).expanduser().open(errors="replace") as opened:
+            lines = opened.read(_KEY_FILE_BYTES_MAX).splitlines()
+        return RecoveryKey.parse("".join(line for line in lines if not line.startswith("#")))
+    if sys.stdin.isatty():
+        return RecoveryKey.parse(getpass.getpass("Recovery key: "))
+    return RecoveryKey.parse(sys.stdin.readline(_KEY_FILE_BYTES_MAX))
+
+
+def _judge(app: App, retrieval: Retrieval, copy: Verified, *, accepted: bool) -> None:
+    for failure in retrieval.failures:
+        _warn(app, failure)
+    if (doubts := retrieval.doubts(copy)) and not accepted:
+        raise FailedPrecondition(
+            table.safe(f"nothing was recovered: {'; '.join(doubts[:8])}"),
+            reason="RecoveryInDoubt",
+            remedy="stop any coordinator that still runs and wait a minute, name more nodes, and use the latest key; "
+            f"or, to continue from {instant_and_age(copy.at_ms, app.clock.now_ms())} anyway, add --force",
+        )
+    for doubt in doubts:
+        _warn(app, doubt)
+    for source in retrieval.sources:
+        if source.offer.revision > copy.index:
+            _warn(app, f"{source.label} has seen entry {source.offer.revision}, which no copy has")
+
+
+def _warn(app: App, text: str) -> None:
+    app.note(f"warning: {table.safe(text)}")

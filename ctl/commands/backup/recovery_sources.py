@@ -1,0 +1,90 @@
+"""The places from which `backup recover` reads a recovery copy: nodes, a bucket, or a node's directory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from cloudless.api.v1.recovery_offer_pb2 import RecoveryOffer
+from cloudless.backups import handout, parts
+from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.ctl.arguments import usage
+from cloudless.errors import CloudlessError, NotFound, Unavailable
+from cloudless.s3.endpoint import S3Directory
+
+_AT_ONCE: Final = 16
+_SMALL_BYTES: Final = 2**20
+_ADDRESS: Final = re.compile(r"(?P<host>\w[\w.-]{0,252}|\[[0-9a-fA-F:.]{2,45}\])(?::(?P<port>\d{1,5}))?", re.ASCII)
+
+
+def node_address(text: str) -> str:
+    """host:port. Raises InvalidArgument."""
+    if not (match := _ADDRESS.fullmatch(text)) or not 0 < int(match["port"] or handout.PORT) < 2**16:
+        raise usage(
+            "a source is not a node's address, a bucket or a directory",  # it may be the key
+            "write HOST[:PORT] with an IPv6 address in brackets, s3://BUCKET[/PREFIX], or a path that has a slash",
+        )
+    return f"{match['host']}:{int(match['port'] or handout.PORT)}"
+
+
+def ask_nodes(addresses: Sequence[str], key: RecoveryKey) -> list[handout.NodeSource | CloudlessError]:
+    def ask(address: str) -> handout.NodeSource | CloudlessError:
+        try:
+            return handout.NodeSource.ask(address, key)
+        except CloudlessError as error:
+            return error
+
+    with ThreadPoolExecutor(_AT_ONCE) as pool:
+        return list(pool.map(ask, addresses))
+
+
+class BucketSource:
+    address = ""
+
+    def __init__(self, objects: S3Directory) -> None:
+        self._objects, self.label = objects, objects.url
+        self._sizes = objects.sizes(parts.BUCKET_DIRECTORY)
+        self.offer = RecoveryOffer(names=[name.removeprefix(parts.BUCKET_DIRECTORY) for name in self._sizes])
+
+    def fetch(self, names: Sequence[str]) -> Iterator[Iterable[bytes]]:
+        """Reads small files ahead, because a copy can have thousands."""
+        with ThreadPoolExecutor(_AT_ONCE) as pool:
+            for start in range(0, len(names), _AT_ONCE):
+                yield from pool.map(self._file, names[start : start + _AT_ONCE])
+
+    def _file(self, name: str) -> Iterable[bytes]:
+        name = parts.BUCKET_DIRECTORY + name
+        if self._sizes[name] > _SMALL_BYTES:
+            return self._objects.download(name)
+        return [self._objects.get(name, bytes_max=_SMALL_BYTES)]
+
+
+class DirectorySource:
+    """A node's `recovery` directory, its data directory, or a copy of either."""
+
+    address = ""
+
+    def __init__(self, path: Path) -> None:
+        self._path, self.label = path / "recovery" if (path / "recovery").is_dir() else path, str(path)
+        if not self._path.is_dir():
+            raise NotFound(f"directory {path} does not exist", reason="NoSuchFile")
+        self.offer = RecoveryOffer(node_id=self.label, names=[each.name for each in self._path.glob("*") if parts.parse(each.name)])
+        with suppress(FileNotFoundError, DecodeError):
+            self.offer.card.ParseFromString((self._path / "card").read_bytes())
+
+    def fetch(self, names: Sequence[str]) -> Iterator[Iterable[bytes]]:
+        yield from map(self._file, names)
+
+    def _file(self, name: str) -> Iterator[bytes]:
+        try:
+            with (self._path / name).open("rb") as file:
+                while piece := file.read(_SMALL_BYTES):
+                    yield piece
+        except OSError as error:
+            raise Unavailable(f"cannot read {name}: {error.strerror}") from None
