@@ -30,8 +30,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False, kw_only=True)
 class RecoveryServer:
-    """`listen` is the setting `mesh.listen`, and `port` returns the port that the overlay took, or 0. `revision` returns
-    that of the assignments, and `coordinator` the session's address, or "". Each client has a thread."""
+    """`listen` is the setting `mesh.listen`, and `port` returns the port that the overlay took, or 0. `revision`
+    returns that of the assignments, and `coordinator` the session's address, or "". Each client has a thread."""
 
     store: RecoveryStore
     listen: str

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
-REVISION_GAP: Final = 1_000_000_000  # a restore skips this many indexes, and a recovery at least reaches the next multiple
+REVISION_GAP: Final = (
+    1_000_000_000  # a restore skips this many indexes, and a recovery at least reaches the next multiple
+)
 RECOVERED_MIN: Final = 1_000 * REVISION_GAP  # only a recovery leads to such an index
 INDEX_MAX: Final = 2**52  # leaves indexes exact as floating-point numbers
 _EPOCH_MS: Final = 1_767_225_600_000  # 2026-01-01
@@ -20,7 +22,9 @@ _LAG_MAX: Final = 1_000_000  # a member that is less far behind is merely catchi
 def first_index(*, seen: int, now_ms: int) -> int:
     """The index at which a recovered log continues. `seen` is the highest known index of any earlier history."""
     gaps, rest_ms = divmod(max(now_ms - _EPOCH_MS, 0), _GAP_MS)
-    start = max(min(gaps * REVISION_GAP, INDEX_MAX), (seen // REVISION_GAP + 1) * REVISION_GAP, RECOVERED_MIN)
+    start = max(
+        min(gaps * REVISION_GAP, INDEX_MAX), ((seen + _LAG_MAX) // REVISION_GAP + 1) * REVISION_GAP, RECOVERED_MIN
+    )
     return start + rest_ms * _INDEXES_PER_MS
 
 

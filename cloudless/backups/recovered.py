@@ -1,9 +1,9 @@
 """The files through which `cloudlessctl backup recover` hands a recovery copy to a coordinator's first start.
 
-    DATA_DIR/
-      restore.segments   the copy's segments in plaintext: each a 4-byte length and a `RecoverySegment`
-      recovered.json     `Recovered`; stays, because the coordinator keeps fencing its predecessors
-      restore.backup     the copy's base; written last, so it marks the request as complete (`file_format`)
+DATA_DIR/
+  restore.segments   the copy's segments in plaintext: each a 4-byte length and a `RecoverySegment`
+  recovered.json     `Recovered`; stays, because the coordinator keeps fencing its predecessors
+  restore.backup     the copy's base; written last, so it marks the request as complete (`file_format`)
 """
 
 from __future__ import annotations

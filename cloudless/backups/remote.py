@@ -57,7 +57,12 @@ def destination(
             remedy="generate one with `openssl rand -hex 24`",
         )
     found = location(
-        endpoint=endpoint, bucket=bucket, prefix=prefix, region=region, credentials_file=credentials_file, ca_file=ca_file
+        endpoint=endpoint,
+        bucket=bucket,
+        prefix=prefix,
+        region=region,
+        credentials_file=credentials_file,
+        ca_file=ca_file,
     )
     return Destination(found, password)
 

@@ -45,7 +45,7 @@ class Source(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Verified:
-    """It has every write that was acknowledged before `at_ms`. `directory` has its plaintext, named as in `recovered`."""
+    """It has every write that was acknowledged before `at_ms`. `directory` has its plaintext (`recovered`)."""
 
     source: Source
     index: int
@@ -167,13 +167,17 @@ class Retrieval:
         bucket = any(source.offer.names and not source.offer.node_id for source in self.sources)
         if 2 * len(silent) > len(copy.card.holders) and not bucket:
             found.append(f"most nodes with a copy did not answer, and may have a newer one: {', '.join(silent)}")
+        if not copy.card.trust_domain:
+            found.append(f"the copy from {copy.source.label} lacks its log, which names the other nodes with a copy")
         return found
 
     def silent_holders(self, copy: Verified) -> list[str]:
         """A node counts as heard only at an address from the user or from the verified copy."""
         heard = {source.offer.node_id for source in self.sources[: self._named]}
         addresses = {source.address for source in self.sources if source.address}
-        return [name for name in copy.card.holders if name not in heard and copy.card.contacts.get(name) not in addresses]
+        return [
+            name for name in copy.card.holders if name not in heard and copy.card.contacts.get(name) not in addresses
+        ]
 
     def highest_index(self, copy: Verified) -> int:
         """Of any history that a source knows. An unverified claim can only waste indexes, so it counts."""

@@ -45,7 +45,9 @@ def replay(draft: Path, state: State, info: BackupInfo, recovery: recovered.Reco
     end = Position(info.index, info.term)
     with closing(offline.table_file(draft / "log")) as tables:
         tables.open()
-        state = offline.continued(state, end.entries(recovered.segments(draft.parent / recovered.SEGMENTS_FILE)), tables)
+        state = offline.continued(
+            state, end.entries(recovered.segments(draft.parent / recovered.SEGMENTS_FILE)), tables
+        )
     if end.index != recovery.index:
         raise _damaged(f"it ends at entry {end.index} instead of {recovery.index}")
     if end.identity:

@@ -80,11 +80,11 @@ class Fence:
     async def admit(self, node_id: str, hello: session_pb2.Hello) -> None:
         """Raises Unavailable (CoordinatorSuperseded, NoLeader) if the node has followed a later history."""
         known = hello.assignments_revision
-        if histories.superseded(self._store.snapshot.index, by=known):
-            # A member that is far behind must not take itself for superseded.
-            if histories.superseded(await self._store.read_barrier(), by=known):
-                await self.supersede(self._signed_revision(hello.signed_lease))
-                raise Unavailable("the fabric was recovered on another coordinator", reason=REASON)
+        behind = histories.superseded(self._store.snapshot.index, by=known)
+        # A member that is merely far behind its leader must not take itself for superseded.
+        if behind and histories.superseded(await self._store.read_barrier(), by=known):
+            await self.supersede(self._signed_revision(hello.signed_lease))
+            raise Unavailable("the fabric was recovered on another coordinator", reason=REASON)
         await self._record_lost(node_id, max(known, hello.recovery_copy_index))
 
     def _signed_revision(self, data: bytes) -> int:
@@ -92,7 +92,9 @@ class Fence:
             signed = session_pb2.SignedLease.FromString(data)
             lease = session_pb2.AssignmentLease.FromString(signed.lease)
             signature = Signature(signed.signature, tuple(signed.certificates))
-            self._verifier().verify(ASSIGNMENT_LEASE, signed.lease, signature, kind=COORDINATOR, at_ms=lease.issued_at_ms)
+            self._verifier().verify(
+                ASSIGNMENT_LEASE, signed.lease, signature, kind=COORDINATOR, at_ms=lease.issued_at_ms
+            )
             return lease.revision
         return 0
 
@@ -110,7 +112,9 @@ class Fence:
             metadata={"known": str(known), "index": str(recovered.index)},
         )
         with suppress(CloudlessError):
-            await self._store.propose(event, actor=f"node/{node_id}", request_id=f"lost/{node_id}/{recovered.first_index}")
+            await self._store.propose(
+                event, actor=f"node/{node_id}", request_id=f"lost/{node_id}/{recovered.first_index}"
+            )
 
 
 async def fence_former(recovered: Recovered, clock: Clock, call: Callable[[str, int], Awaitable[object]]) -> None:

@@ -157,7 +157,9 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> tuple[BackupInfo, 
             state, info = copy_replay.replay(draft, state, info, recovery)
             index = recovery.first_index
             former = (each.api_addresses for each in state.coordinators.values() if not each.removed)
-            write_private(draft / recovered.FILE, replace(recovery, former=tuple(sorted(set().union(*former)))).encode())
+            write_private(
+                draft / recovered.FILE, replace(recovery, former=tuple(sorted(set().union(*former)))).encode()
+            )
         elif later := fence.superseded_by(draft.parent):
             index = histories.first_index(seen=max(later, info.index), now_ms=time.time_ns() // 1_000_000)
         known = state.coordinators.get(coordinator_id)

@@ -55,6 +55,11 @@ class MemberServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.RelayChannelRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.RelayChannelResponse.FromString,
                 _registered_method=True)
+        self.Supersede = channel.unary_unary(
+                '/cloudless.api.v1.MemberService/Supersede',
+                request_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeResponse.FromString,
+                _registered_method=True)
 
 
 class MemberServiceServicer(object):
@@ -90,6 +95,13 @@ class MemberServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Supersede(self, request, context):
+        """Stops the called coordinator permanently if the fabric was recovered without it. The caller need not be in its log.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MemberServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -112,6 +124,11 @@ def add_MemberServiceServicer_to_server(servicer, server):
                     servicer.RelayChannel,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.RelayChannelRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.RelayChannelResponse.SerializeToString,
+            ),
+            'Supersede': grpc.unary_unary_rpc_method_handler(
+                    servicer.Supersede,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -223,6 +240,33 @@ class MemberService(object):
             '/cloudless.api.v1.MemberService/RelayChannel',
             cloudless_dot_api_dot_v1_dot_member__pb2.RelayChannelRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_member__pb2.RelayChannelResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Supersede(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.MemberService/Supersede',
+            cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_member__pb2.SupersedeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -194,7 +194,7 @@ class CoordinatorList(_message.Message):
     def __init__(self, addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision", "assignment_patches", "call_port")
+    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision", "assignment_patches", "call_port", "signed_lease", "recovery_copy_index")
     BOOT_ID_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
     DEVICE_FIELD_NUMBER: _ClassVar[int]
@@ -211,6 +211,8 @@ class Hello(_message.Message):
     CATALOGUE_REVISION_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENT_PATCHES_FIELD_NUMBER: _ClassVar[int]
     CALL_PORT_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_LEASE_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_COPY_INDEX_FIELD_NUMBER: _ClassVar[int]
     boot_id: str
     instance_id: str
     device: _types_pb2.DeviceInfo
@@ -227,7 +229,9 @@ class Hello(_message.Message):
     catalogue_revision: int
     assignment_patches: bool
     call_port: int
-    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ..., call_port: _Optional[int] = ...) -> None: ...
+    signed_lease: bytes
+    recovery_copy_index: int
+    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ..., call_port: _Optional[int] = ..., signed_lease: _Optional[bytes] = ..., recovery_copy_index: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("coordinator_id", "heartbeat_interval_ms", "wall_clock_ms", "coordinators", "leaderless", "next_heartbeat_ms")

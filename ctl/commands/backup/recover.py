@@ -139,7 +139,7 @@ def recover(
     formats.print_result(app, format, data, table.safe(f"{text}, entry {copy.index}"))
     if directory is not None:
         _warn(app, "later changes are lost: if you removed a node or revoked a user or token since, do so again")
-        app.note(f"# start it with: cloudless-coordinator --data-dir {directory}")
+        app.note(f"# the fabric continues when a coordinator starts with --data-dir {directory}")
 
 
 def check_sources(sources: Sequence[str], *, endpoint: str, credentials_file: Path | None) -> list[str]:

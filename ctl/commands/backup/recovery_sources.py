@@ -74,7 +74,9 @@ class DirectorySource:
         self._path, self.label = path / "recovery" if (path / "recovery").is_dir() else path, str(path)
         if not self._path.is_dir():
             raise NotFound(f"directory {path} does not exist", reason="NoSuchFile")
-        self.offer = RecoveryOffer(node_id=self.label, names=[each.name for each in self._path.glob("*") if parts.parse(each.name)])
+        self.offer = RecoveryOffer(
+            node_id=self.label, names=[each.name for each in self._path.glob("*") if parts.parse(each.name)]
+        )
         with suppress(FileNotFoundError, DecodeError):
             self.offer.card.ParseFromString((self._path / "card").read_bytes())
 
