@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from cloudless.ctl.cli.tree import group
-from cloudless.ctl.commands.backup import extract, listing, verify
-from cloudless.ctl.commands.backup.recover import recover
+from cloudless.ctl.commands.backup import extract, listing, recover, verify
 
 backup = group("backup", "Show which data has copies, and recover from them.")
 backup.add(listing.list_snapshots, verify.verify, extract.extract)
-backup.add(recover)
+backup.add(recover.recover)

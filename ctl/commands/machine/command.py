@@ -14,6 +14,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.machine import ports, roles, ssh
 from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.survey import survey
@@ -57,6 +58,18 @@ def init(
     labels: Labels = (),
     dedicated: _Dedicated = False,
     advertise: _Advertise = (),
+    sources: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--recover", metavar="SOURCE", help="Recover a fabric from a node or bucket (`backup recover`); repeatable."
+        ),
+    ] = (),
+    key_file: recover.KeyFile = "",
+    endpoint: recover.Endpoint = "",
+    credentials_file: recover.CredentialsFile = None,
+    bucket_region: Annotated[str, typer.Option("--bucket-region", metavar="REGION", help="The bucket's region.")] = "",
+    ca_file: recover.CaFile = None,
+    force: recover.Force = False,
     release: _Release = None,
     downgrade: _Downgrade = False,
     replace_key: _ReplaceKey = False,
@@ -65,7 +78,8 @@ def init(
     """Create a fabric on a machine, as its coordinator, first node and ingress.
 
     The machine needs 64-bit Linux with systemd, and a login as root or with sudo. Your own `ssh` and its configuration
-    make the connection. Other machines must reach its ports 8442/tcp, 8443/tcp and 8443/udp.
+    make the connection. Other machines must reach its ports 8442/tcp, 8443/tcp and 8443/udp. With --recover, it
+    continues a fabric that has lost its coordinators; it may be one of that fabric's nodes.
 
     The fabric's admin context is imported and becomes the current one; --context names it. Without --release, a
     release is built from the source checkout that cloudlessctl runs from. The fabric keeps it for `machine add` and
@@ -74,11 +88,23 @@ def init(
     \b
     cloudlessctl machine init me@vps.example.org
     cloudlessctl machine init pi@192.168.1.10 --release ./cloudless-release --context home
+    cloudlessctl machine init me@new.example.org --recover 192.168.1.20
     """
     pairs(labels, "--label")
+    recovery = None
+    if sources:
+        recover.check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
+        given = {"--endpoint": endpoint, "--region": bucket_region}
+        flags = [f"{flag}={value}" for flag, value in given.items() if value] + ["--force"] * force
+        files = {
+            flag: file for flag, file in (("--credentials-file", credentials_file), ("--ca-file", ca_file)) if file
+        }
+        recovery = roles.Recovery(recover.read_key(key_file), [*sources, *flags], files)
+    elif key_file or endpoint or credentials_file or bucket_region or ca_file or force:
+        raise usage("the options for a recovery need --recover SOURCE")
     with _opened(app, host, release, downgrade=downgrade, replace_key=replace_key) as target:
         found = target.machine
-        if (found.node or found.joining) and not found.coordinator_roots:
+        if (found.node or found.joining) and not found.coordinator_roots and recovery is None:
             raise FailedPrecondition(
                 f"{host} already belongs to a fabric, or is joining one",
                 reason="MachineInUse",
@@ -86,7 +112,7 @@ def init(
             )
         name = roles.node_name(target, name)
         target.prepare(from_fabric=False)
-        context = roles.start_fabric(app, target, advertise=advertise)
+        context = roles.start_fabric(app, target, advertise=advertise, recovery=recovery)
         ports.check_from_here(roles.listeners(roles.members(app)), found)
         roles.check_node(app, target, name)
         target.offer_to_fabric()

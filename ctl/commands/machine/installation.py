@@ -46,11 +46,12 @@ class Installation:
             self._copy(directory / name)
         self._there = self.remote.directory
 
-    def install(self, role: str, *arguments: str, token: str = "") -> None:
+    def install(self, role: str, *arguments: str, token: str = "", stdin: str = "") -> None:
         """Raises FailedPrecondition with the installer's message."""
         self._app.note(f"installing the {role} on {self.remote.name}")
         flags = ["--role", role, *self._allowances, *arguments, *(["--join-token-file", "-"] if token else [])]
-        self.remote.run('exec sh "$@"', f"{self._there}/{metadata.INSTALLER}", *flags, stdin=token, on_line=self._show)
+        installer = f"{self._there}/{metadata.INSTALLER}"
+        self.remote.run('exec sh "$@"', installer, *flags, stdin=token or stdin, on_line=self._show)
 
     def offer_to_fabric(self) -> None:
         """Uploads the release if the fabric has none for new devices of this architecture."""
@@ -70,7 +71,7 @@ class Installation:
         return next((each for each in current if any(file.name.endswith(ending) for file in each.files)), None)
 
     def _show(self, line: str) -> None:
-        if line.startswith(("Installing", "Waiting")):  # its last words are advice for a user at the machine
+        if line.startswith(("Installing", "Waiting", "The copy", "warning")):  # the rest is for a user at the machine
             self._app.note(f"  {line}")
 
     def _copy(self, file: Path) -> None:

@@ -5,13 +5,15 @@ from __future__ import annotations
 import itertools
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any, Final
 
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2
+from cloudless.backups.recovery_key import RecoveryKey
 from cloudless.core.rules.validation import validate_name
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -38,6 +40,15 @@ class NodeOptions:
     dedicated: bool
 
 
+@dataclass(frozen=True)
+class Recovery:
+    """For `backup recover` on the machine. `files` are local, by their flag."""
+
+    key: RecoveryKey
+    arguments: Sequence[str]
+    files: Mapping[str, Path]
+
+
 def members(app: App) -> list[Any]:
     """The CoordinatorView of each coordinator, with the removed ones."""
     return list(app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).coordinators)
@@ -50,11 +61,19 @@ def listeners(views: Sequence[Any]) -> list[list[str]]:
     return [api, [address for each in known for address in each.enroll_addresses]]
 
 
-def start_fabric(app: App, target: Installation, *, advertise: Sequence[str]) -> str:
+def start_fabric(app: App, target: Installation, *, advertise: Sequence[str], recovery: Recovery | None = None) -> str:
     """Installs the first coordinator, and makes its admin's context the current one. Returns the context's name."""
     if target.machine.own_addresses and not advertise:
         app.note(f"{target.remote.name} keeps advertising the addresses in /etc/cloudless/coordinator.yaml")
-    target.install("coordinator", *_advertising(target, advertise))
+    if recovery is None:
+        target.install("coordinator", *_advertising(target, advertise))
+    else:
+        arguments = ["--recover", *recovery.arguments, "--key-file", "-"]
+        for flag, file in recovery.files.items():
+            sent = f"{target.remote.directory}/recovery{flag}"
+            target.remote.run('umask 077; cat >"$1"', sent, stdin=file.read_text(errors="replace"))
+            arguments += [flag, sent]
+        target.install("coordinator", *_advertising(target, advertise), *arguments, stdin=f"{recovery.key.text}\n")
     issued = target.remote.run(_ISSUE_CONTEXT, target.machine.coordinator_directory or "/var/lib/cloudless/coordinator")
     (context,) = contexts.decode(issued.encode(), source=target.remote.name).contexts
     wanted = app.settings.text("context", "CLOUDLESS_CONTEXT")

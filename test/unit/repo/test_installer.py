@@ -22,6 +22,8 @@ INSTALL = Path(__file__).parents[3] / "deployments" / "install"
         ("--role coordinator --advertise a'/e", "takes a host name"),
         ("--role agent --release r --from w", "cannot be combined with a release"),
         ("--role agent --downgrade", "require a release"),
+        ("--role agent --recover nas", "--recover requires --role coordinator"),
+        ("--role coordinator --restore f.backup --recover nas --force", "cannot be combined with --join-token-file"),
         ("--role agent --restore f.backup", "--restore requires --role coordinator"),
         ("--role coordinator --restore f.backup --join-token-file t", "cannot be combined with --join-token-file"),
     ],
