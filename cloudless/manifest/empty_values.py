@@ -80,6 +80,8 @@ REPLACED: Final[Mapping[str, str]] = {
     **_each("the rule removes nothing by it", "ExpiryRule.after ExpiryRule.noncurrentAfter ExpiryRule.uploadsAfter"),
     "VolumeSpec.node": "the first replica's node gets the volume",
     "VolumeSpec.onDrain": "a drain moves the volume",
+    "StandbyPolicy.node": "the coordinator chooses the node",
+    "StandbyPolicy.interval": "the changes are sent every minute",
     "SnapshotPolicy.timeZone": "the time zone is UTC",
     "SnapshotPolicy.keep": "7 snapshots are kept",
     "SnapshotPolicy.keepFor": "no snapshot is deleted for its age",

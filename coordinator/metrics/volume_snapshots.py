@@ -1,4 +1,4 @@
-"""The leader's metrics about volume snapshots and transfers."""
+"""The leader's metrics about volume snapshots, standbys and transfers."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, own_snapshots
+from cloudless.coordinator.volumes.core.standbys import latest_standby, sync_of
 from cloudless.core.spec import Schedule
 from cloudless.core.syntax import cron
 from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.standby import INTERVAL_MS, StandbyPolicy
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeSnapshot
 
@@ -21,6 +23,8 @@ GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "cloudless_volume_snapshot_age_seconds": ("Age of the latest snapshot of a volume with a schedule.", _VOLUME),
     "cloudless_volume_snapshot_overdue_seconds": ("Time since a scheduled snapshot was due and not taken.", _VOLUME),
     "cloudless_volume_snapshot_failed": ("1 if the latest snapshot of a volume with a schedule has failed.", _VOLUME),
+    "cloudless_volume_standby_lag_seconds": ("Age of the contents of a volume's standby.", _VOLUME),
+    "cloudless_volume_standby_interval_seconds": ("Interval at which a volume's standby should be updated.", _VOLUME),
     "cloudless_volume_transfers": ("Volumes by the kind and phase of their latest transfer.", ("kind", "phase")),
     "cloudless_volume_transfer_pause_seconds": ("Pause of the replicas in the volume's latest transfer.", _VOLUME),
     "cloudless_volume_kept_copies": ("Copies that were kept aside, as by a failover, and that nobody has claimed.", ()),
@@ -30,7 +34,7 @@ Sample = tuple[str, float, tuple[str, ...]]  # name, value and labels
 
 
 def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
-    """Per-volume series are limited to `named_max` volumes: the most overdue, and those with the longest pauses."""
+    """Per-volume series are limited to `named_max` volumes: the most overdue, lagging or paused."""
     phases = Counter(each.status.phase for each in state.table(VolumeSnapshot).values())
     yield from (("cloudless_volume_snapshots", phases[phase], (phase,)) for phase in SnapshotPhase)
     volumes = state.table(PersistentVolume)
@@ -41,12 +45,27 @@ def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
     for pause_ms, key in heapq.nlargest(named_max, ((t.pause_ms, key) for key, t in transfers.items() if t.pause_ms)):
         yield "cloudless_volume_transfer_pause_seconds", pause_ms / 1000, key
     yield "cloudless_volume_kept_copies", sum(bool(each.status.kept_from) for each in volumes.values()), ()
+    wanting = {key: each for key, each in volumes.items() if each.spec.standby and each.status.uid}
+    lags = ((_lag_ms(state, each, now_ms), key) for key, each in wanting.items())
+    for lag_ms, key in heapq.nlargest(named_max, lags):
+        policy = volumes[key].spec.standby or StandbyPolicy()
+        yield "cloudless_volume_standby_lag_seconds", lag_ms / 1000, key
+        yield "cloudless_volume_standby_interval_seconds", (policy.interval_ms or INTERVAL_MS) / 1000, key
     scheduled = ((ms, key) for key, each in volumes.items() if (ms := _overdue_ms(state, each, now_ms)) is not None)
     for overdue_ms, key in heapq.nlargest(named_max, scheduled):
         yield "cloudless_volume_snapshot_overdue_seconds", overdue_ms / 1000, key
         yield "cloudless_volume_snapshot_failed", _has_failed(state, volumes[key]), key
         if (latest := latest_snapshot(state, volumes[key])) is not None:
             yield "cloudless_volume_snapshot_age_seconds", max(0, now_ms - latest.status.started_at_ms) / 1000, key
+
+
+def _lag_ms(state: State, volume: PersistentVolume, now_ms: int) -> int:
+    """Without a usable standby, the time since a user or a transfer last changed the volume."""
+    standby, transfer = latest_standby(state, volume), volume.status.transfer
+    changed_at_ms = max(
+        volume.updated_at_ms, transfer.phase_since_ms if transfer and transfer.phase is TransferPhase.DONE else 0
+    )
+    return max(0, now_ms - (sync_of(standby).synced_at_ms if standby else changed_at_ms))
 
 
 def _overdue_ms(state: State, volume: PersistentVolume, now_ms: int) -> int | None:

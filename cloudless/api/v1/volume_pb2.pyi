@@ -21,6 +21,14 @@ class VolumePhase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     VOLUME_PHASE_UNCLAIMED: _ClassVar[VolumePhase]
     VOLUME_PHASE_RESTORING: _ClassVar[VolumePhase]
 
+class SyncRound(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SYNC_ROUND_UNSPECIFIED: _ClassVar[SyncRound]
+    SYNC_ROUND_CONSISTENT: _ClassVar[SyncRound]
+    SYNC_ROUND_AHEAD: _ClassVar[SyncRound]
+    SYNC_ROUND_STOPPED: _ClassVar[SyncRound]
+    SYNC_ROUND_PROMOTION: _ClassVar[SyncRound]
+
 class TransferKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     TRANSFER_KIND_UNSPECIFIED: _ClassVar[TransferKind]
@@ -45,6 +53,11 @@ VOLUME_PHASE_READY: VolumePhase
 VOLUME_PHASE_LOST: VolumePhase
 VOLUME_PHASE_UNCLAIMED: VolumePhase
 VOLUME_PHASE_RESTORING: VolumePhase
+SYNC_ROUND_UNSPECIFIED: SyncRound
+SYNC_ROUND_CONSISTENT: SyncRound
+SYNC_ROUND_AHEAD: SyncRound
+SYNC_ROUND_STOPPED: SyncRound
+SYNC_ROUND_PROMOTION: SyncRound
 TRANSFER_KIND_UNSPECIFIED: TransferKind
 TRANSFER_KIND_MOVE: TransferKind
 TRANSFER_KIND_RESTORE: TransferKind
@@ -59,20 +72,30 @@ TRANSFER_PHASE_DONE: TransferPhase
 TRANSFER_PHASE_FAILED: TransferPhase
 
 class VolumeSpec(_message.Message):
-    __slots__ = ("size_bytes", "node", "snapshots", "source", "failover", "on_drain")
+    __slots__ = ("size_bytes", "node", "snapshots", "source", "failover", "on_drain", "standby")
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     FAILOVER_FIELD_NUMBER: _ClassVar[int]
     ON_DRAIN_FIELD_NUMBER: _ClassVar[int]
+    STANDBY_FIELD_NUMBER: _ClassVar[int]
     size_bytes: int
     node: str
     snapshots: SnapshotPolicy
     source: VolumeSource
     failover: FailoverPolicy
     on_drain: str
-    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., source: _Optional[_Union[VolumeSource, _Mapping]] = ..., failover: _Optional[_Union[FailoverPolicy, _Mapping]] = ..., on_drain: _Optional[str] = ...) -> None: ...
+    standby: StandbyPolicy
+    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., source: _Optional[_Union[VolumeSource, _Mapping]] = ..., failover: _Optional[_Union[FailoverPolicy, _Mapping]] = ..., on_drain: _Optional[str] = ..., standby: _Optional[_Union[StandbyPolicy, _Mapping]] = ...) -> None: ...
+
+class StandbyPolicy(_message.Message):
+    __slots__ = ("node", "interval_ms")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    interval_ms: int
+    def __init__(self, node: _Optional[str] = ..., interval_ms: _Optional[int] = ...) -> None: ...
 
 class SnapshotPolicy(_message.Message):
     __slots__ = ("schedule", "time_zone", "keep", "keep_for_ms", "hook", "max_pause_ms", "destination")
@@ -152,8 +175,52 @@ class VolumeFill(_message.Message):
     snapshot_id: int
     def __init__(self, snapshot: _Optional[str] = ..., id: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., snapshot_id: _Optional[int] = ...) -> None: ...
 
+class VolumeSync(_message.Message):
+    __slots__ = ("standby_for", "round", "source_uid", "failures", "synced_round", "synced_at_ms", "history", "transferred_bytes", "pause_ms", "failure", "failed_on")
+    STANDBY_FOR_FIELD_NUMBER: _ClassVar[int]
+    ROUND_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_UID_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    SYNCED_ROUND_FIELD_NUMBER: _ClassVar[int]
+    SYNCED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
+    TRANSFERRED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_ON_FIELD_NUMBER: _ClassVar[int]
+    standby_for: int
+    round: SyncRound
+    source_uid: str
+    failures: int
+    synced_round: int
+    synced_at_ms: int
+    history: str
+    transferred_bytes: int
+    pause_ms: int
+    failure: str
+    failed_on: str
+    def __init__(self, standby_for: _Optional[int] = ..., round: _Optional[_Union[SyncRound, str]] = ..., source_uid: _Optional[str] = ..., failures: _Optional[int] = ..., synced_round: _Optional[int] = ..., synced_at_ms: _Optional[int] = ..., history: _Optional[str] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., failure: _Optional[str] = ..., failed_on: _Optional[str] = ...) -> None: ...
+
+class StandbyStatus(_message.Message):
+    __slots__ = ("message", "copy", "node_id", "synced_at_ms", "transferred_bytes", "pause_ms", "progress")
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    COPY_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    SYNCED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    TRANSFERRED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    message: str
+    copy: str
+    node_id: str
+    synced_at_ms: int
+    transferred_bytes: int
+    pause_ms: int
+    progress: TaskProgress
+    def __init__(self, message: _Optional[str] = ..., copy: _Optional[str] = ..., node_id: _Optional[str] = ..., synced_at_ms: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ...) -> None: ...
+
 class VolumeTransfer(_message.Message):
-    __slots__ = ("id", "kind", "phase", "automatic", "volumes", "from_node", "to_node", "copy", "snapshot", "snapshot_at_ms", "rounds", "failures", "wait_ms", "started_at_ms", "phase_since_ms", "stopped_at_ms", "workloads", "replicas", "pause_ms", "message", "progress")
+    __slots__ = ("id", "kind", "phase", "automatic", "volumes", "from_node", "to_node", "copy", "snapshot", "snapshot_at_ms", "rounds", "failures", "wait_ms", "started_at_ms", "phase_since_ms", "stopped_at_ms", "workloads", "replicas", "pause_ms", "message", "progress", "direct")
     ID_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
@@ -175,6 +242,7 @@ class VolumeTransfer(_message.Message):
     PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    DIRECT_FIELD_NUMBER: _ClassVar[int]
     id: int
     kind: TransferKind
     phase: TransferPhase
@@ -196,10 +264,11 @@ class VolumeTransfer(_message.Message):
     pause_ms: int
     message: str
     progress: TaskProgress
-    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ...) -> None: ...
+    direct: bool
+    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., direct: bool = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -217,6 +286,8 @@ class VolumeStatus(_message.Message):
     SCHEDULED_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
     FOUND_EPOCH_FIELD_NUMBER: _ClassVar[int]
     THIN_FIELD_NUMBER: _ClassVar[int]
+    SYNC_FIELD_NUMBER: _ClassVar[int]
+    STANDBY_FIELD_NUMBER: _ClassVar[int]
     phase: VolumePhase
     node_id: str
     uid: str
@@ -234,7 +305,9 @@ class VolumeStatus(_message.Message):
     scheduled_until_ms: int
     found_epoch: int
     thin: bool
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ...) -> None: ...
+    sync: VolumeSync
+    standby: StandbyStatus
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

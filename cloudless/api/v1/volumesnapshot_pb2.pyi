@@ -39,6 +39,14 @@ class TransferStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TRANSFER_STEP_FAIL: _ClassVar[TransferStep]
     TRANSFER_STEP_NOTE: _ClassVar[TransferStep]
     TRANSFER_STEP_RESET: _ClassVar[TransferStep]
+
+class StandbyStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    STANDBY_STEP_UNSPECIFIED: _ClassVar[StandbyStep]
+    STANDBY_STEP_CREATE: _ClassVar[StandbyStep]
+    STANDBY_STEP_NOTE: _ClassVar[StandbyStep]
+    STANDBY_STEP_SYNC: _ClassVar[StandbyStep]
+    STANDBY_STEP_END: _ClassVar[StandbyStep]
 SNAPSHOT_PHASE_UNSPECIFIED: SnapshotPhase
 SNAPSHOT_PHASE_PENDING: SnapshotPhase
 SNAPSHOT_PHASE_CAPTURING: SnapshotPhase
@@ -59,6 +67,11 @@ TRANSFER_STEP_FINISH: TransferStep
 TRANSFER_STEP_FAIL: TransferStep
 TRANSFER_STEP_NOTE: TransferStep
 TRANSFER_STEP_RESET: TransferStep
+STANDBY_STEP_UNSPECIFIED: StandbyStep
+STANDBY_STEP_CREATE: StandbyStep
+STANDBY_STEP_NOTE: StandbyStep
+STANDBY_STEP_SYNC: StandbyStep
+STANDBY_STEP_END: StandbyStep
 
 class VolumeSnapshotSpec(_message.Message):
     __slots__ = ("volume",)
@@ -353,7 +366,7 @@ class PruneVolumeRepository(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., node_id: _Optional[str] = ...) -> None: ...
 
 class StartVolumeTransfer(_message.Message):
-    __slots__ = ("namespace", "volumes", "kind", "automatic", "from_node", "to_node", "snapshots", "wait_ms", "obstacle")
+    __slots__ = ("namespace", "volumes", "kind", "automatic", "from_node", "to_node", "snapshots", "wait_ms", "obstacle", "direct")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -363,6 +376,7 @@ class StartVolumeTransfer(_message.Message):
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    DIRECT_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     volumes: _containers.RepeatedScalarFieldContainer[str]
     kind: _volume_pb2.TransferKind
@@ -372,7 +386,8 @@ class StartVolumeTransfer(_message.Message):
     snapshots: _containers.RepeatedScalarFieldContainer[str]
     wait_ms: int
     obstacle: str
-    def __init__(self, namespace: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., automatic: bool = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., snapshots: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., obstacle: _Optional[str] = ...) -> None: ...
+    direct: bool
+    def __init__(self, namespace: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., automatic: bool = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., snapshots: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., obstacle: _Optional[str] = ..., direct: bool = ...) -> None: ...
 
 class AdvanceVolumeTransfer(_message.Message):
     __slots__ = ("namespace", "name", "transfer_id", "phase", "step", "to_node", "message")
@@ -391,6 +406,22 @@ class AdvanceVolumeTransfer(_message.Message):
     to_node: str
     message: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., transfer_id: _Optional[int] = ..., phase: _Optional[_Union[_volume_pb2.TransferPhase, str]] = ..., step: _Optional[_Union[TransferStep, str]] = ..., to_node: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+
+class AdvanceVolumeStandby(_message.Message):
+    __slots__ = ("namespace", "name", "step", "node_id", "round", "message")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    ROUND_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    step: StandbyStep
+    node_id: str
+    round: int
+    message: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., step: _Optional[_Union[StandbyStep, str]] = ..., node_id: _Optional[str] = ..., round: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
 
 class KeepVolumeCopy(_message.Message):
     __slots__ = ("namespace", "name")

@@ -9,6 +9,7 @@ from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
+from cloudless.resources.volume.standby import StandbyPolicy
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +30,13 @@ class VolumeManifest(Document):
             "node": "Node to create the volume on at once; when left out, the node of the first replica that uses it.",
             "snapshots": "Schedule, retention and destination of snapshots.",
             "source": "The snapshot that a new volume starts as a copy of.",
-            "failover": "Continues from the latest snapshot on another node when this one is away. Off when left out.",
+            "failover": "Continues from the standby or the latest snapshot when the node is away. Off when left out.",
             "on_drain": "move takes the volume along when its node is drained; stay leaves it. move when left out.",
+            "standby": "Keeps a current copy on another node, for fast failovers and drains; {} uses the defaults.",
+        },
+        StandbyPolicy: {
+            "node": "Node to keep the standby on; when left out, the most stable one that fits.",
+            "interval_ms": "How often the changes are sent, from 5s to 24h; 1m when left out.",
         },
         SnapshotPolicy: {
             "schedule": "Cron expression, such as @hourly. When left out, snapshots are taken only on request.",

@@ -14,6 +14,7 @@ from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
+from cloudless.resources.volume.standby import StandbyPolicy, StandbyStatus, VolumeSync, standby_violations
 from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer
 
 INITIAL_BYTES: Final = 2**30  # of a volume without a size that cannot be thin
@@ -29,6 +30,7 @@ class VolumeSpec:
     source: VolumeSource | None = None
     failover: FailoverPolicy | None = None
     on_drain: str = ""
+    standby: Annotated[StandbyPolicy | None, Since(17)] = None
 
 
 class VolumePhase(StrEnum):
@@ -37,7 +39,7 @@ class VolumePhase(StrEnum):
     READY = "Ready"
     LOST = "Lost"  # its node no longer has it, or was removed; it is never created again
     UNCLAIMED = "Unclaimed"  # found on a node without a record, as after a restore; claimed by setting `spec.node`
-    RESTORING = "Restoring"  # its node is filling it from a snapshot
+    RESTORING = "Restoring"  # its node is filling it from a snapshot, or from another node
 
 
 @quick_frozen
@@ -54,11 +56,13 @@ class VolumeStatus:
     transfer: VolumeTransfer | None = None  # the latest
     fill: VolumeFill | None = None
     history: str = ""  # the uid of the copy that began its contents, which a move keeps; empty: `uid`
-    copy_of: str = ""  # not empty: a transfer of that volume fills or discards this copy
+    copy_of: str = ""  # not empty: a standby of that volume, or a copy that its transfer fills or discards
     kept_from: str = ""  # not empty: a copy of that volume that was kept aside, as by a failover
     scheduled_until_ms: int = 0  # scheduled snapshots are requested up to this time
     found_epoch: Annotated[int, Since(17)] = 0  # its copy's epoch when a node reported it without a record
     thin: Annotated[bool, Since(17)] = False  # it shares its node's pool; its sizes follow its use
+    sync: Annotated[VolumeSync | None, Since(17)] = None  # of a copy that is filled from node to node
+    standby: Annotated[StandbyStatus | None, Since(17)] = None
 
 
 @quick_frozen
@@ -80,3 +84,8 @@ def validate_volume(metadata: Metadata, spec: VolumeSpec) -> Iterator[Violation]
     if spec.on_drain not in ("", MOVE, STAY):
         yield Violation("spec.onDrain", f"{spec.on_drain[:40]!r} is not known", f"use {MOVE} or {STAY}")
     yield from policy_violations(spec.snapshots, spec.source, spec.failover)
+    if spec.standby is not None:
+        yield from standby_violations(spec.standby)
+    elif spec.failover is not None and (spec.snapshots is None or not spec.snapshots.schedule):
+        what = "a failover starts from a standby or the latest snapshot, and none is scheduled"
+        yield Violation("spec.failover", what, "add standby: {}, or snapshots: {schedule: '@hourly'}")

@@ -59,7 +59,7 @@ class VolumeSource:
 
 @quick_frozen
 class FailoverPolicy:
-    """Restores the latest snapshot on another node when the volume's node is offline."""
+    """Continues from the standby or the latest snapshot on another node when the volume's node is offline."""
 
     after_ms: int = quantity("duration", key="after")
 
@@ -78,12 +78,8 @@ def policy_violations(
     if source is not None and not is_dns_name(source.snapshot):
         what = f"{source.snapshot[:80]!r} is not a valid name"
         yield Violation("spec.source.snapshot", what, "name a snapshot; see `cloudlessctl volume snapshots`")
-    if failover is not None:
-        if not FAILOVER_AFTER_MS_MIN <= failover.after_ms <= _FAILOVER_AFTER_MS_MAX:
-            yield Violation("spec.failover.after", "a duration from 1m to 30d is required", "write after: 10m")
-        if snapshots is None or not snapshots.schedule:
-            what = "a failover starts from the latest snapshot, and none is scheduled"
-            yield Violation("spec.failover", what, "add snapshots: {schedule: '@hourly'}")
+    if failover is not None and not FAILOVER_AFTER_MS_MIN <= failover.after_ms <= _FAILOVER_AFTER_MS_MAX:
+        yield Violation("spec.failover.after", "a duration from 1m to 30d is required", "write after: 10m")
 
 
 def _schedule(policy: SnapshotPolicy, path: str) -> Iterator[Violation]:

@@ -4,9 +4,10 @@ volume.proto."""
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 
 FAILURES_MAX: Final = 3  # consecutive failed moves; then the drain stops the replicas and retries later
 
@@ -25,7 +26,7 @@ class TaskProgress:
 
 @quick_frozen
 class VolumeFill:
-    """The snapshot that a volume's copy is, or was, filled from."""
+    """The snapshot that a volume's copy is, or was, filled from. Without a snapshot: a round of `VolumeSync`."""
 
     snapshot: str = ""
     id: int = 0  # the log index of the request
@@ -58,7 +59,7 @@ UNDECIDED: Final = (TransferPhase.WAITING, TransferPhase.COPYING, *PAUSED)  # it
 
 @quick_frozen
 class VolumeTransfer:
-    """A move, restore or failover: a new copy is filled from snapshots, and then takes the place of the old one."""
+    """A move, restore or failover: a new copy is filled, and then takes the place of the old one."""
 
     id: int = 0  # the log index of its start
     kind: TransferKind | None = None
@@ -81,3 +82,4 @@ class VolumeTransfer:
     pause_ms: int = 0  # from the stop until as many were ready again
     message: str = ""  # what it waits for, or why it failed
     progress: TaskProgress | None = None  # of the present capture or restore; computed when read
+    direct: Annotated[bool, Since(17)] = False  # without a snapshot: from node to node, or to the standby

@@ -7,9 +7,9 @@ from typing import Final
 
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.inventory import has_volumes, may_mount, takes_snapshots
+from cloudless.coordinator.volumes.core.inventory import has_volumes, is_available, may_mount, takes_snapshots
 from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots, snapshots_of
-from cloudless.coordinator.volumes.snapshots import mounts, rules, starts
+from cloudless.coordinator.volumes.snapshots import mounts, starts
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec, all_containers
@@ -68,7 +68,7 @@ def snapshot_obstacle(state: State, volume: PersistentVolume) -> str:
     if status.phase is not VolumePhase.READY or volume.deleting:
         return f"volume {name} is {'being deleted' if volume.deleting else status.phase}"
     node = state.nodes[status.node_id]
-    if not rules.is_available(state, volume):
+    if not is_available(state, volume):
         return f"volume {name} is on node {node.id}, which is {node.state}"
     return "" if takes_snapshots(node) else f"volume {name} is on node {node.id}, whose agent cannot take snapshots"
 
@@ -83,7 +83,7 @@ def expired_snapshots(state: State, app: App) -> Iterator[VolumeSnapshot]:
     """While no update runs. A snapshot of data that a restore replaced is the only copy of that, and never expires.
     Neither does a snapshot of a volume that is deleted, lost or unreachable."""
     for volume in written_volumes(state, app):
-        if not rules.is_available(state, volume):
+        if not is_available(state, volume):
             continue
         named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
         yield from (each for each in named if _has_purpose(each, app, COPY) and not each.deleting)

@@ -10,8 +10,16 @@ from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import found_copies, table
-from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, holds_data, is_unfilled, volumes_on
+from cloudless.coordinator.volumes.core.inventory import (
+    follows_use,
+    free_bytes,
+    holders,
+    holds_data,
+    is_unfilled,
+    volumes_on,
+)
 from cloudless.coordinator.volumes.core.reports import is_thin, is_well_formed, may_record
+from cloudless.coordinator.volumes.core.standbys import is_last_resort
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.model import Node, Severity, VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
@@ -65,7 +73,7 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
         table.emit(t, volume, "returned", f"{status.node_id} has its data again")
     phase = VolumePhase.RESTORING if is_unfilled(volume) else VolumePhase.READY
     thin, size_bytes = is_thin(volume, seen), max(status.size_bytes, seen.size_bytes)
-    if thin and not is_unfilled(volume):
+    if thin and follows_use(volume):
         size_bytes = seen.size_bytes
     elif seen.thin and not thin:  # its size may have been stated while it moved, and its use may have passed it
         size_bytes = size_for(max(size_bytes, volume.spec.size_bytes), seen.size_bytes)
@@ -153,7 +161,8 @@ def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
 
 def check_node_removal(t: Transition, node: Node, *, abandon: bool) -> None:
     """Raises FailedPrecondition (NodeHoldsVolumes) if data would be lost and `abandon` is not set."""
-    at_stake = ["/".join(TABLE.key(volume)) for volume in volumes_on(t.state, node.id) if holds_data(volume)]
+    held = (each for each in volumes_on(t.state, node.id) if holds_data(each) or is_last_resort(t.state, each))
+    at_stake = ["/".join(TABLE.key(volume)) for volume in held]
     if at_stake and not abandon:
         named = ", ".join(at_stake[:_NAMED_MAX]) + (", ..." if len(at_stake) > _NAMED_MAX else "")
         raise FailedPrecondition(

@@ -7,6 +7,7 @@ from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import found_copies
 from cloudless.coordinator.volumes.core.inventory import claims, grouped, linked_volumes, may_be_thin
+from cloudless.coordinator.volumes.core.standbys import latest_standby
 from cloudless.core.model import Node
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
@@ -121,6 +122,8 @@ def unusable(state: State, volume: PersistentVolume) -> str:
 
 
 def _remedy(state: State, lost: PersistentVolume) -> str:
+    if latest_standby(state, lost) is not None:
+        return f"to continue from its standby, run `cloudlessctl volume failover {lost.metadata.name}`"
     if found_copies.are_listed(state):
         if (copy := found_copies.newest_kept(state, lost)) is not None:
             name, node_id = copy.metadata.name, copy.status.node_id

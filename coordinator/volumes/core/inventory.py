@@ -11,7 +11,7 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
-from cloudless.core.model import AssignedVolume, Node, Replica, WorkloadRecord
+from cloudless.core.model import AssignedVolume, Node, NodeState, Replica, WorkloadRecord
 from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import Volume, WorkloadSpec
@@ -46,6 +46,16 @@ def volumes_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
 def holds_data(volume: PersistentVolume) -> bool:
     """Whether removing the volume's node would lose data that nobody asked to delete."""
     return volume.status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED) and not volume.deleting
+
+
+def is_available(state: State, volume: PersistentVolume) -> bool:
+    """Whether its present copy can be used, so that a failover would lose data for nothing."""
+    return volume.status.phase is VolumePhase.READY and state.nodes[volume.status.node_id].state is NodeState.READY
+
+
+def follows_use(volume: PersistentVolume) -> bool:
+    """Whether, if it is thin, its size follows its use. Until its contents have arrived, it reserves space for them."""
+    return not is_unfilled(volume) or (volume.status.sync is not None and volume.status.sync.synced_round > 0)
 
 
 def is_unfilled(volume: PersistentVolume) -> bool:

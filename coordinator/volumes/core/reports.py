@@ -11,7 +11,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import found_copies
-from cloudless.coordinator.volumes.core.inventory import THIN_SCHEMA, free_bytes, is_unfilled, volumes_on
+from cloudless.coordinator.volumes.core.inventory import THIN_SCHEMA, follows_use, free_bytes, volumes_on
 from cloudless.coordinator.volumes.core.table import UNCLAIMED_MAX, VOLUMES_MAX
 from cloudless.core.model import VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
@@ -127,6 +127,6 @@ def _changes_status(volume: PersistentVolume, seen: VolumeObservation) -> bool:
 
 def _use_changed(volume: PersistentVolume, seen: VolumeObservation) -> bool:
     used = volume.status.used_bytes
-    if volume.status.thin and not is_unfilled(volume) and volume.status.size_bytes != volume.status.node_size_bytes:
+    if volume.status.thin and follows_use(volume) and volume.status.size_bytes != volume.status.node_size_bytes:
         return seen.presence is VolumePresence.PRESENT
     return seen.presence is VolumePresence.PRESENT and abs(seen.used_bytes - used) >= max(_MIB, used // 50)

@@ -82,10 +82,11 @@ def history_of(volume: PersistentVolume) -> str:
     return volume.status.history or volume.status.uid
 
 
-def latest_snapshot(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
-    """The newest snapshot that the volume's present contents descend from. A restore leaves later ones behind."""
+def latest_snapshot(state: State, volume: PersistentVolume, *, before: int = 2**63) -> VolumeSnapshot | None:
+    """The newest snapshot that the volume's present contents descend from. A restore leaves later ones behind.
+    `before` is a log index at which it must have been ready."""
     for each in reversed(own_snapshots(state, volume)):
-        if is_usable(each) and each.status.history == history_of(volume):
+        if is_usable(each) and each.status.history == history_of(volume) and each.revision < before:
             return each
     fill = volume.status.fill
     base = fill and state.table(VolumeSnapshot).get((volume.metadata.namespace, fill.snapshot))

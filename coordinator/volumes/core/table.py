@@ -19,6 +19,7 @@ from cloudless.resources.volume.transfer import VolumeFill
 SCHEMA: Final = 14  # of log entries about volumes
 TRANSFER_SCHEMA: Final = 16  # of those about snapshots and transfers
 RESTORE_SCHEMA: Final = 17  # from which entries protect the data that a restored backup does not know
+STANDBY_SCHEMA: Final = 17  # of those about standbys and direct moves
 VOLUMES_MAX: Final = 5000  # every coordinator holds all records in memory
 UNCLAIMED_MAX: Final = 100  # on one node, so that no node can fill the table
 
@@ -81,7 +82,7 @@ def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> Persisten
 def keep_aside(t: Transition, copy: PersistentVolume, why: str) -> None:
     """Turns a transfer's copy into a volume that only a user can claim or delete."""
     owner, name = copy.status.copy_of, copy.metadata.name
-    status = replace(copy.status, phase=VolumePhase.UNCLAIMED, fill=None, copy_of="", kept_from=owner)
+    status = replace(copy.status, phase=VolumePhase.UNCLAIMED, fill=None, sync=None, copy_of="", kept_from=owner)
     t.put(TABLE, replace(copy, spec=VolumeSpec(), status=status, deleting=False))
     text = f"its copy on {status.node_id} is kept as volume {name}: {why}"
     emit(t, replace(copy, metadata=replace(copy.metadata, name=owner)), "copy_kept", text, Severity.WARNING)

@@ -1,4 +1,4 @@
-"""Lists the captures, restores and prunes that a node must run, and the buckets that they let it use."""
+"""Lists the captures, restores, prunes and rounds that a node must run, and the buckets that they let it use."""
 
 from __future__ import annotations
 
@@ -9,20 +9,31 @@ from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.volumes.core import standbys
 from cloudless.coordinator.volumes.core.inventory import grouped, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
+from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
-from cloudless.core.storage.volume_tasks import CaptureTask, PruneTask, RestoreTask, SnapshotRef, VolumeTask
+from cloudless.core.storage.volume_tasks import (
+    CaptureTask,
+    PruneTask,
+    ReceiveTask,
+    RestoreTask,
+    SendTask,
+    SnapshotRef,
+    VolumeTask,
+)
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.policy import HOOK_TIMEOUT_MS, SnapshotPolicy
+from cloudless.resources.volume.standby import SyncRound
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
 
 BUCKET_PREFIX: Final = "volume-"  # with the id of a repository in the fabric's store: the name of its bucket
 
 
 class BoundTask(NamedTuple):
-    """A task, and the key of the record that it reports to: a snapshot, a volume or a repository."""
+    """A task, and the key of the record that it reports to: a snapshot, a volume, a copy or a repository."""
 
     task: VolumeTask
     key: Key
@@ -30,9 +41,11 @@ class BoundTask(NamedTuple):
 
 def tasks_of(state: State, node_id: str) -> list[BoundTask]:
     node = state.nodes.get(node_id)
-    if not state.table(VolumeRepository) or node is None or not takes_snapshots(node):
+    if node is None or not takes_snapshots(node):
         return []
     found = [assigned for volume in volumes_on(state, node_id) for assigned in tasks_on(state, volume)]
+    if standbys.takes_sync(node):
+        found += (assigned for volume in volumes_on(state, node_id) for assigned in _rounds_on(state, volume))
     for repository in _by_pruner(state.table(VolumeRepository)).get(node_id, ()):
         name = repository.metadata.name
         prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
@@ -55,7 +68,7 @@ def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
     """The buckets that the node's tasks use, by name, and whether it may write them. They may not exist yet."""
     grants: dict[str, bool] = {}
     for task, key in tasks_of(state, node_id):
-        if state.table(VolumeRepository)[key[0], task.repository].destination is None:
+        if task.repository and state.table(VolumeRepository)[key[0], task.repository].destination is None:
             name = BUCKET_PREFIX + task.repository
             grants[name] = grants.get(name, False) or task.restore is None
     return grants
@@ -79,6 +92,26 @@ def tasks_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
             yield BoundTask(
                 VolumeTask(task_id, source.status.repository, status.uid, restore=restore), (namespace, name)
             )
+
+
+def _rounds_on(state: State, held: PersistentVolume) -> Iterator[BoundTask]:
+    """The rounds that a volume sends, or the one that a copy receives. Both report to the copy's record."""
+    is_copy = held.status.sync is not None
+    volume = standbys.owner_of(state, held) if is_copy else held
+    for copy in (held,) if is_copy else standbys.synced_copies(state, TABLE.key(held)):
+        if volume is None or standbys.owner_of(state, copy) is None or not standbys.has_tasks(volume, copy):
+            continue
+        kind, number = standbys.sync_of(copy).round, standbys.round_of(copy).id
+        source, target = volume.status, copy.status
+        if is_copy:
+            origin = ("", "") if kind is SyncRound.PROMOTION else (source.node_id, source.uid)
+            task = VolumeTask(f"receive-{target.uid}-{number}", "", target.uid, receive=ReceiveTask(number, *origin))
+            yield BoundTask(task, TABLE.key(copy))
+        elif kind is not SyncRound.PROMOTION:
+            max_pause_ms = (volume.spec.snapshots or SnapshotPolicy()).max_pause_ms
+            stopped, ahead = kind is SyncRound.STOPPED, kind is SyncRound.AHEAD
+            send = SendTask(number, target.node_id, target.uid, source.epoch, max_pause_ms, stopped, ahead)
+            yield BoundTask(VolumeTask(f"send-{target.uid}-{number}", "", source.uid, send=send), TABLE.key(copy))
 
 
 def _capture(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> CaptureTask:
@@ -108,7 +141,7 @@ def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[V
 def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change]) -> set[str]:
     """The nodes whose tasks may differ, beside those that hold a changed volume."""
     nodes: set[str] = set()
-    if not before.table(VolumeRepository) and not after.table(VolumeRepository):
+    if not any(each.table(VolumeRepository) or each.table(PersistentVolume) for each in (before, after)):
         return nodes
     for change in changes:
         key = (change.namespace, change.key)
@@ -120,6 +153,9 @@ def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change])
                 repository = state.table(VolumeRepository).get((change.namespace, snapshot.status.repository))
                 nodes.update((snapshot.status.node_id, repository.pruner if repository else ""))
                 nodes.add(volume.status.transfer.to_node if volume and volume.status.transfer else "")
-            elif change.kind == "node" and bool(tasks_of(before, change.key)) != bool(tasks_of(after, change.key)):
+            elif change.kind == TABLE.kind and (volume := state.table(PersistentVolume).get(key)):
+                owner = standbys.owner_of(state, volume) if volume.status.sync else None
+                nodes.update(each.status.node_id for each in (owner, *standbys.synced_copies(state, key)) if each)
+            elif change.kind == "node" and len(tasks_of(before, change.key)) != len(tasks_of(after, change.key)):
                 nodes.add(change.key)
     return nodes

@@ -18,6 +18,7 @@ from cloudless.coordinator.volumes.core.inventory import (
     takes_snapshots,
     volumes_on,
 )
+from cloudless.coordinator.volumes.core.standbys import shown_standby
 from cloudless.coordinator.volumes.core.table import TRANSFER_SCHEMA
 from cloudless.core import leases
 from cloudless.core.model import Replica, WorkloadRecord
@@ -39,6 +40,11 @@ def undecided(volume: PersistentVolume) -> VolumeTransfer | None:
     """The volume's transfer, if it can still fail."""
     transfer = volume.status.transfer
     return transfer if transfer is not None and transfer.phase in UNDECIDED else None
+
+
+def is_target(volume: PersistentVolume, copy: PersistentVolume) -> bool:
+    """Whether the volume's transfer fills this copy."""
+    return (transfer := undecided(volume)) is not None and transfer.copy == copy.metadata.name
 
 
 def has_transfer(volume: PersistentVolume) -> bool:
@@ -121,7 +127,8 @@ def companions(state: State, volume: PersistentVolume, more: Iterable[set[str]] 
 
 def shown(state: State, volume: PersistentVolume) -> PersistentVolume:
     """The volume as the API shows it."""
-    status = replace(volume.status, attachments=tuple(replica.id for replica in holders(state, volume)))
+    attachments = tuple(replica.id for replica in holders(state, volume))
+    status = replace(volume.status, attachments=attachments, standby=shown_standby(state, volume))
     if (transfer := undecided(volume)) is not None:
         progress = _progress(state, volume.metadata.namespace, transfer)
         status = replace(status, transfer=replace(transfer, progress=progress))

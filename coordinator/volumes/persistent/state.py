@@ -13,6 +13,7 @@ from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.demand import VolumeDemand
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, lent_bytes, users
 from cloudless.coordinator.volumes.core.snapshots import ready_snapshot, require_snapshots
+from cloudless.coordinator.volumes.core.standbys import is_last_resort
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
@@ -146,6 +147,12 @@ def delete_volume(t: Transition, command: DeleteVolume) -> ApplyResult:
         raise NotFound(f"{resource} does not exist", reason="VolumeNotFound")
     if volume.deleting:
         return t.accepted("unchanged", revision=volume.revision)
+    if is_last_resort(t.state, volume):
+        raise FailedPrecondition(
+            f"{resource} is the standby of volume {volume.status.copy_of}, which is unavailable",
+            reason="VolumeInUse",
+            remedy=f"fail that volume over, or delete it: cloudlessctl volume failover {volume.status.copy_of}",
+        )
     using = {replica.workload for replica in holders(t.state, volume) if not replica.stopping}
     if volume.status.phase is VolumePhase.READY:  # between an update's stop and start, it has no holder
         using.update(users(t.state, volume))

@@ -82,6 +82,7 @@ class StartVolumeTransfer(Command):
     snapshots: tuple[str, ...] = ()  # one for each volume; none for a move
     wait_ms: int = 0  # before a failover begins
     obstacle: str = ""  # not empty: it is impossible, and this is recorded as the cause
+    direct: Annotated[bool, Since(17)] = False  # from node to node, or to the standby where no snapshot is named
 
 
 class TransferStep(StrEnum):
@@ -107,6 +108,25 @@ class AdvanceVolumeTransfer(Command):
     phase: TransferPhase | None = None
     step: TransferStep | None = None
     to_node: str = ""  # for BEGIN
+    message: str = ""
+
+
+class StandbyStep(StrEnum):
+    CREATE = "Create"  # reserves a standby of the volume `name` on `node_id`
+    NOTE = "Note"  # only changes the message of the volume `name`
+    SYNC = "Sync"  # begins a round of the standby `name`
+    END = "End"  # ends its round, as failed if there is a message
+
+
+@quick_frozen
+class AdvanceVolumeStandby(Command):
+    """Changes nothing if the step no longer applies."""
+
+    namespace: str = ""
+    name: str = ""
+    step: StandbyStep | None = None
+    node_id: str = ""
+    round: int = 0  # for SYNC and END: the id of the standby's latest round
     message: str = ""
 
 

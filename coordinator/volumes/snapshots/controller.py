@@ -15,9 +15,11 @@ from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import volumes_on
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
+from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA
 from cloudless.coordinator.volumes.core.transfers import has_transfer
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import plan_repository, plan_snapshots
+from cloudless.coordinator.volumes.snapshots.plan_standbys import plan_standbys
 from cloudless.coordinator.volumes.snapshots.plan_transfers import plan_transfers
 from cloudless.coordinator.workloads.core.reconcile import Plan
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
@@ -27,8 +29,8 @@ from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSna
 
 # What is planned, and its key. Snapshots and transfers are apart, so that a refusal of one does not delay the other.
 Subject = tuple[str, str, str]
-_SNAPSHOTS, _TRANSFERS, _REPOSITORY = "snapshots", "transfers", "repository"
-_PLANNERS = {_SNAPSHOTS: plan_snapshots, _REPOSITORY: plan_repository}
+_SNAPSHOTS, _TRANSFERS, _STANDBYS, _REPOSITORY = "snapshots", "transfers", "standbys", "repository"
+_PLANNERS = {_SNAPSHOTS: plan_snapshots, _STANDBYS: plan_standbys, _REPOSITORY: plan_repository}
 
 
 def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, clock_stability: ClockStability) -> Plan:
@@ -43,7 +45,7 @@ def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, clock_
 
 
 def all_subjects(state: State) -> list[Subject]:
-    found = {subject for key in state.table(PersistentVolume) for subject in _of_volume(key)}
+    found = {subject for key in state.table(PersistentVolume) for subject in _of_volume(state, key)}
     found.update((_SNAPSHOTS, key[0], each.spec.volume) for key, each in state.table(VolumeSnapshot).items())
     found.update((_REPOSITORY, *key) for key in state.table(VolumeRepository))
     return sorted(found)
@@ -60,33 +62,38 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
         if change.kind == "coordinator":  # the last upgrade of a member allows these entries
             return all_subjects(state)
         if change.kind == TABLE.kind:
-            found.update(_of_volume(key))
+            found.update(_of_volume(state, key))
         elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)) is not None:
-            found.update(_of_volume((key[0], snapshot.spec.volume)))
+            found.update(_of_volume(state, (key[0], snapshot.spec.volume)))
         elif change.kind == SNAPSHOTS.kind:  # deleted, and the change does not name its volume
             waiting = (each for each in state.table(VolumeSnapshot).values() if not each.status.id)
             found.update((_SNAPSHOTS, each.metadata.namespace, each.spec.volume) for each in waiting)
         elif change.kind == REPOSITORIES.kind:
             found.add((_REPOSITORY, *key))
         elif change.kind == "node":
-            found.update(subject for each in volumes_on(state, change.key) for subject in _of_volume(TABLE.key(each)))
+            keys = map(TABLE.key, volumes_on(state, change.key))
+            found.update(subject for each in keys for subject in _of_volume(state, each))
         if change.kind in (TABLE.kind, SNAPSHOTS.kind, "node", "replica", "workload"):
             found.update((_TRANSFERS, *each) for each in running if change.namespace in ("", each[0]))
     return sorted(found)
 
 
-def _of_volume(key: Key) -> Iterator[Subject]:
+def _of_volume(state: State, key: Key) -> Iterator[Subject]:
     yield _SNAPSHOTS, *key
     yield _TRANSFERS, *key
+    volume = state.table(PersistentVolume).get(key)
+    yield _STANDBYS, key[0], (volume and volume.status.copy_of) or key[1]
 
 
 @remembered
 def _in_transfer(volumes: Map[Key, PersistentVolume]) -> list[Key]:
-    return [key for key, each in volumes.items() if each.status.copy_of or has_transfer(each)]
+    return [
+        key for key, each in volumes.items() if (each.status.copy_of and not is_standby(each)) or has_transfer(each)
+    ]
 
 
 def volume_loop(store: Store[State], *, rng: random.Random) -> ReconcileLoop[State, Subject]:
-    """Takes and expires snapshots, prunes repositories, and moves, restores and fails over volumes."""
+    """Takes and prunes snapshots, keeps standbys, and moves, restores and fails over volumes."""
     return ReconcileLoop(
         store,
         name="volumes",

@@ -10,12 +10,13 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.core.object_store import restored_since
-from cloudless.coordinator.volumes.core.demand import lacking_bytes
-from cloudless.coordinator.volumes.core.inventory import free_bytes, users, volumes_on
-from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, snapshots_of
+from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available, users, volumes_on
+from cloudless.coordinator.volumes.core.snapshots import snapshots_of
+from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby
+from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.coordinator.volumes.core.transfers import failures_of, has_transfer, leaves_on_drain, undecided
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
-from cloudless.coordinator.volumes.snapshots import rules, starts
+from cloudless.coordinator.volumes.snapshots import key_holders, rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, KeepVolumeCopy, TransferStep
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import stalled
 from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, Members, transfer_of
@@ -32,6 +33,7 @@ ROUND_MS: Final = 30_000  # after a longer round of copying ahead, too much may 
 ROUNDS_MAX: Final = 4
 START_MS: Final = 300_000  # for which the replicas are awaited on the new copy
 COPYING_MAX: Final = 4  # volumes that a drain copies from one node at a time
+SETTLE_MS: Final = 120_000  # after a common power cut, the standby's node may merely have booted first
 _POLL_MS: Final = 1_000  # for budgets, jobs and other transfers, whose changes do not mark this volume
 _RECHECK_MS: Final = 10_000  # of what is impossible
 _RETRY_MS: Final = 2_000
@@ -43,7 +45,7 @@ Step = tuple[TransferStep, str]  # with its message
 def plan_transfers(state: State, key: Key, deadlines: Deadlines, *, index: int) -> Iterator[Command]:
     """`index` is the log index of the state."""
     volume = state.table(PersistentVolume).get(key)
-    if volume is None:
+    if volume is None or is_standby(volume):
         return
     if volume.status.copy_of:
         yield from _leftover(state, volume, index)
@@ -133,7 +135,7 @@ def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Itera
 def _wanted(state: State, volume: PersistentVolume) -> TransferKind | None:
     if volume.deleting or volume.status.phase not in (VolumePhase.READY, VolumePhase.LOST):
         return None
-    if not rules.is_available(state, volume):
+    if not is_available(state, volume):
         return FAILOVER if volume.spec.failover is not None else None
     return MOVE if state.nodes[volume.status.node_id].draining and leaves_on_drain(volume) else None
 
@@ -141,7 +143,7 @@ def _wanted(state: State, volume: PersistentVolume) -> TransferKind | None:
 def _needs_no_transfer(state: State, volume: PersistentVolume) -> bool:
     """Whether the cause of its failed transfer is over, also for the volumes that went with it."""
     members = rules.members_of(state, volume)
-    return all(_wanted(state, each) is None for each in members) and rules.is_available(state, volume)
+    return all(_wanted(state, each) is None for each in members) and is_available(state, volume)
 
 
 def _is_copying(state: State, volume: PersistentVolume) -> bool:
@@ -155,7 +157,7 @@ def _failure(state: State, members: Members, deadlines: Deadlines) -> str:
     if len(members) < len(transfer.volumes) or any(each.deleting for each in members):
         return "a volume was deleted"
     if transfer.kind is FAILOVER:
-        if all(rules.is_available(state, each) for each in members):
+        if all(is_available(state, each) for each in members):
             return f"node {transfer.from_node} has returned with the data"
         if transfer.automatic and any(each.spec.failover is None for each in members):
             return "spec.failover was removed"
@@ -177,7 +179,8 @@ def _source_failure(state: State, members: Members, deadlines: Deadlines) -> str
         if transfer.automatic and not all(map(leaves_on_drain, members)):
             return "spec.onDrain was set to stay"
         snapshots = [_snapshot(state, each) for each in members]
-        if transfer.phase is TransferPhase.SENDING and all(each and each.status.root for each in snapshots):
+        sent = all(each and each.status.root for each in snapshots) or rules.may_switch(state, members)
+        if transfer.phase is TransferPhase.SENDING and sent:
             return ""  # everything has left the node
     elif not rules.attached(state, members):
         return ""
@@ -202,9 +205,14 @@ def _copy_failure(state: State, volume: PersistentVolume, deadlines: Deadlines) 
     transfer, copy, snapshot = transfer_of(volume), rules.copy_of(state, volume), _snapshot(state, volume)
     if copy is None or copy.status.fill is None or copy.status.phase is VolumePhase.LOST:
         return f"the new copy on {transfer.to_node} is gone"
+    fill = copy.status.fill
+    if transfer.direct:
+        why = key_holders.obstacle(state, state.nodes[transfer.to_node], *TABLE.key(volume))
+        if why := fill.failure or (copy.status.message or why if transfer.kind is MOVE else ""):
+            return f"cannot {'copy it to' if transfer.kind is MOVE else 'use its standby on'} {transfer.to_node}: {why}"
+        return "" if fill.finished_at_ms else stalled(fill.progress, fill.started_at_ms, transfer.to_node, deadlines)
     if snapshot is None or snapshot.status.phase is SnapshotPhase.FAILED:
         return f"cannot read it on {transfer.from_node}: {snapshot.status.message if snapshot else 'it was deleted'}"
-    fill = copy.status.fill
     if why := fill.failure or copy.status.message:
         return f"cannot write it on {transfer.to_node}: {why}"
     if snapshot.status.phase is not SnapshotPhase.READY or fill.finished_at_ms:
@@ -218,21 +226,28 @@ def _snapshot(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
 
 def _waiting(state: State, members: Members, deadlines: Deadlines) -> tuple[Step | None, str]:
     transfer = transfer_of(members[0])
-    if transfer.automatic and any(latest_snapshot(state, each) is not _snapshot(state, each) for each in members):
-        return (TransferStep.FAIL, "its latest snapshot has changed"), ""
+    for each in members:
+        own, standby = transfer_of(each), latest_standby(state, each)
+        if own.direct and (standby is None or standby.status.node_id != own.to_node):
+            return (TransferStep.FAIL, f"its standby on {own.to_node} is gone"), ""
+        if own.automatic and starts.failover_source(state, each)[0] != own.snapshot:
+            return (TransferStep.FAIL, "its latest snapshot has changed"), ""
     if not deadlines.passed(deadlines.since(transfer.started_at_ms, unknown_ms=deadlines.now_ms) + transfer.wait_ms):
         return None, ""
-    target = starts.failover_target(state, members, transfer.to_node)
+    snapshots = [transfer_of(each).snapshot for each in members]
+    target = starts.failover_target(state, members, transfer.to_node, snapshots=snapshots, automatic=transfer.automatic)
     if not target.node_id:
         deadlines.passed(deadlines.now_ms + _RECHECK_MS)
         return (TransferStep.NOTE, target.obstacle), ""
+    ready_at_ms = deadlines.since(state.nodes[target.node_id].state_since_ms) + min(SETTLE_MS, transfer.wait_ms)
+    if transfer.automatic and not all(snapshots) and not deadlines.passed(ready_at_ms):
+        return (TransferStep.NOTE, f"node {target.node_id} has just returned, and {transfer.from_node} may follow"), ""
     return (TransferStep.BEGIN, ""), target.node_id
 
 
 def _filling(state: State, members: Members, deadlines: Deadlines) -> Step | None:
     transfer = transfer_of(members[0])
-    copies = [state.table(PersistentVolume)[each.metadata.namespace, transfer_of(each).copy] for each in members]
-    more_bytes = sum(lacking_bytes(a, b) for a, b in zip(members, copies, strict=True))
+    more_bytes = sum(rules.growth_bytes(state, each) for each in members)
     if more_bytes > free_bytes(state, state.nodes[transfer.to_node]):
         return TransferStep.FAIL, f"it has outgrown the space on {transfer.to_node}"
     if more_bytes:

@@ -13,8 +13,9 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets.state import remove_internal
 from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, stored_in
+from cloudless.coordinator.volumes.core.standbys import round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
-from cloudless.coordinator.volumes.snapshots import captures
+from cloudless.coordinator.volumes.snapshots import captures, rounds
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
@@ -48,6 +49,8 @@ def check_status(assigned: BoundTask, status: VolumeTaskStatus) -> None:
     if status.state is None or rootless or not all(0 <= each <= _AMOUNT_MAX for each in (*amounts, status.pause_ms)):
         what = "a state, amounts that are not negative, and the root of a finished capture are required"
         raise InvalidArgument(what, reason="BadTaskStatus")
+    if assigned.task.send is not None and status.state is VolumeTaskState.DONE:
+        raise InvalidArgument("only the receiver of a round can report it as done", reason="BadTaskStatus")
 
 
 def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
@@ -58,7 +61,7 @@ def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
 def progress_of(state: State, assigned: BoundTask) -> TaskProgress | None:
     if assigned.task.capture is not None:
         return state.table(VolumeSnapshot)[assigned.key].status.progress
-    fill = state.table(PersistentVolume)[assigned.key].status.fill if assigned.task.restore is not None else None
+    fill = state.table(PersistentVolume)[assigned.key].status.fill if assigned.task.prune is None else None
     return fill.progress if fill else None
 
 
@@ -68,6 +71,8 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
     before = t.state
     if assigned.task.restore is not None:
         _restored(t, assigned, status, snapshot_id=assigned.task.restore.snapshot.id)
+    elif assigned.task.send is not None or assigned.task.receive is not None:
+        _synced(t, assigned, status, node_id=command.node_id)
     elif assigned.task.prune is not None:
         _pruned(t, t.state.table(VolumeRepository)[assigned.key], status)
     elif not is_fenced(assigned.task.capture, status):
@@ -127,6 +132,18 @@ def _restored(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, s
             table.emit(t, volume, "restored", f"has the contents of snapshot {fill.snapshot}")
     fill = replace(fill, finished_at_ms=t.now_ms, progress=None)
     t.put(table.TABLE, replace(volume, status=replace(volume.status, phase=phase, fill=fill)))
+
+
+def _synced(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, node_id: str) -> None:
+    copy = t.state.table(PersistentVolume)[assigned.key]
+    volume = t.state.table(PersistentVolume)[assigned.key[0], copy.status.copy_of]
+    if status.state is VolumeTaskState.RUNNING:
+        fill = replace(round_of(copy), progress=_progress(t, assigned, status))
+        captures.note_volume(t, replace(copy, status=replace(copy.status, fill=fill)))
+    elif status.state is VolumeTaskState.FAILED:
+        rounds.fail(t, volume, copy, _cause(status), node_id=node_id)
+    else:
+        rounds.complete(t, volume, copy, status)
 
 
 def _pruned(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus) -> None:

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.inventory import holders
+from cloudless.coordinator.volumes.core.demand import lacking_bytes
+from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, is_available
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
-from cloudless.core.model import NodeState, Replica, ReplicaPhase
+from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -42,20 +43,24 @@ def copy_of(state: State, volume: PersistentVolume) -> PersistentVolume | None:
 
 
 def is_filled(state: State, volume: PersistentVolume) -> bool:
-    """Whether the new copy has all of the transfer's present snapshot."""
+    """Whether the new copy has all of the transfer's present snapshot or round."""
     copy, name = copy_of(state, volume), transfer_of(volume).snapshot
     fill = copy.status.fill if copy is not None and copy.status.phase is VolumePhase.RESTORING else None
     return fill is not None and fill.snapshot == name and fill.snapshot_id > 0
 
 
+def growth_bytes(state: State, volume: PersistentVolume) -> int:
+    """By how much the new copy, which exists, must grow. A standby without room for that has its data all the same."""
+    transfer = transfer_of(volume)
+    copy = state.table(PersistentVolume)[volume.metadata.namespace, transfer.copy]
+    more_bytes = lacking_bytes(volume, copy)
+    is_optional = transfer.direct and transfer.kind is FAILOVER
+    return 0 if is_optional and more_bytes > free_bytes(state, state.nodes[transfer.to_node]) else more_bytes
+
+
 def attached(state: State, members: Members) -> list[Replica]:
     found = {replica.id: replica for volume in members for replica in holders(state, volume)}
     return [found[each] for each in sorted(found)]
-
-
-def is_available(state: State, volume: PersistentVolume) -> bool:
-    """Whether its present copy can be used, so that a failover would lose data for nothing."""
-    return volume.status.phase is VolumePhase.READY and state.nodes[volume.status.node_id].state is NodeState.READY
 
 
 def stop_obstacle(state: State, members: Members) -> str:
@@ -84,6 +89,8 @@ def _pauses(volume: PersistentVolume, workload: str) -> bool:
 
 def loss(transfer: VolumeTransfer, *, now_ms: int) -> str:
     age = format_duration(max(0, now_ms - transfer.snapshot_at_ms) // 1000 * 1000)
+    if transfer.direct:
+        return f"everything written after the last update of its standby on {transfer.to_node}, {age} ago"
     return f"everything written after snapshot {transfer.snapshot}, taken {age} ago"
 
 

@@ -3,23 +3,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.inventory import takes_snapshots
+from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.volumes.core.inventory import is_available, takes_snapshots
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
+from cloudless.coordinator.volumes.core.standbys import latest_standby, standbys_of, sync_of, takes_sync
+from cloudless.coordinator.volumes.core.table import STANDBY_SCHEMA
 from cloudless.coordinator.volumes.core.transfers import lease_ms
 from cloudless.coordinator.volumes.snapshots import rules
 from cloudless.coordinator.volumes.snapshots.commands import StartVolumeTransfer
 from cloudless.coordinator.volumes.snapshots.mounts import companions
 from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, RESTORE, Members
-from cloudless.coordinator.volumes.snapshots.targets import Target, choose
+from cloudless.coordinator.volumes.snapshots.targets import Target, TargetRequirements, choose
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TransferKind
 
 _STOP_MARGIN_MS: Final = 5_000  # beyond the lease and the grace period
+_NEWER_MS: Final = 120_000  # a snapshot must be downloaded, so it wins only if it is this much newer than the standby
 
 
 def group_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
@@ -32,6 +37,7 @@ def move(
     state: State, volume: PersistentVolume, *, automatic: bool = False, to_node: str = "", avoid: str = ""
 ) -> StartVolumeTransfer:
     members, source = group_of(state, volume), state.nodes[volume.status.node_id]
+    direct = takes_sync(source) and schema_of_all(state) >= STANDBY_SCHEMA
     if source.state is not NodeState.READY:
         why = f"node {source.id} is {source.state}"
     elif not takes_snapshots(source):
@@ -43,8 +49,11 @@ def move(
     else:
         others = [each for each in ([to_node] if to_node else state.nodes) if each != source.id]
         elsewhere = [each.status.node_id for each in companions(state, volume)]
-        to_node, why = choose(state, members, among=others, prefer=elsewhere, avoid=avoid)
-    return _start([volume] if why else members, MOVE, automatic=automatic, to_node=to_node, obstacle=why)
+        standbys = (copy.status.node_id for each in members for copy in standbys_of(state, each))
+        prefer = [each for each in elsewhere if each != source.id] or [each for each in standbys if each != avoid]
+        to_node, why = choose(state, members, among=others, prefer=prefer, avoid=avoid, reusing=direct)
+    command = _start([volume] if why else members, MOVE, automatic=automatic, to_node=to_node, obstacle=why)
+    return replace(command, direct=direct and not why and takes_sync(state.nodes[to_node]))
 
 
 def restore(state: State, volume: PersistentVolume, snapshot: str, *, to_node: str = "") -> StartVolumeTransfer:
@@ -52,7 +61,7 @@ def restore(state: State, volume: PersistentVolume, snapshot: str, *, to_node: s
     node_id = volume.status.node_id
     together = [each.status.node_id for each in companions(state, volume) if each.metadata != volume.metadata]
     among = [each for each in ([to_node] if to_node else together or state.nodes) if each in state.nodes]
-    if volume.status.phase is VolumePhase.READY and not rules.is_available(state, volume):
+    if volume.status.phase is VolumePhase.READY and not is_available(state, volume):
         to_node, why = "", f"node {node_id} is {state.nodes[node_id].state}; use a failover with --snapshot instead"
     elif to_node and together and to_node not in together:
         why = f"it must stay with other volumes on {together[0]}"
@@ -73,37 +82,70 @@ def failover(
     snapshot: str = "",
     skip_lease: bool = False,
 ) -> StartVolumeTransfer:
-    """Includes the volume's unavailable companions. `snapshot` is for this volume; the others use their latest."""
+    """Includes the volume's unavailable companions. `snapshot` is for this volume; the others use their latest copy."""
     members = [
         each
         for each in group_of(state, volume)
         if each.metadata == volume.metadata
-        or (each.status.phase in (VolumePhase.READY, VolumePhase.LOST) and not rules.is_available(state, each))
+        or (each.status.phase in (VolumePhase.READY, VolumePhase.LOST) and not is_available(state, each))
     ]
-    names = []
+    names, nodes, why = [], set(), ""
     for each in members:
-        name, latest = each.metadata.name, latest_snapshot(state, each)
-        chosen = snapshot if each.metadata == volume.metadata and snapshot else latest and latest.metadata.name
-        if not chosen or (automatic and each.spec.failover is None):
-            why = f"volume {name} has no {'spec.failover' if chosen else 'snapshot'}"
-            return _start([volume], FAILOVER, automatic=automatic, obstacle=why)
+        named = snapshot if each.metadata == volume.metadata else ""
+        chosen, node_id = (named, "") if named else failover_source(state, each, to_node)
+        if not chosen and not node_id:
+            standby = f" and no current standby{f' on {to_node}' if to_node else ''}" if each.spec.standby else ""
+            why = why or f"volume {each.metadata.name} has no snapshot{standby}"
+        elif automatic and each.spec.failover is None:
+            why = why or f"volume {each.metadata.name} has no spec.failover"
         names.append(chosen)
+        nodes |= {node_id} - {""}
+    if len(nodes) > 1:
+        why = why or f"the standbys of its volumes are on {' and '.join(sorted(nodes))}; choose one with --to"
+    if why:
+        return _start([volume], FAILOVER, automatic=automatic, obstacle=why)
     wait_ms = 0 if skip_lease else _fence_ms(state, members)
     if automatic:
         wait_ms = max(wait_ms, *(each.spec.failover.after_ms for each in members if each.spec.failover))
     elif (node := state.nodes.get(volume.status.node_id)) is not None and node.state is not NodeState.READY:
         wait_ms -= max(0, now_ms - node.state_since_ms)
-    command = _start(members, FAILOVER, automatic=automatic, to_node=to_node)
-    return replace(command, snapshots=tuple(names), wait_ms=max(0, wait_ms))
+    command = _start(members, FAILOVER, automatic=automatic, to_node=min(nodes, default=to_node))
+    return replace(command, snapshots=tuple(names), wait_ms=max(0, wait_ms), direct=bool(nodes))
 
 
-def failover_target(state: State, members: Members, to_node: str) -> Target:
-    """A volume that was lost alone must stay with the others of its replicas, which could not start otherwise."""
+def failover_source(state: State, volume: PersistentVolume, to_node: str = "") -> tuple[str, str]:
+    """The name of a snapshot, or else the node of a standby; both are empty if there is no copy. A standby on a
+    sleeping node is awaited, because an older snapshot would lose more."""
+    standby, snapshot = latest_standby(state, volume), latest_snapshot(state, volume)
+    if standby is not None and to_node in ("", standby.status.node_id):
+        sync, taken = sync_of(standby), snapshot and snapshot.status
+        if not taken or taken.id < sync.synced_round or taken.started_at_ms <= sync.synced_at_ms + _NEWER_MS:
+            return "", standby.status.node_id
+    return snapshot.metadata.name if snapshot else "", ""
+
+
+def failover_target(
+    state: State, members: Members, to_node: str, *, snapshots: Sequence[str], automatic: bool = False
+) -> Target:
+    """A volume that was lost alone must stay with the others of its replicas, which could not start otherwise. A user
+    may fail over to a standby in any case: the volume can be moved from there. `snapshots` has one for each member."""
+    restored = [each for each, name in zip(members, snapshots, strict=True) if name]
+    if direct := len(restored) < len(members):
+        node = state.nodes.get(to_node)
+        why = "it was removed" if node is None else "" if node.state is NodeState.READY else f"it is {node.state}"
+        if node is not None and restored:
+            why = why or TargetRequirements(state, restored).space_obstacle(node)
+        if node is not None and automatic:
+            why = why or TargetRequirements(state, members).replica_obstacle(node)
+        if why or not automatic:
+            return Target("", f"its standby is on node {to_node}, but {why}") if why else Target(to_node)
     names = {each.metadata.name for each in members}
     others = (each for one in members for each in companions(state, one) if each.metadata.name not in names)
-    together = sorted({each.status.node_id for each in others if rules.is_available(state, each)})
+    together = sorted({each.status.node_id for each in others if is_available(state, each)})
     if to_node and together and to_node not in together:
         return Target("", f"it must stay with other volumes on {together[0]}")
+    if direct:
+        return Target(to_node)
     return choose(state, members, among=[each for each in together or sorted(state.nodes) if to_node in ("", each)])
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
-from cloudless.coordinator.volumes.snapshots import captures, results, transfers
+from cloudless.coordinator.volumes.snapshots import captures, results, rounds, transfers
 from cloudless.coordinator.volumes.snapshots import commands as c
 
 TABLE: Final = SNAPSHOTS
@@ -23,4 +23,5 @@ COMMANDS: Final = (
     CommandType(c.StartVolumeTransfer, transfers.start_transfer, since=16),
     CommandType(c.AdvanceVolumeTransfer, transfers.advance_transfer, since=16),
     CommandType(c.KeepVolumeCopy, transfers.keep_copy, since=16),
+    CommandType(c.AdvanceVolumeStandby, rounds.advance_standby, since=17),
 )

@@ -4,15 +4,17 @@ which the placement rules of all their users permit."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.demand import copy_bytes
+from cloudless.coordinator.volumes.core.demand import copy_bytes, lacking_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes, lent_bytes, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.snapshots import origin_of
-from cloudless.coordinator.volumes.core.transfers import consumers
+from cloudless.coordinator.volumes.core.standbys import is_standby, standby_on, standbys_of, takes_sync
+from cloudless.coordinator.volumes.core.table import TABLE
+from cloudless.coordinator.volumes.core.transfers import consumers, is_target
 from cloudless.coordinator.volumes.snapshots import key_holders, mounts
 from cloudless.coordinator.volumes.snapshots.rules import Members, attached
 from cloudless.coordinator.workloads.core.records import resources
@@ -47,20 +49,52 @@ def choose(
     prefer: Sequence[str] = (),
     avoid: str = "",
     source: str = "",
+    reusing: bool = False,
 ) -> Target:
     """The best of these nodes: a preferred one, else the most stable with the most space. `avoid` comes last.
-    `source` is a snapshot that fills the new copy, and may be of another volume."""
+    `source` is a snapshot that fills the new copy, and may be of another volume. `reusing`: a standby would
+    become the new copy, so its space counts as free."""
 
     def rank(node: Node) -> tuple[bool, bool, int, int, str]:
         return node.id not in prefer, node.id == avoid, instability(node), -free_bytes(state, node), node.id
 
     namespace = members[0].metadata.namespace
     origin = origin_of(state, namespace, source)
-    fit, causes = TargetRequirements(state, members), dict[str, list[str]]()
-    for node in sorted((state.nodes[each] for each in among), key=rank):
-        why = fit.space_obstacle(node) or fit.replica_obstacle(node)
-        why = why or (key_holders.obstacle(state, node, namespace, origin) if origin else "")
-        if not why:
+    fit = TargetRequirements(state, members)
+
+    def obstacle(node: Node) -> str:
+        why = fit.space_obstacle(node, reusing=reusing) or fit.replica_obstacle(node)
+        return why or (key_holders.obstacle(state, node, namespace, origin) if origin else "")
+
+    return _first(sorted((state.nodes[each] for each in among), key=rank), obstacle)
+
+
+def choose_standby(
+    state: State, volume: PersistentVolume, group: Members, *, among: Iterable[str], prefer: str
+) -> Target:
+    """A standby protects the data even on a node that has no capacity for the replicas, so such a node comes last.
+    `group` are the volumes with a standby that are used together with this one, and itself."""
+    alone, together = TargetRequirements(state, [volume]), TargetRequirements(state, group)
+    present = {copy.status.node_id for each in group for copy in standbys_of(state, each)}
+
+    def obstacle(node: Node) -> str:
+        if why := alone.space_obstacle(node) or key_holders.obstacle(state, node, *TABLE.key(volume)):
+            return why
+        if node.draining or node.cordoned:
+            return "it is draining" if node.draining else "it is cordoned"
+        return "" if takes_sync(node) else "its agent cannot keep a standby"
+
+    def rank(node: Node) -> tuple[bool, bool, bool, int, int, str]:
+        cramped = bool(together.space_obstacle(node, reusing=True) or together.replica_obstacle(node))
+        return node.id != prefer, cramped, node.id not in present, instability(node), -free_bytes(state, node), node.id
+
+    return _first(sorted((state.nodes[each] for each in among), key=rank), obstacle)
+
+
+def _first(nodes: Iterable[Node], obstacle: Callable[[Node], str]) -> Target:
+    causes: dict[str, list[str]] = {}
+    for node in nodes:
+        if not (why := obstacle(node)):
             return Target(node.id)
         causes.setdefault(why, []).append(node.id)
     named = [f"{ids[0]}{f' and {len(ids) - 1} more' if ids[1:] else ''}: {why}" for why, ids in causes.items()]
@@ -77,8 +111,11 @@ class TargetRequirements:
         self._everyone = {each.metadata.name: each for name in names for each in mounts.users(state, namespace, name)}
         self._boards: dict[str, Planner] = {}
 
-    def space_obstacle(self, node: Node) -> str:
-        size_bytes, owner = sum(copy_bytes(self._state, each, node) for each in self._members), node.device.owner
+    def space_obstacle(self, node: Node, *, reusing: bool = False) -> str:
+        size_bytes, owner = 0, node.device.owner
+        for each in self._members:
+            standby = standby_on(self._state, each, node.id) if reusing and takes_sync(node) else None
+            size_bytes += lacking_bytes(each, standby) if standby else copy_bytes(self._state, each, node)
         if node.state is not NodeState.READY:
             return f"it is {node.state}"
         if not lent_bytes(node):
@@ -147,7 +184,9 @@ class TargetRequirements:
         coming: dict[tuple[str, str], list[PersistentVolume]] = {}
         for copy in volumes_on(self._state, node.id):
             volume = None if copy.deleting else volumes.get((copy.metadata.namespace, copy.status.copy_of))
-            if volume is not None and id(volume) not in ours and volume.status.node_id != node.id:
+            if volume is None or (is_standby(copy) and not is_target(volume, copy)):
+                continue
+            if id(volume) not in ours and volume.status.node_id != node.id:
                 coming.setdefault((volume.metadata.namespace, volume.status.node_id), []).append(volume)
         for members in coming.values():
             yield from _users(self._state, members)

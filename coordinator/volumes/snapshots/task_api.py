@@ -18,14 +18,18 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.buckets.sealing import internal_bucket
+from cloudless.coordinator.volumes.core.standbys import is_standby, round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, results
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 
 PROGRESS_INTERVAL_MS: Final = 1_500  # between two entries of one task that only update its progress
+_QUIET_MS: Final = 10_000  # a standby's round is usually shorter, and then needs no entry for its progress
 _REGION: Final = "us-east-1"
 
 RESULTS = Counter("cloudless_volume_task_results_total", "Results of volume tasks.", ["task", "result"])
@@ -46,6 +50,9 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         last = results.progress_of(state, assigned)
         if assigned.task.prune is not None or (last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS):
             return None
+        copy = state.table(PersistentVolume)[assigned.key] if assigned.task.send or assigned.task.receive else None
+        if copy is not None and is_standby(copy) and 0 <= now_ms - round_of(copy).started_at_ms < _QUIET_MS:
+            return None
         if last and (last.step, last.done_bytes, last.message) == (status.step, status.done_bytes, status.message):
             return None
     return None if results.is_fenced(assigned.task.capture, status) else RecordVolumeTask(node_id, status)
@@ -60,6 +67,8 @@ class VolumeTasks:
         state = self._backend.state
         assigned = results.assigned_task(state, current().caller.name, request.task_id)
         namespace, name = assigned.key[0], assigned.task.repository
+        if not name:
+            raise FailedPrecondition("a copy from node to node uses no repository", reason="NoRepository")
         note_for_audit(detail=f"{_verb(assigned)} of {namespace}/{assigned.key[1]}")
         key_holders.require_trusted(state, current().caller.name, assigned)
         destination = state.table(VolumeRepository)[namespace, name].destination
@@ -87,7 +96,7 @@ class VolumeTasks:
 
 
 def _verb(assigned: BoundTask) -> str:
-    return "capture" if assigned.task.capture else "restore" if assigned.task.restore else "prune"
+    return assigned.task.id.partition("-")[0]
 
 
 SERVICER: Final = Servicer(

@@ -56,7 +56,10 @@ def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> Sta
             state, volume, now_ms=now_ms, to_node=to_node, snapshot=asked.snapshot[:254], skip_lease=asked.skip_lease
         )
         members = [state.table(PersistentVolume)[command.namespace, name] for name in command.volumes]
-        why = command.obstacle or starts.failover_target(state, members, to_node).obstacle
+        why = (
+            command.obstacle
+            or starts.failover_target(state, members, command.to_node, snapshots=command.snapshots).obstacle
+        )
         command = replace(command, obstacle=why)
     if command.obstacle:
         verb = {rules.MOVE: "move", rules.RESTORE: "be restored", rules.FAILOVER: "fail over"}[asked.kind]

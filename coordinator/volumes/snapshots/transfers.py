@@ -6,6 +6,7 @@
 
 The new copy is a volume record of its own, so it is reserved, created, reported and deleted like any volume. The switch
 exchanges it with the old copy in one entry. Until then the old copy is untouched, and a failure only drops the new one.
+A direct transfer fills it in `rounds`, and takes a standby as the new copy if there is one; a failure keeps that.
 """
 
 from __future__ import annotations
@@ -19,12 +20,19 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core import table
-from cloudless.coordinator.volumes.core.demand import copy_bytes, is_copied_thin, lacking_bytes
+from cloudless.coordinator.volumes.core.demand import copy_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes
-from cloudless.coordinator.volumes.core.snapshots import history_of, ready_snapshot, require_snapshots, snapshots_of
+from cloudless.coordinator.volumes.core.snapshots import (
+    history_of,
+    latest_snapshot,
+    ready_snapshot,
+    require_snapshots,
+    snapshots_of,
+)
+from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby, standby_on, sync_of
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.coordinator.volumes.core.transfers import failures_of, undecided
-from cloudless.coordinator.volumes.snapshots import captures
+from cloudless.coordinator.volumes.snapshots import captures, rounds
 from cloudless.coordinator.volumes.snapshots.commands import (
     AdvanceVolumeTransfer,
     KeepVolumeCopy,
@@ -38,6 +46,7 @@ from cloudless.coordinator.volumes.snapshots.rules import (
     Members,
     attached,
     copy_of,
+    growth_bytes,
     loss,
     may_switch,
     members_of,
@@ -49,7 +58,8 @@ from cloudless.core.model import ReplicaPhase, Severity
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_bytes, format_duration
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
+from cloudless.resources.volume.standby import SyncRound, VolumeSync
 from cloudless.resources.volume.transfer import (
     FAILURES_MAX,
     PAUSED,
@@ -76,7 +86,10 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
         return t.accepted("updated")
     for volume, name in zip(members, command.snapshots or ("",) * len(names), strict=True):
         at_ms = _snapshot_that_fits(t.state, volume, name).status.started_at_ms if name else 0
-        _store(t, volume, replace(transfer, snapshot=name, snapshot_at_ms=at_ms))
+        direct = command.direct and not name
+        if direct and kind is not MOVE:
+            at_ms = sync_of(_promoted(t.state, volume, command.to_node)).synced_at_ms
+        _store(t, volume, replace(transfer, snapshot=name, snapshot_at_ms=at_ms, direct=direct))
     members = _reloaded(t, members)
     if kind is FAILOVER:
         for each in members:
@@ -110,6 +123,20 @@ def _snapshot_that_fits(state: State, volume: PersistentVolume, name: str) -> Vo
     return snapshot
 
 
+def _promoted(state: State, volume: PersistentVolume, node_id: str) -> PersistentVolume:
+    standby = latest_standby(state, volume)
+    if standby is None or standby.status.node_id != node_id:
+        what = f"volume {volume.metadata.name} has no current standby on node {node_id}"
+        raise FailedPrecondition(what, reason="TransferImpossible")
+    return standby
+
+
+def _standby_to_use(state: State, volume: PersistentVolume, node_id: str) -> PersistentVolume | None:
+    if not (transfer := transfer_of(volume)).direct:
+        return None
+    return standby_on(state, volume, node_id) if transfer.kind is MOVE else _promoted(state, volume, node_id)
+
+
 def _refuse(t: Transition, members: Members, transfer: VolumeTransfer, why: str) -> None:
     failures = max(transfer.failures, FAILURES_MAX)
     for each in members:
@@ -122,18 +149,23 @@ def _begin(t: Transition, members: Members, to_node: str) -> None:
     """Reserves the new copies."""
     kind = transfer_of(members[0]).kind
     node = t.state.nodes.get(to_node)
-    _check_target(t.state, to_node, sum(copy_bytes(t.state, each, node) for each in members) if node else 0)
+    new = [each for each in members if _standby_to_use(t.state, each, to_node) is None]
+    _check_target(t.state, to_node, sum(copy_bytes(t.state, each, node) for each in new) if node else 0)
     assert node is not None
-    if len(t.state.table(PersistentVolume)) + len(members) > VOLUMES_MAX:
+    if len(t.state.table(PersistentVolume)) + len(new) > VOLUMES_MAX:
         raise ResourceExhausted(f"the limit of {VOLUMES_MAX} volumes is reached", reason="TooManyVolumes")
     for volume in members:
-        transfer, size_bytes = transfer_of(volume), copy_bytes(t.state, volume, node)
-        spec = VolumeSpec(0 if is_copied_thin(t.state, volume, node) else size_bytes)
-        metadata = captures.free_name(t.state.table(PersistentVolume), TABLE.key(volume), f"copy-{t.index}")
-        fill = VolumeFill(transfer.snapshot, t.index, t.now_ms)
-        status = VolumeStatus(size_bytes=size_bytes, fill=fill, copy_of=volume.metadata.name)
-        t.put(TABLE, table.bound(t, PersistentVolume(metadata, spec, 0, t.now_ms, 0, status), to_node))
-        _store(t, volume, replace(transfer, to_node=to_node, copy=metadata.name))
+        transfer, standby = transfer_of(volume), _standby_to_use(t.state, volume, to_node)
+        sync = VolumeSync() if transfer.direct else None
+        name = (
+            standby.metadata.name
+            if standby
+            else rounds.reserve_copy(t, volume, node, snapshot=transfer.snapshot, sync=sync)
+        )
+        if standby is not None and kind is not MOVE:
+            transfer = replace(transfer, snapshot_at_ms=sync_of(standby).synced_at_ms)
+            rounds.begin(t, volume, standby, SyncRound.PROMOTION)
+        _store(t, volume, replace(transfer, to_node=to_node, copy=name))
         if kind is MOVE:
             table.emit(t, volume, "moving", f"moves from {transfer.from_node} to {to_node}")
         elif kind is RESTORE:
@@ -197,12 +229,16 @@ def _copy(t: Transition, members: Members) -> None:
 
 
 def _capture(t: Transition, volume: PersistentVolume, *, stopped: bool) -> None:
-    """Begins a snapshot, and fills the new copy from it once it is ready."""
+    """Begins a round, or a snapshot that fills the new copy once it is ready."""
+    copy = _copy_record(t, volume)
+    if transfer_of(volume).direct:
+        ahead = SyncRound.CONSISTENT if is_standby(copy) else SyncRound.AHEAD  # a standby must stay usable
+        rounds.begin(t, volume, copy, SyncRound.STOPPED if stopped else ahead)
+        return
     metadata = captures.free_name(t.state.table(VolumeSnapshot), TABLE.key(volume), f"move-{t.index}")
     captures.begin(
         t, captures.pending(t, metadata, volume.metadata.name, SnapshotTrigger.MOVE, stopped=stopped), volume
     )
-    copy = _copy_record(t, volume)
     t.put(TABLE, replace(copy, status=replace(copy.status, fill=VolumeFill(metadata.name, t.index, t.now_ms))))
     _store(t, volume, replace(transfer_of(volume), snapshot=metadata.name))
 
@@ -210,7 +246,7 @@ def _capture(t: Transition, volume: PersistentVolume, *, stopped: bool) -> None:
 def _resize(t: Transition, members: Members) -> None:
     for volume in members:
         copy = _copy_record(t, volume)
-        if more_bytes := lacking_bytes(volume, copy):
+        if more_bytes := growth_bytes(t.state, volume):
             _check_target(t.state, copy.status.node_id, more_bytes)
             t.put(TABLE, table.grown(t, copy, copy.status.size_bytes + more_bytes))
 
@@ -264,10 +300,11 @@ def _switch(t: Transition, members: Members) -> None:
             copy.status,
             phase=VolumePhase.READY,
             epoch=max(old.epoch + 1, t.index),
-            fill=old.fill if transfer.kind is MOVE else copy.status.fill,
+            fill=old.fill if transfer.kind is MOVE else _origin(t.state, volume, copy),
             history=history_of(volume) if transfer.kind is MOVE else "",
             node_size_bytes=0,  # until the node confirms it; only then is the old copy deleted
             copy_of="",
+            sync=None,
             scheduled_until_ms=old.scheduled_until_ms,
             found_epoch=old.found_epoch,
         )
@@ -282,6 +319,19 @@ def _switch(t: Transition, members: Members) -> None:
             text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""
             table.emit(t, replace(volume, status=new), "failed_over", text, Severity.WARNING)
     _enter(t, _reloaded(t, members), TransferPhase.STARTING, failures=0)
+
+
+def _origin(state: State, volume: PersistentVolume, copy: PersistentVolume) -> VolumeFill | None:
+    """The snapshot that the new copy descends from. A standby may lack writes of a snapshot that ended after its round
+    began, and a later failover must not bring those back."""
+    if not transfer_of(volume).direct:
+        return copy.status.fill
+    snapshot = latest_snapshot(state, volume, before=sync_of(copy).synced_round)
+    if snapshot is None:
+        return None
+    return VolumeFill(
+        snapshot.metadata.name, finished_at_ms=snapshot.status.finished_at_ms, snapshot_id=snapshot.status.id
+    )
 
 
 def _retire(t: Transition, volume: PersistentVolume) -> str:
@@ -335,7 +385,9 @@ def _fail(t: Transition, members: Members, message: str) -> None:
     word = str(transfer.kind).lower()
     for volume in members:
         if (copy := copy_of(t.state, volume)) is not None:
-            if copy.status.node_id in t.state.nodes:
+            if is_standby(copy):
+                rounds.cancel(t, copy)
+            elif copy.status.node_id in t.state.nodes:
                 t.put(TABLE, replace(copy, deleting=True))
             else:
                 table.remove(t, copy)

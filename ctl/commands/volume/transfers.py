@@ -79,7 +79,10 @@ def failover(
     *,
     name: Volume,
     snapshot: Annotated[
-        str, typer.Option("--snapshot", metavar="SNAPSHOT", help="The snapshot to start from.  [default: the latest]")
+        str,
+        typer.Option(
+            "--snapshot", metavar="SNAPSHOT", help="A snapshot to start from.  [default: the standby, or the latest]"
+        ),
     ] = "",
     to: _To = "",
     now: Annotated[
@@ -90,10 +93,10 @@ def failover(
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
 ) -> None:
-    """Fail over a volume whose node is unreachable to another node, from a snapshot.
+    """Fail over a volume whose node is unreachable to its standby, or from a snapshot.
 
-    Data written after the snapshot is lost. If the node returns, its copy is kept as a separate
-    volume until you delete it. To fail over automatically, set the volume's spec.failover.
+    Data written after the standby's last update, or after the snapshot, is lost. If the node returns, its copy is kept
+    as a separate volume until you delete it. To fail over automatically, set the volume's spec.failover.
 
     \b
     cloudlessctl volume failover pgdata
@@ -142,7 +145,7 @@ def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, f
 
 def _loss(app: App, volume: Any, now_ms: int) -> str:
     name, transfer = volume.metadata.name, volume.status.transfer
-    origin = SNAPSHOTS.get(app, app.namespace, transfer.snapshot).spec.volume
+    origin = name if transfer.direct else SNAPSHOTS.get(app, app.namespace, transfer.snapshot).spec.volume
     if origin != name:
         return f"volume/{name} loses all its contents: snapshot {transfer.snapshot} is of volume/{origin}"
     return f"volume/{name} loses {loss(transfer, now_ms)}"

@@ -1,4 +1,4 @@
-"""The lines of `describe volume` about snapshots, failover and the latest transfer."""
+"""The lines of `describe volume` about the standby, snapshots, failover and the latest transfer."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_o
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.policy import KEEP
+from cloudless.resources.volume.standby import INTERVAL_MS
 
 _SNAPSHOTS_SHOWN: Final = 5
 
@@ -23,6 +24,8 @@ _SNAPSHOTS_SHOWN: Final = 5
 def origin(volume: Any) -> str:
     """The origin of an automatically created volume, or why a clone is not ready."""
     status = volume.status
+    if status.sync.standby_for:
+        return f"the standby of volume {status.copy_of}"
     if status.copy_of:
         return f"a temporary copy of volume {status.copy_of}"
     if status.kept_from:
@@ -46,6 +49,21 @@ def describe_transfer(volume: Any, now_ms: int) -> Iterator[str]:
             yield pair("", f"the old copy was kept as volume {transfer.copy}")
 
 
+def describe_standby(volume: Any, now_ms: int) -> Iterator[str]:
+    standby = volume.status.standby
+    if standby.synced_at_ms:
+        every = format_duration(volume.spec.standby.interval_ms or INTERVAL_MS)
+        yield pair("Standby", f"on {standby.node_id}, lag {age(standby.synced_at_ms, now_ms)}; updated every {every}")
+        sent, pause = rough_bytes(standby.transferred_bytes), snapshots.pause(standby.pause_ms)
+        yield pair("", f"its last update sent {sent}, and paused writes for {pause}")
+    elif standby.node_id:
+        yield pair("Standby", f"on {standby.node_id}, not usable until its copy is complete")
+    elif not volume.status.copy_of:
+        yield pair("Standby", "none yet" if volume.spec.HasField("standby") else "none")
+    for detail in filter(None, (snapshots.progress(standby.progress), standby.message)):
+        yield pair("", detail)
+
+
 def describe_snapshots(app: App, volume: Any) -> Iterator[str]:
     spec, now_ms = volume.spec, app.clock.now_ms()
     policy, to = spec.snapshots, spec.snapshots.destination
@@ -58,7 +76,8 @@ def describe_snapshots(app: App, volume: Any) -> Iterator[str]:
     yield pair("Schedule", schedule if policy.schedule else "none")
     if to.endpoint:
         yield pair("Destination", f"{to.endpoint.rstrip('/')}/{to.bucket}/{to.prefix}")
-    after = f"after {format_duration(spec.failover.after_ms)} without its node, from the latest snapshot"
+    source = "its standby" if spec.HasField("standby") else "the latest snapshot"
+    after = f"after {format_duration(spec.failover.after_ms)} without its node, from {source}"
     yield pair("Failover", after if spec.HasField("failover") else "only on request")
     yield pair("On drain", "stays" if spec.on_drain == "stay" else "moves")
     cells = [

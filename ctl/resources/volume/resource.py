@@ -18,16 +18,17 @@ from cloudless.ctl.resources.replica.calls import list_workloads, unready_nodes
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
-from cloudless.ctl.resources.volume.protection import describe_snapshots, describe_transfer, origin
+from cloudless.ctl.resources.volume.protection import describe_snapshots, describe_standby, describe_transfer, origin
 from cloudless.ctl.resources.volume.transfer import is_running
 from cloudless.resources import registered
 
 STUB: Final = Stub(registered("Volume"), "Volume", volume_pb2)
-_OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom")
+_OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom", "standby", "sync")
 
 
 def phase(volume: Any) -> str:
-    return "Deleting" if volume.deleting else field_word(volume.status, "phase")
+    word = "Deleting" if volume.deleting else field_word(volume.status, "phase")
+    return "Standby" if word == "Restoring" and volume.status.sync.standby_for else word
 
 
 def holds_data(volume: Any) -> bool:
@@ -114,6 +115,7 @@ def _describe(app: App, volume: Any) -> Iterator[str]:
     )
     yield pair("UID", status.uid)
     yield pair("Created", f"{age(volume.created_at_ms, now_ms)} ago")
+    yield from describe_standby(volume, now_ms)
     yield from describe_snapshots(app, volume)
     events = recent_events(app, namespace, f"volume/{namespace}/{name}")
     yield from block("Events", event_lines(events, now_ms))

@@ -20,6 +20,9 @@ def is_running(transfer: Any) -> bool:
 
 
 def loss(transfer: Any, now_ms: int) -> str:
+    if transfer.direct:
+        ago = age(transfer.snapshot_at_ms, now_ms)
+        return f"everything written after the last update of its standby on {transfer.to_node}, {ago} ago"
     return f"everything written after snapshot {transfer.snapshot}, taken {age(transfer.snapshot_at_ms, now_ms)} ago"
 
 
@@ -28,7 +31,8 @@ def activity(transfer: Any, now_ms: int) -> str:
     if phase == "Waiting":
         left = span(max(0, transfer.started_at_ms + transfer.wait_ms - now_ms))
         return transfer.message or f"fails over in {left} unless {transfer.from_node} returns with it"
-    doing = _DOING.get(phase) or ("sending the last changes" if kind == "move" else f"restoring {transfer.snapshot}")
+    filling = "activating its standby" if transfer.direct else f"restoring {transfer.snapshot}"
+    doing = _DOING.get(phase) or ("sending the last changes" if kind == "move" else filling)
     detail = transfer.message or progress(transfer.progress)
     return f"{kind} to {transfer.to_node}: {doing}" + (f" ({detail})" if detail else "")
 
@@ -38,10 +42,11 @@ def outcome(transfer: Any) -> str:
     kind = kind_of(transfer)
     if field_word(transfer, "phase") == "Failed":
         return f"{kind} {'failed' if transfer.to_node else 'did not start'}: {transfer.message}"
+    source = "its standby" if transfer.direct else f"snapshot {transfer.snapshot}"
     done = {
         "move": f"moved from {transfer.from_node} to {transfer.to_node}",
         "restore": f"restored from snapshot {transfer.snapshot}",
-        "failover": f"failed over from {transfer.from_node} to {transfer.to_node}, from snapshot {transfer.snapshot}",
+        "failover": f"failed over from {transfer.from_node} to {transfer.to_node}, from {source}",
     }[kind]
     paused = f"replicas paused for {pause(transfer.pause_ms)}" if transfer.pause_ms else ""
     return "; ".join(filter(None, (done, paused, transfer.message)))

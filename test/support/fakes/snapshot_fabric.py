@@ -15,7 +15,7 @@ from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeR
 from cloudless.core.model import DeviceInfo, Event, Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.storage.volume_tasks import FEATURE, VolumeTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import FEATURE, SYNC_FEATURE, VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.transfer import TransferKind, VolumeTransfer
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnapshotSpec
@@ -26,6 +26,11 @@ from cloudless.testing.fakes.volume_fabric import GIB, VolumeFabric, lender
 def snapshotter(volume_bytes: int = 10 * GIB) -> DeviceInfo:
     info = lender(volume_bytes)
     return replace(info, features=(*info.features, Feature(FEATURE, True)))
+
+
+def syncer(volume_bytes: int = 10 * GIB) -> DeviceInfo:
+    info = snapshotter(volume_bytes)
+    return replace(info, features=(*info.features, Feature(SYNC_FEATURE, True)))
 
 
 class SnapshotFabric(VolumeFabric):
@@ -121,7 +126,7 @@ class SnapshotFabric(VolumeFabric):
     def _run_tasks(self) -> int:
         ended = 0
         for node_id in sorted(each.id for each in self.state.nodes.values() if each.state is NodeState.READY):
-            task = next((each for each in assigned_tasks(self.state, node_id) if not self.holds(each)), None)
+            task = next((each for each in assigned_tasks(self.state, node_id) if self._ends(each)), None)
             if task is not None:
                 failed = VolumeTaskStatus(task.id, VolumeTaskState.FAILED, reason="Broken", message="by the test")
                 status = failed if self.breaks(task) else self._result(task)
@@ -129,12 +134,25 @@ class SnapshotFabric(VolumeFabric):
                 ended += 1
         return ended
 
+    def _ends(self, task: VolumeTask) -> bool:
+        if self.holds(task):
+            return False
+        if task.send is not None:
+            return bool(self.breaks(task))
+        if task.receive is None or not (source := task.receive.from_node):
+            return True
+        sends = (each for each in assigned_tasks(self.state, source) if each.send and not self.holds(each))
+        sent = any(each.send.to_uid == task.volume_uid and not self.breaks(each) for each in sends if each.send)
+        return sent and self.state.nodes[source].state is NodeState.READY
+
     def _result(self, task: VolumeTask) -> VolumeTaskStatus:
         if task.capture is not None:
             self.stored[task.repository, task.capture.snapshot_id] = self.contents.get(task.volume_uid, "")
             return VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="root", epoch=task.capture.epoch)
         if task.restore is not None:
             self.contents[task.volume_uid] = self.stored[task.repository, task.restore.snapshot.id]
+        elif task.receive is not None and task.receive.from_uid:
+            self.contents[task.volume_uid] = self.contents.get(task.receive.from_uid, "")
         elif task.prune is not None:
             kept = {each.id for each in task.prune.keep}
             for repository, number in list(self.stored):

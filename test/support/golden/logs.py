@@ -89,6 +89,7 @@ from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
 from cloudless.testing.golden import schema_17 as golden_schema_17
 from cloudless.testing.golden import secret_versions as golden_secret_versions
+from cloudless.testing.golden import standbys as golden_standbys
 from cloudless.testing.golden import step_jobs as golden_step_jobs
 from cloudless.testing.golden import stops as golden_stops
 from cloudless.testing.golden import storage_nodes as golden_storage_nodes
@@ -202,6 +203,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "app_updates": lambda: _encoded(golden_app_updates.commands()),
     "stops": lambda: _encoded(golden_stops.commands()),
     "app_networks": lambda: _encoded(golden_app_networks.commands()),
+    "standbys": lambda: _encoded(golden_standbys.commands()),
     "thin_volumes": lambda: _encoded(golden_thin_volumes.commands()),
     "recovery_key": lambda: _encoded(golden_recovery_key.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),

@@ -69,6 +69,13 @@ def test_a_slow_copy_ahead_is_repeated_and_the_copy_grows_with_the_volume(fabric
     assert (fabric.transfer("data").rounds, [each.size_bytes for each in fabric.disks["b"].values()]) == (2, [3 * GIB])
 
 
+def test_the_old_copy_of_a_restored_volume_does_not_grow(fabric):
+    fabric.declare("small", VolumeSpec(16 * 2**20, "a"))
+    fabric.snapshot("small", "earlier")
+    fabric.ask(RESTORE, "small", snapshot="earlier")
+    assert (fabric.transfer("small").phase, fabric.told("volume.grown")) == ("Done", [])
+
+
 def test_the_old_copy_of_a_moved_volume_does_not_grow(fabric):
     fabric.declare("small", VolumeSpec(GIB // 4, "a"))  # below the free space that a volume without a size keeps
     fabric.drain("a")

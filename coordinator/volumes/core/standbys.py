@@ -1,0 +1,125 @@
+"""Looks up the standbys of a volume, and the other copies that are filled from node to node (ADR 0070).
+
+A standby is a volume record with `copy_of`, like the new copy of a transfer. A volume has two while one replaces the
+other. `volumes.snapshots` plans and applies their rounds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.volumes.core.inventory import grouped, is_available
+from cloudless.coordinator.volumes.core.snapshots import history_of
+from cloudless.core.model import Node, NodeState
+from cloudless.core.remembered import remembered
+from cloudless.core.storage.volume_tasks import SYNC_FEATURE
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.standby import StandbyStatus, SyncRound, VolumeSync
+from cloudless.resources.volume.transfer import VolumeFill
+
+
+def takes_sync(node: Node) -> bool:
+    return node.device.has_feature(SYNC_FEATURE)
+
+
+def sync_of(copy: PersistentVolume) -> VolumeSync:
+    return copy.status.sync or VolumeSync()
+
+
+def round_of(copy: PersistentVolume) -> VolumeFill:
+    return copy.status.fill or VolumeFill()
+
+
+def is_standby(copy: PersistentVolume) -> bool:
+    return bool(sync_of(copy).standby_for)
+
+
+@remembered
+def _by_volume(volumes: Map[Key, PersistentVolume]) -> Mapping[Key, tuple[PersistentVolume, ...]]:
+    copies = sorted((each for each in volumes.values() if each.status.sync and not each.deleting), key=_age)
+    return grouped(((each.metadata.namespace, each.status.copy_of), each) for each in copies)
+
+
+def _age(copy: PersistentVolume) -> tuple[int, str]:
+    return copy.created_at_ms, copy.metadata.name
+
+
+def synced_copies(state: State, key: Key) -> tuple[PersistentVolume, ...]:
+    """The copies that rounds fill for any volume of this name, oldest first."""
+    return _by_volume(state.table(PersistentVolume)).get(key, ())
+
+
+def standbys_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
+    copies = synced_copies(state, (volume.metadata.namespace, volume.metadata.name))
+    return [each for each in copies if is_standby(each) and sync_of(each).standby_for == volume.created_at_ms]
+
+
+def owner_of(state: State, copy: PersistentVolume) -> PersistentVolume | None:
+    """None: it is being deleted, or has been."""
+    volume = state.table(PersistentVolume).get((copy.metadata.namespace, copy.status.copy_of))
+    is_own = volume is not None and sync_of(copy).standby_for in (0, volume.created_at_ms)
+    return volume if volume is not None and is_own and not volume.deleting else None
+
+
+def is_usable(volume: PersistentVolume, standby: PersistentVolume) -> bool:
+    """Whether the volume's present contents descend from the standby's. A restore leaves the standby behind."""
+    return standby.status.phase is VolumePhase.RESTORING and sync_of(standby).history == history_of(volume)
+
+
+def latest_standby(state: State, volume: PersistentVolume) -> PersistentVolume | None:
+    """The usable standby with the newest contents."""
+    usable = (each for each in standbys_of(state, volume) if is_usable(volume, each))
+    return max(usable, key=lambda each: sync_of(each).synced_round, default=None)
+
+
+def standby_on(state: State, volume: PersistentVolume, node_id: str) -> PersistentVolume | None:
+    """The standby that a move to this node would continue."""
+    there = (each for each in reversed(standbys_of(state, volume)) if each.status.node_id == node_id)
+    return next((each for each in there if not mismatch(volume, each)), None)
+
+
+def mismatch(volume: PersistentVolume, standby: PersistentVolume) -> str:
+    """Why the standby cannot be kept for the volume, whatever its node does; empty if it can."""
+    if standby.status.phase is VolumePhase.LOST:
+        return standby.status.message or "it was lost"
+    return "the volume now has a size" if standby.status.thin and volume.spec.size_bytes else ""
+
+
+def is_last_resort(state: State, copy: PersistentVolume) -> bool:
+    """Whether it is the standby that a failover would use, while the volume itself is unreachable or lost."""
+    volume = owner_of(state, copy) if is_standby(copy) else None
+    return volume is not None and not is_available(state, volume) and latest_standby(state, volume) == copy
+
+
+def is_in_round(copy: PersistentVolume) -> bool:
+    return sync_of(copy).round is not None and not round_of(copy).finished_at_ms
+
+
+def has_tasks(volume: PersistentVolume, copy: PersistentVolume) -> bool:
+    """Whether the nodes work on the copy's round. Not while it is Creating: see `tasks.tasks_on`."""
+    sync, status = sync_of(copy), volume.status
+    has_source = status.phase is VolumePhase.READY and status.uid == sync.source_uid
+    running = is_in_round(copy) and copy.status.phase is VolumePhase.RESTORING and not copy.deleting
+    return running and (has_source or sync.round is SyncRound.PROMOTION)
+
+
+def shown_standby(state: State, volume: PersistentVolume) -> StandbyStatus | None:
+    standbys, stored = standbys_of(state, volume), volume.status.standby or StandbyStatus()
+    if not standbys:
+        return stored if volume.spec.standby is not None else None
+    usable = latest_standby(state, volume)
+    copy = usable or standbys[-1]
+    sync, node = sync_of(copy), state.nodes.get(copy.status.node_id)
+    away = f"node {node.id} is {node.state}" if node is not None and node.state is not NodeState.READY else ""
+    return StandbyStatus(
+        message=away or copy.status.message or sync.failure or stored.message,
+        copy=copy.metadata.name,
+        node_id=copy.status.node_id,
+        synced_at_ms=sync.synced_at_ms if usable else 0,
+        transferred_bytes=sync.transferred_bytes,
+        pause_ms=sync.pause_ms,
+        progress=round_of(copy).progress,
+    )
