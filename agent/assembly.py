@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from cloudless.agent import malloc_tuning
+from cloudless.agent.channels import volume_rounds
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.channels.volume_copies import VolumeCopies
@@ -43,6 +44,7 @@ from cloudless.agent.session.discovery import Discovery
 from cloudless.agent.session.fingerprint import DeviceWatch
 from cloudless.agent.session.stream import LinkServices, Stream
 from cloudless.agent.session.transport import Connection, GrpcStream
+from cloudless.agent.snapshots.sync.rounds import Rounds
 from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.stand_in.link import StandIn
 from cloudless.agent.stand_in.protocol import State
@@ -50,6 +52,7 @@ from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import AssignmentVerifier
 from cloudless.agent.steps.reporter import StepReporter
+from cloudless.agent.storage import listeners
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.agent.supervisor.config_watch import follow_config, follow_logs
@@ -326,12 +329,19 @@ class Agent:
             ):
                 yield data
 
+        rounds = Rounds(
+            runtimes.volume_store,
+            dial=lambda task_id: volume_rounds.dial(lambda: calls.connection().reach_volume_copy(), task_id),
+            host=listeners.split(config.storage.listen)[0] if config.storage.listen else None,
+            names=lambda: [listeners.split(each)[0] for each in config.storage.advertise] or device.known.addresses,
+        )
         volume_tasks = VolumeTasks(
             supervisor.volumes,
             runtimes.volume_store,
             router,
             call=lambda method, request: calls.connection().volume_task(method, request),
             gateway=self._storage.endpoint,
+            rounds=rounds,
         )
 
         def release_changed(status: ReleaseStatus) -> None:
@@ -355,6 +365,7 @@ class Agent:
             blobs=blobs,
             overlay=network.overlay,
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
+            admit_round=rounds.admit,
             access_log=self._ingress.access_log,
             receive_release=upgrades.receive,
         )

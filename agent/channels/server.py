@@ -23,7 +23,7 @@ import structlog
 from opentelemetry import trace
 
 from cloudless.agent import metrics
-from cloudless.agent.channels import cp, diagnostics, port_forward, stats
+from cloudless.agent.channels import cp, diagnostics, port_forward, stats, volume_rounds
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.channels.volume_copies import VolumeCopies
@@ -95,6 +95,7 @@ class ChannelServer:
     blobs: BlobServer | None = None
     overlay: Overlay | None = None
     volumes: VolumeCopies | None = None
+    admit_round: volume_rounds.Admit | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
 
@@ -151,6 +152,8 @@ class ChannelServer:
                 case "copy":
                     container = self._container(order.copy.replica_id, order.copy.container)
                     await cp.copy(self.runtime, order.copy, container, stream)
+                case "volume_round" if self.admit_round is not None:
+                    await volume_rounds.serve(self.admit_round, order.volume_round, stream)
                 case "usage":
                     await self._usage(order.usage, stream)
                 case "meet" if self.overlay is not None:

@@ -68,6 +68,10 @@ class Connection:
         """Opens a stream that connects to a replica on another node."""
         return self._open(self._stub.ReachReplica)
 
+    def reach_volume_copy(self) -> GrpcStream[pb.ReachVolumeCopyRequest, pb.ReachVolumeCopyResponse]:
+        """Opens a stream to the node that receives a volume's round."""
+        return self._open(self._stub.ReachVolumeCopy)
+
     async def renew(self, csr_der: bytes) -> tuple[bytes, int, tuple[str, ...]]:
         """Returns a new certificate chain (PEM), its expiry (wall clock ms), and the enrollment addresses for a device
         whose certificate has expired. Raises the coordinator's error."""

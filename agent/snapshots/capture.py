@@ -21,8 +21,8 @@ from typing import Final
 from cloudless.agent.snapshots import notes, reflinks, staging
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns, is_before
 from cloudless.agent.snapshots.freezer import Freezer, turn
-from cloudless.agent.snapshots.staging import Segment
-from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
+from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
+from cloudless.agent.snapshots.tree import CHANGED, Found, Tree, allocated, data_ranges
 from cloudless.agent.volumes.store import INCOMPLETE
 from cloudless.errors import Corrupt, FailedPrecondition
 from cloudless.repository.manifest import Entry, Parents, Piece
@@ -30,11 +30,6 @@ from cloudless.repository.progress import Progress
 from cloudless.repository.repository import Reference, Repository, SnapshotWriter
 
 CACHE_FILE: Final = "snapshot-cache.json"
-ROUNDS_MAX: Final = 4
-SMALL_BYTES: Final = 8 * 2**20  # staging this much is no slower than another round's freeze
-_FILE_COST_BYTES: Final = 32 * 2**10  # opening a file takes as long as copying this many bytes
-
-Found = tuple[Parents, bytes, os.stat_result]
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,10 +90,10 @@ class _Capture:
         """Uploads the files that are not changing, and returns the files known to need a later upload."""
         before_bytes, left = None, self._changed()
         for _ in range(ROUNDS_MAX):
-            cost_bytes = sum(_allocated(status) + _FILE_COST_BYTES for _, _, status in left)
+            cost_bytes = sum(staging.cost_bytes(status) for _, _, status in left)
             if cost_bytes <= SMALL_BYTES or (before_bytes is not None and cost_bytes > 0.75 * before_bytes):
                 break
-            self.progress.begin("copying", sum(_allocated(status) for _, _, status in left))
+            self.progress.begin("copying", sum(allocated(status) for _, _, status in left))
             barrier_ns = self._barrier()
             for parents, name, _status in left:
                 with self._opened(parents, name) as file:
@@ -110,7 +105,7 @@ class _Capture:
         return left
 
     def copy_live(self) -> Reference:
-        self.progress.begin("copying", sum(_allocated(status) for _, _, status in self._changed()))
+        self.progress.begin("copying", sum(allocated(status) for _, _, status in self._changed()))
         try:
             barrier_ns = self._barrier()
         except FailedPrecondition:
@@ -134,12 +129,7 @@ class _Capture:
     def finish(self, busy: Sequence[Found], clones: reflinks.Clones, stage: staging.Stage) -> Reference:
         self.progress.begin("pausing")
         self.freezer.sync()
-        for parents, name, status in sorted(busy, key=lambda found: -_allocated(found[2])):
-            if _allocated(status) < reflinks.FILE_BYTES_MIN:
-                break
-            with self._opened(parents, name) as file:
-                if file is not None and not clones.add(file):
-                    break
+        clones.add_largest(self.tree, busy)
         with self.turn(), self.freezer.frozen() as check:
             barrier_ns = file_clock_ns()
             staged = list(self._list(clones, stage, check))
@@ -233,7 +223,3 @@ class _Capture:
         finally:
             if file is not None:
                 os.close(file)
-
-
-def _allocated(status: os.stat_result) -> int:
-    return min(status.st_size, status.st_blocks * 512)

@@ -31,6 +31,10 @@ def file_clock_ns() -> int:
     return time.clock_gettime_ns(_CLOCK_REALTIME_COARSE)
 
 
+def boot_id() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+
+
 def is_before(status: os.stat_result, barrier_ns: int) -> bool:
     whole_seconds = status.st_ctime_ns % _SECOND_NS == 0  # as in ext4 with small inodes
     return status.st_ctime_ns + (_SECOND_NS if whole_seconds else 0) < barrier_ns
@@ -42,7 +46,7 @@ class FileCache:
 
     def __init__(self, path: Path, key_id: str) -> None:
         self._path = path
-        self._header = [_FORMAT, key_id, Path("/proc/sys/kernel/random/boot_id").read_text().strip()]
+        self._header = [_FORMAT, key_id, boot_id()]
         self._files: dict[int, tuple[list[int], Sequence[Piece]]] = {}  # by inode
         with contextlib.suppress(OSError, ValueError, TypeError):
             header, files = json.loads(path.read_bytes())

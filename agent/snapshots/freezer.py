@@ -15,12 +15,15 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Final
 
 from cloudless.agent.snapshots import freeze_guard
 from cloudless.agent.volumes import images, pool
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.files import opened
+
+PAUSE_MS_MAX: Final = 10_000  # the default, if a task sets no limit
 
 
 def thaw(mount: Path) -> bool:
@@ -31,12 +34,13 @@ def thaw(mount: Path) -> bool:
 
 @contextlib.contextmanager
 def turn(top: int, directory: Path) -> Iterator[None]:
-    """Thin volumes share a file system, which one task at a time may freeze or thaw. `directory`: the volume's."""
-    shared = directory.parent / pool.DIRECTORY / images.MOUNT
-    with contextlib.ExitStack() as stack:
-        with contextlib.suppress(FileNotFoundError):
-            if shared.stat().st_dev == os.fstat(top).st_dev:
-                fcntl.flock(stack.enter_context(opened(shared, os.O_DIRECTORY)), fcntl.LOCK_EX)
+    """One task at a time may freeze or thaw a file system, and thin volumes share theirs. `directory`: the volume's."""
+    shared, locked = directory.parent / pool.DIRECTORY / images.MOUNT, directory
+    with contextlib.suppress(FileNotFoundError):
+        if shared.stat().st_dev == os.fstat(top).st_dev:
+            locked = shared
+    with opened(locked, os.O_DIRECTORY) as descriptor:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
 
 

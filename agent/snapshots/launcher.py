@@ -6,8 +6,11 @@ import asyncio
 import contextlib
 import dataclasses
 import json
+import socket
 import sys
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from cloudless.agent.snapshots import freezer
 from cloudless.core.storage.volume_tasks import VolumeTask
@@ -15,21 +18,34 @@ from cloudless.errors import FailedPrecondition
 from cloudless.repository.progress import Progress
 from cloudless.s3.endpoint import S3Location
 
+INTERRUPTED: Final = "SnapshotInterrupted"
+
 
 async def run_worker(
     task: VolumeTask, location: S3Location, key: bytes, mount: Path | None, progress: Progress
 ) -> None:
+    job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex()}
+    await run_process("cloudless.agent.snapshots.worker", job, mount, progress)
+
+
+async def run_process(
+    module: str,
+    job: Mapping[str, object],
+    mount: Path | None,
+    progress: Progress,
+    *,
+    passed: socket.socket | None = None,
+) -> None:
     """`mount`: the mount point of the task's volume. On any exit, the worker has ended and the volume is thawed. Raises
     FailedPrecondition with the worker's reason, and OSError."""
-    job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex()}
-    pipe = asyncio.subprocess.PIPE
+    pipe, descriptors = asyncio.subprocess.PIPE, [passed.fileno()] if passed else []
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-I", "-m", "cloudless.agent.snapshots.worker", stdin=pipe, stdout=pipe, start_new_session=True
+        sys.executable, "-I", "-m", module, stdin=pipe, stdout=pipe, pass_fds=descriptors, start_new_session=True
     )
     assert process.stdin is not None
     assert process.stdout is not None
     try:
-        process.stdin.write(json.dumps(job | {"mount": str(mount or "")}).encode() + b"\n")
+        process.stdin.write(json.dumps({**job, "mount": str(mount or "")}).encode() + b"\n")
         while (line := await process.stdout.readline()).endswith(b"\n"):
             for name, value in json.loads(line).items():
                 setattr(progress, name, value)
@@ -47,6 +63,4 @@ async def run_worker(
         raise FailedPrecondition(progress.message, reason=progress.reason)
     if status != 0:
         cause = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
-        raise FailedPrecondition(
-            f"the snapshot process {cause}", reason="SnapshotInterrupted", remedy="see the agent's log"
-        )
+        raise FailedPrecondition(f"the snapshot process {cause}", reason=INTERRUPTED, remedy="see the agent's log")

@@ -7,13 +7,15 @@ cover only the other blocks. Clones have no name, so they vanish with the proces
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import fcntl
 import os
 import threading
+from collections.abc import Iterable
 from typing import Final
 
-from cloudless.agent.snapshots.tree import Range
+from cloudless.agent.snapshots.tree import CHANGED, Found, Range, Tree, allocated
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 
@@ -41,6 +43,19 @@ class Clones:
         self._watcher.join()
         for inode in list(self._clones):
             self.release(inode)
+
+    def add_largest(self, tree: Tree, files: Iterable[Found]) -> None:
+        """Clones as many of these files as are worth it. They may be in use."""
+        for parents, name, status in sorted(files, key=lambda found: -allocated(found[2])):
+            if allocated(status) < FILE_BYTES_MIN:
+                return
+            try:
+                with tree.opened(parents, name) as file:
+                    if not self.add(file):
+                        return
+            except OSError as error:
+                if error.errno not in CHANGED:
+                    raise
 
     def add(self, original: int) -> bool:
         """Clones the file, and returns whether more files can be cloned."""
@@ -89,6 +104,18 @@ class Clones:
                     self._given_up = True
                     for clone in self._clones.values():
                         os.ftruncate(clone, 0)
+
+
+def are_supported(top: int) -> bool:
+    """Whether the file system of this descriptor clones files."""
+    with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+        files = []
+        for _ in range(2):
+            files.append(os.open(".", os.O_TMPFILE | os.O_RDWR, 0o600, dir_fd=top))
+            stack.callback(os.close, files[-1])
+        fcntl.ioctl(files[0], _FICLONE, files[1])
+        return True
+    return False
 
 
 def shared_ranges(original: int, clone: int) -> list[Range]:

@@ -8,11 +8,12 @@ a volume stores the ids that containers see, and each node maps them at mount ti
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import stat
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -20,14 +21,14 @@ from typing import Final
 from cloudless.agent.snapshots import notes
 from cloudless.agent.snapshots.capture import CACHE_FILE
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns
-from cloudless.agent.snapshots.tree import Tree, data_ranges, without, write_all
+from cloudless.agent.snapshots.tree import Tree, data_ranges, punch_hole, without, write_all
+from cloudless.agent.volumes import reserve
 from cloudless.host import linux
 from cloudless.repository.manifest import Entry, Parents, Piece, damaged
 from cloudless.repository.progress import Progress
 from cloudless.repository.repository import Reference, Repository
 
 _SPARE: Final = b"restore.spare"  # a directory beside the data, for files that the snapshot has under another name
-_PUNCH_HOLE: Final = 0x3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 _TICK_S: Final = 0.02
 
 
@@ -40,7 +41,7 @@ def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference
     progress.files = len(entries) - 1
     progress.size_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
     cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
-    with contextlib.closing(Tree(top)) as tree, contextlib.closing(Tree(top)) as second:
+    with contextlib.closing(Tree(top)) as tree, contextlib.closing(Tree(top)) as second, reserve.lent(top, work):
         restoring = _Restore(repository, tree, second, cache, entries)
         progress.begin("comparing", progress.size_bytes)
         restoring.remove_extras()
@@ -55,13 +56,13 @@ def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference
             for entry, piece in missing[chunk_id]:
                 if len(data) != piece.size:
                     raise damaged("a chunk is listed with two sizes")
-                with _opened(tree, entry) as file:
+                with opened(tree, entry) as file:
                     write_all(file, data, piece.offset)
                 progress.done_bytes += piece.size
         progress.begin("syncing")
         for entry in reversed(entries):
             if entry.link is None:
-                _set_metadata(tree, entry)
+                set_metadata(tree, entry)
         notes.write(tree, root.notes)
         linux.sync_filesystem(f"/proc/self/fd/{top}")
         time.sleep(_TICK_S)  # so that the files' ctimes are before the barrier
@@ -90,7 +91,6 @@ class _Restore:
     def remove_extras(self) -> None:
         """Call before any write, because the volume may lack space for both the old and the new files."""
         self.remove((), _SPARE)
-        os.mkdir(_SPARE, 0o700, dir_fd=self.tree.top)
         extras = []
         for parents, name, status in self.tree.walk(live=False):
             entry = self._wanted.get((*parents, name))
@@ -101,11 +101,25 @@ class _Restore:
             directory = self.tree.directory(parents)
             if stat.S_ISDIR(status.st_mode):
                 os.rmdir(name, dir_fd=directory)
-            elif content in self._contents and content not in self._spares and status.st_nlink == 1:
-                spare = self._spares[content] = b"%d" % len(self._spares)
-                os.rename(name, spare, src_dir_fd=directory, dst_dir_fd=self.second.directory((_SPARE,)))
-            else:
+            elif status.st_nlink > 1 or content not in self._contents or not self._set_aside(directory, name, content):
                 os.unlink(name, dir_fd=directory)
+
+    def _set_aside(self, directory: int, name: bytes, content: tuple[Piece, ...]) -> bool:
+        """Keeps a file for another name, unless the volume is too full for that."""
+        if content in self._spares:
+            return False
+        spare = b"%d" % len(self._spares)
+        try:
+            if not self._spares:
+                with contextlib.suppress(FileExistsError):
+                    os.mkdir(_SPARE, 0o700, dir_fd=self.tree.top)
+            os.rename(name, spare, src_dir_fd=directory, dst_dir_fd=self.second.directory((_SPARE,)))
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+            return False
+        self._spares[content] = spare
+        return True
 
     def remove(self, parents: Parents, name: bytes) -> None:
         """Removes a directory that contains only files, if it exists."""
@@ -142,33 +156,22 @@ class _Restore:
         return status.st_ino not in self._taken  # two names that were hard links may be separate files by now
 
     def _make(self, entry: Entry, directory: int) -> Sequence[Piece]:
-        if entry.link is not None:
-            first = self.entries[entry.link]
-            source = self.second.directory(first.parents)
-            os.link(first.name, entry.name, src_dir_fd=source, dst_dir_fd=directory, follow_symlinks=False)
-        elif stat.S_ISDIR(entry.mode):
-            os.mkdir(entry.name, 0o700, dir_fd=directory)
-        elif stat.S_ISLNK(entry.mode):
-            os.symlink(entry.target, entry.name, dir_fd=directory)
-        elif not stat.S_ISREG(entry.mode):
-            os.mknod(entry.name, stat.S_IFMT(entry.mode) | 0o600, 0, dir_fd=directory)
-        else:
-            if (spare := self._spares.pop(tuple(entry.pieces), None)) is not None:
-                os.rename(spare, entry.name, src_dir_fd=self.second.directory((_SPARE,)), dst_dir_fd=directory)
-            with _opened(self.tree, entry, os.O_CREAT) as file:
-                os.ftruncate(file, entry.size)
-            return entry.pieces if spare is None else ()
-        return ()
+        is_file = stat.S_ISREG(entry.mode) and entry.link is None
+        if is_file and (spare := self._spares.pop(tuple(entry.pieces), None)) is not None:
+            os.rename(spare, entry.name, src_dir_fd=self.second.directory((_SPARE,)), dst_dir_fd=directory)
+            is_file = False
+        make(self.tree, self.second, entry, self.entries)
+        return entry.pieces if is_file else ()
 
     def _compare(self, entry: Entry, status: os.stat_result) -> Sequence[Piece]:
         known = self.cache.get(status)
         if known == entry.pieces and status.st_size == entry.size:
             return ()
-        with _opened(self.tree, entry) as file:
+        with opened(self.tree, entry) as file:
             os.ftruncate(file, entry.size)
             covered = [(piece.offset, piece.offset + piece.size) for piece in entry.pieces]
             for start, end in without(data_ranges(file, entry.size), covered):
-                linux.allocate(file, start, end, mode=_PUNCH_HOLE)
+                punch_hole(file, start, end)
             present = set(known or ())
             return [
                 piece
@@ -178,16 +181,29 @@ class _Restore:
             ]
 
 
-@contextlib.contextmanager
-def _opened(tree: Tree, entry: Entry, flags: int = 0) -> Iterator[int]:
-    file = tree.open(entry.parents, entry.name, os.O_RDWR | flags)
-    try:
-        yield file
-    finally:
-        os.close(file)
+def make(tree: Tree, second: Tree, entry: Entry, entries: Sequence[Entry]) -> None:
+    """Creates an entry without data and metadata. `second`: the same tree, for calls that need two directories."""
+    directory = tree.directory(entry.parents)
+    if entry.link is not None:
+        first = entries[entry.link]
+        source = second.directory(first.parents)
+        os.link(first.name, entry.name, src_dir_fd=source, dst_dir_fd=directory, follow_symlinks=False)
+    elif stat.S_ISDIR(entry.mode):
+        os.mkdir(entry.name, 0o700, dir_fd=directory)
+    elif stat.S_ISLNK(entry.mode):
+        os.symlink(entry.target, entry.name, dir_fd=directory)
+    elif not stat.S_ISREG(entry.mode):
+        os.mknod(entry.name, stat.S_IFMT(entry.mode) | 0o600, 0, dir_fd=directory)
+    else:
+        with opened(tree, entry, os.O_CREAT) as file:
+            os.ftruncate(file, entry.size)
 
 
-def _set_metadata(tree: Tree, entry: Entry) -> None:
+def opened(tree: Tree, entry: Entry, flags: int = 0) -> contextlib.AbstractContextManager[int]:
+    return tree.opened(entry.parents, entry.name, os.O_RDWR | flags)
+
+
+def set_metadata(tree: Tree, entry: Entry) -> None:
     status, xattrs = tree.status(entry.parents, entry.name), tree.xattrs(entry.parents, entry.name)
     found = (status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns, status.st_atime_ns, xattrs)
     if found == (entry.mode, entry.uid, entry.gid, entry.mtime_ns, entry.atime_ns, entry.xattrs):

@@ -12,6 +12,9 @@ from typing import Final, NamedTuple
 from cloudless.agent.snapshots import reflinks, tree
 from cloudless.errors import FailedPrecondition
 
+ROUNDS_MAX: Final = 4  # of copying files while they are in use, before the pause
+SMALL_BYTES: Final = 8 * 2**20  # staging this much is no slower than another round's freeze
+_FILE_COST_BYTES: Final = 32 * 2**10  # opening a file takes as long as copying this many bytes
 _BLOCK_BYTES: Final = 4 * 2**20
 
 
@@ -57,6 +60,10 @@ class Stage:
                 at += copied
                 self.size_bytes += copied
         return sorted(segments)
+
+
+def cost_bytes(status: os.stat_result) -> int:
+    return tree.allocated(status) + _FILE_COST_BYTES
 
 
 def runs(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:

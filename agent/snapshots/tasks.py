@@ -18,6 +18,7 @@ from prometheus_client import Counter, Histogram
 from cloudless.agent.core.model import ReplicaState
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.snapshots import freezer, hook, launcher
+from cloudless.agent.snapshots.sync.rounds import Rounds
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1 import volume_task_pb2 as pb
@@ -40,6 +41,7 @@ PAUSE_SECONDS: Final = Histogram(
 )
 
 WORKERS_MAX: Final = 3  # excludes tasks that a replica waits for
+SENDERS_MAX: Final = 6  # likewise; a drain takes up to four of them
 REPORT_INTERVAL_S: Final = 2.0
 _RETRY_S: Final = 0.5
 
@@ -73,9 +75,11 @@ class VolumeTasks:
     _: KW_ONLY
     call: Call
     gateway: Callable[[], Awaitable[str]]
+    rounds: Rounds
 
     def __post_init__(self) -> None:
         self._workers = asyncio.Semaphore(WORKERS_MAX)
+        self._senders = asyncio.Semaphore(SENDERS_MAX)
         self._busy: dict[str, asyncio.Event] = {}  # by volume uid: set when its task has ended
 
     async def run(self) -> None:
@@ -99,7 +103,7 @@ class VolumeTasks:
                     log.warning("volume.thawed", uid=mount.parent.name)
 
     async def _serve(self, task: VolumeTask) -> None:
-        progress, kind = Progress(), "capture" if task.capture else "restore" if task.restore else "prune"
+        progress, kind = Progress(), task.kind
         log.info("volume_task.started", task=task.id, kind=kind, uid=task.volume_uid)
         reporting = asyncio.ensure_future(self._keep_reporting(task, progress))
         try:
@@ -118,6 +122,8 @@ class VolumeTasks:
             PAUSE_SECONDS.observe(progress.pause_ms / 1000)
         log_result = log.warning if progress.reason else log.info
         log_result("volume_task.ended", task=task.id, kind=kind, uid=task.volume_uid, **dataclasses.asdict(progress))
+        if task.send is not None and not progress.reason:
+            return  # only the target knows that the round is on its disk
         while True:  # repeats while the task is listed: restoring the coordinators loses even a recorded result
             recorded = await self._report(task, state, progress)
             await asyncio.sleep(10 * REPORT_INTERVAL_S if recorded else _RETRY_S)
@@ -127,23 +133,25 @@ class VolumeTasks:
         """Lets one task at a time use a volume. A cancelled task counts until it has ended."""
         progress.begin("waiting for other snapshot tasks")
         owner = task.volume_uid or task.repository
+        if task.send is not None:  # a long snapshot must not delay a standby
+            owner = f"{task.volume_uid} {task.send.to_uid}"
         while owner in self._busy:
             await self._busy[owner].wait()
         self._busy[owner] = asyncio.Event()
         try:
-            urgent = task.restore is not None or (task.capture is not None and task.capture.stopped)
-            async with contextlib.nullcontext() if urgent else self._workers:
+            slots = self._senders if task.send is not None else self._workers
+            async with contextlib.nullcontext() if task.fills or task.ends_move else slots:
                 yield
         finally:
             self._busy.pop(owner).set()
 
     async def _work(self, task: VolumeTask, progress: Progress) -> None:
+        if task.send is not None or task.receive is not None:
+            await self._run_round(task, progress)
+            return
         progress.begin("opening the repository")
         location, key = await self._open(task, progress)
-        while obstacle := self.volumes.task_obstacle(task):
-            progress.begin(obstacle)
-            await self.volumes.changed()
-        progress.begin("starting")
+        await self._until_ready(task, progress)
         uid, store = task.volume_uid, self.store
         if task.prune is not None:
             await launcher.run_worker(self.volumes.tasks.get(task.id, task), location, key, None, progress)
@@ -161,6 +169,20 @@ class VolumeTasks:
                 await launcher.run_worker(task, location, key, data.parent, progress)
         else:
             raise FailedPrecondition("this agent does not know the task", reason="FeatureMissing", remedy="upgrade it")
+
+    async def _run_round(self, task: VolumeTask, progress: Progress) -> None:
+        await self._until_ready(task, progress)
+        if task.receive is not None:
+            await self.rounds.receive(task.volume_uid, task.receive, progress)
+        elif (send := self.volumes.tasks.get(task.id, task).send) is not None:
+            async with self.store.pinned(task.volume_uid, name=self.store.describe(task.volume_uid)) as data:
+                await self.rounds.send(task.id, send, data.parent, progress)
+
+    async def _until_ready(self, task: VolumeTask, progress: Progress) -> None:
+        while obstacle := self.volumes.task_obstacle(task):
+            progress.begin(obstacle)
+            await self.volumes.changed()
+        progress.begin("starting")
 
     async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes]:
         while True:
@@ -180,13 +202,15 @@ class VolumeTasks:
         ), response.repository_key
 
     async def _keep_reporting(self, task: VolumeTask, progress: Progress) -> None:
-        while True:
+        while task.receive is None:  # the source reports a round's progress
             await asyncio.sleep(REPORT_INTERVAL_S)
             await self._report(task, VolumeTaskState.RUNNING, progress)
 
     async def _report(self, task: VolumeTask, state: VolumeTaskState, progress: Progress) -> bool:
-        capture = self.volumes.tasks.get(task.id, task).capture
-        status = VolumeTaskStatus(task.id, state, epoch=capture.epoch if capture else 0, **dataclasses.asdict(progress))
+        current = self.volumes.tasks.get(task.id, task)
+        if reading := current.capture or current.send:
+            progress.epoch = reading.epoch
+        status = VolumeTaskStatus(task.id, state, **dataclasses.asdict(progress))
         request = pb.ReportVolumeTaskRequest(status=to_proto(status, pb.VolumeTaskStatus))
         try:
             return bool((await self.call("ReportVolumeTask", request)).recorded)

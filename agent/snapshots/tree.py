@@ -5,6 +5,7 @@ A container may change the tree meanwhile. Every function blocks and raises OSEr
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import stat
@@ -13,6 +14,7 @@ from typing import Final
 
 from cloudless.archive import metadata
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 from cloudless.repository import manifest
 from cloudless.repository.manifest import Parents
 
@@ -20,7 +22,10 @@ _SAFELY: Final = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOATIME | os.O_NOCTTY
 # The file was deleted, replaced by another kind of file, or has a lease.
 CHANGED: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EAGAIN, errno.EACCES)
 
+_PUNCH_HOLE: Final = 0x3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
+
 Range = tuple[int, int]  # start, end
+Found = tuple[Parents, bytes, os.stat_result]
 
 
 class Tree:
@@ -60,6 +65,14 @@ class Tree:
             raise OSError(errno.ESTALE, "not a regular file")
         return descriptor
 
+    @contextlib.contextmanager
+    def opened(self, parents: Parents, name: bytes, flags: int = os.O_RDONLY) -> Iterator[int]:
+        descriptor = self.open(parents, name, flags)
+        try:
+            yield descriptor
+        finally:
+            os.close(descriptor)
+
     def link_path(self, parents: Parents, name: bytes) -> bytes:
         """A path for calls without `dir_fd`; pass `follow_symlinks=False`. Valid until the next call."""
         return b"/proc/self/fd/%d/%s" % (self.directory(parents), name)
@@ -69,7 +82,7 @@ class Tree:
         names = filter(manifest.is_kept, map(os.fsencode, os.listxattr(path, follow_symlinks=False)))
         return {one: os.getxattr(path, one, follow_symlinks=False) for one in names}
 
-    def walk(self, *, live: bool) -> Iterator[tuple[Parents, bytes, os.stat_result]]:
+    def walk(self, *, live: bool) -> Iterator[Found]:
         """Every entry in the order of a manifest. `live`: skips entries that change during the walk. Raises
         FailedPrecondition at the limits of a manifest."""
         self.close()  # a directory that is still open may have been renamed
@@ -94,6 +107,14 @@ class Tree:
                     raise
             else:
                 yield parents, name, status
+
+
+def allocated(status: os.stat_result) -> int:
+    return min(status.st_size, status.st_blocks * 512)
+
+
+def punch_hole(descriptor: int, start: int, end: int) -> None:
+    linux.allocate(descriptor, start, end, mode=_PUNCH_HOLE)
 
 
 def data_ranges(descriptor: int, size: int) -> list[Range]:

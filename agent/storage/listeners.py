@@ -80,14 +80,14 @@ def split(address: str) -> tuple[str, int]:
 def _first_free(host: str, ports: Sequence[int], *, free_bind: bool) -> socket.socket:
     for port in ports[:-1]:
         try:
-            return _bound(host, port, free_bind)
+            return open_listener(host, port, free_bind=free_bind)
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
-    return _bound(host, ports[-1], free_bind)
+    return open_listener(host, ports[-1], free_bind=free_bind)
 
 
-def _bound(host: str, port: int, free_bind: bool) -> socket.socket:
+def open_listener(host: str, port: int, *, free_bind: bool = False) -> socket.socket:
     if host in ("", "::"):
         host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104 (as configured)
     listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_STREAM)

@@ -29,11 +29,12 @@ _PROGRAMS: Final = {XFS: ("mkfs.xfs", "xfs_growfs"), EXT4: ("mkfs.ext4", "e2fsck
 _BLOCK: Final = str(loop.BLOCK_BYTES)
 # Discarding is disabled: it would punch holes into the image and release its reserved space.
 _FORMAT: Final[dict[str, tuple[str, ...]]] = {
-    XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}", "-d", "agcount=2"),
+    XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}"),
     EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
 }
 # A reverse map would reserve 2 % of the pool, and speculative preallocation as much as a growing file has.
 _FORMAT[POOL] = (*_FORMAT[XFS], "-l", f"size={POOL_LOG_BYTES}", "-m", "rmapbt=0")
+_XFS_GROUP_BYTES_MAX: Final = 2**40 - loop.BLOCK_BYTES
 _OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro", POOL: b"allocsize=64k,nouuid"}
 _MS_NOSUID, _MS_NODEV, _MS_BIND = 2, 4, 4096
 _FSCK_CORRECTED: Final = (0, 1, 2)
@@ -78,8 +79,14 @@ def choose(size_bytes: int) -> str:
     return XFS if size_bytes >= XFS_BYTES_MIN and not _why_not(XFS) else EXT4
 
 
+def format_command(kind: str, size_bytes: int) -> tuple[str, ...]:
+    """XFS grows by groups of its first size, so it gets only two unless they would be too large."""
+    two_groups = kind != EXT4 and size_bytes <= 2 * _XFS_GROUP_BYTES_MAX
+    return (*_FORMAT[kind], *(("-d", "agcount=2") if two_groups else ()))
+
+
 def make(kind: str, image: Path) -> None:
-    _run(*_FORMAT[kind], str(image))
+    _run(*format_command(kind, image.stat().st_size), str(image))
 
 
 def check(kind: str, device: str, *, force: bool = False) -> None:

@@ -37,6 +37,8 @@ def allocate(image: Path, size_bytes: int, *, start: int = 0) -> None:
         except OSError as error:
             file.truncate(before_bytes)
             message = f"cannot reserve {format_bytes(size_bytes)} on the disk: {error.strerror}"
+            if error.errno == errno.EFBIG:
+                message += "; a volume is one file, which has at most 16Ti on ext4, so use XFS for the agent's data"
             raise OSError(error.errno, message) from None
         os.fsync(file.fileno())
 

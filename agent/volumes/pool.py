@@ -121,6 +121,9 @@ class Pool:
             return 0
         return usage.f_bavail * usage.f_frsize
 
+    def growth_bytes(self) -> int:
+        return self._room_bytes(self._capacity_bytes())
+
     @contextlib.contextmanager
     def yielding(self, more_bytes: int) -> Iterator[None]:
         """Gives up as much headroom as the caller needs to allocate `more_bytes`, and takes none meanwhile."""

@@ -7,6 +7,8 @@
     UID/mapped/       for each replica with a user namespace, `data` with mapped owners
     UID/restoring     exists while the files are not those of a whole snapshot; the volume cannot be opened
     UID/restored      the digest of the snapshot that the files equal, until the volume is opened
+    UID/received/     the round that a standby or a move's copy holds, and its journal, until the volume is opened
+    UID/sent-*.db     for each such copy of this volume, what it holds
     UID/own/          a thin volume's new file system, while it gets one
     .pool/            the file system of the thin volumes; they have no `disk.img`, and `mount` is a bind mount
 
@@ -56,6 +58,7 @@ _RESTORING, _RESTORED = "restoring", "restored"
 INCOMPLETE: Final = about.INCOMPLETE  # marker beside the data: the volume is only the advance copy of a move
 IMPORTING: Final = "importing"  # marker beside the data: an import has not ended; see `imports`
 _FORMAT: Final = 1  # of the record and the directory's layout; also of a record that states none
+RECEIVED: Final = "received"
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
@@ -133,7 +136,7 @@ class VolumeStore:
         FailedPrecondition (VolumeMissing, VolumeRestoring, VolumeUnavailable)."""
         try:
             with self._locks[uid]:
-                directory = self._directory(uid)
+                directory = self.directory(uid)
                 if not directory.exists():
                     raise FailedPrecondition(f"volume {name} is missing from this node's disk", reason=VOLUME_MISSING)
                 record = self._record(uid)
@@ -145,6 +148,7 @@ class VolumeStore:
                         remedy="restore it again",
                     )
                 (directory / _RESTORED).unlink(missing_ok=True)
+                _forget_rounds(directory)
                 if record.filesystem == filesystems.POOL:
                     if size_bytes := self._stated_bytes.pop(uid, 0):
                         with contextlib.suppress(OSError):  # `grow` reports the error
@@ -171,24 +175,31 @@ class VolumeStore:
         with handle:
             yield data
 
-    def begin_restore(self, uid: str, digest: str) -> Path | None:
-        """The volume's mount point; None if the volume already has this snapshot. Raises OSError."""
+    def begin_restore(self, uid: str, digest: str, *, receiving: bool = False) -> Path | None:
+        """The volume's mount point; None if the volume already has this snapshot, or round. Raises OSError."""
         with self._locks[uid]:
-            directory = self._directory(uid)
+            directory = self.directory(uid)
             with contextlib.suppress(FileNotFoundError):
                 if not (directory / _RESTORING).exists() and (directory / _RESTORED).read_text() == digest:
                     return None
             write_private(directory / _RESTORING, b"")
+            if not receiving:
+                _forget_rounds(directory)
             self._mount(uid, self._record(uid))
             return directory / _MOUNT
 
     def finish_restore(self, uid: str, digest: str) -> None:
         """Raises OSError."""
         with self._locks[uid]:
-            directory = self._directory(uid)
+            directory = self.directory(uid)
             write_private(directory / _RESTORED, digest.encode())
             (directory / _RESTORING).unlink()
             sync_directory(directory)
+
+    def spare_for(self, uid: str) -> tuple[int, int]:
+        """The bytes that the node's disk can spare, and those by which the volume grows as it fills. Raises OSError."""
+        thin = self._record(uid).filesystem == filesystems.POOL
+        return self._spare_bytes(), max(0, self._pool.growth_bytes()) if thin else 0
 
     def mounts(self) -> list[Path]:
         """The mount point of each volume, whether or not it is mounted."""
@@ -197,7 +208,7 @@ class VolumeStore:
     def mapped(self, uid: str, replica_id: str) -> Path:
         """Where to mount the volume with a replica's own ids. It is outside the replica's directories, which are
         removed recursively."""
-        return self._directory(uid) / _MAPPED / replica_id
+        return self.directory(uid) / _MAPPED / replica_id
 
     def release_mapped(self, *, keep: Callable[[str], bool]) -> None:
         """Unmounts `mapped` of each replica id that is not to be kept. Raises OSError."""
@@ -210,7 +221,7 @@ class VolumeStore:
     def remove(self, uid: str) -> None:
         """Destroys a volume. Idempotent. Raises OSError."""
         with self._locks[uid]:
-            directory, doomed = self._directory(uid), self.root / f"{_UNFINISHED}{uid}"
+            directory, doomed = self.directory(uid), self.root / f"{_UNFINISHED}{uid}"
             self._remove_unfinished(uid)
             if directory.exists():
                 directory.rename(doomed)
@@ -290,7 +301,7 @@ class VolumeStore:
 
     def _create(self, volume: AssignedVolume) -> None:
         with self._locks[volume.uid]:
-            directory, partial = self._directory(volume.uid), self.root / f"{_UNFINISHED}{volume.uid}"
+            directory, partial = self.directory(volume.uid), self.root / f"{_UNFINISHED}{volume.uid}"
             if directory.exists():
                 return
             if cause := filesystems.why_unavailable():
@@ -392,7 +403,7 @@ class VolumeStore:
         if (directory := self.root / f"{_UNFINISHED}{uid}").exists():
             images.unmount(directory)
             in_pool = (directory / _OWN).exists() or not (directory / _IMAGE).exists()
-            if in_pool and not self._directory(uid).exists():
+            if in_pool and not self.directory(uid).exists():
                 self._discard_from_pool(uid)
             images.remove(directory / _OWN)
             images.remove(directory)
@@ -420,7 +431,7 @@ class VolumeStore:
                     raise OSError(errno.EBUSY, _AT_RESTART)
                 self._leave_pool(uid, size_bytes)
                 return
-            image = self._directory(uid) / _IMAGE
+            image = self.directory(uid) / _IMAGE
             if size_bytes > image.stat().st_size:
                 self._reserve(image, size_bytes)
             self._grow_filesystem(uid, self._record(uid), may_unmount=not in_use)
@@ -490,14 +501,15 @@ class VolumeStore:
                 f"it needs {format_bytes(more_bytes)} more, and the node's disk can spare {format_bytes(spare_bytes)}",
             )
 
-    def _directory(self, uid: str) -> Path:
+    def directory(self, uid: str) -> Path:
+        """The volume's directory on the node's own disk. Raises OSError."""
         if not _UID.fullmatch(uid):
             raise OSError(errno.EINVAL, f"{uid!r:.80} is not a volume uid")
         return self.root / uid
 
     def _record(self, uid: str) -> _Record:
         if uid not in self._records:
-            path = self._directory(uid) / _RECORD
+            path = self.directory(uid) / _RECORD
             try:
                 fields = json.loads(path.read_bytes())
                 if (found := dict(fields).get("format", _FORMAT)) > _FORMAT:
@@ -513,6 +525,13 @@ class VolumeStore:
     def _write(self, uid: str, record: _Record) -> None:
         write_private(self.root / uid / _RECORD, json.dumps(asdict(record)).encode())
         self._records[uid] = record
+
+
+def _forget_rounds(directory: Path) -> None:
+    """Durable before the files change, because a source would otherwise send only what differs from that round."""
+    if (directory / RECEIVED).exists():
+        shutil.rmtree(directory / RECEIVED)
+        sync_directory(directory)
 
 
 def _cause(error: OSError) -> str:

@@ -17,6 +17,7 @@ class Progress:
     root: str = ""  # the digest of a finished capture
     reason: str = ""  # why the task failed; empty if it has not failed
     message: str = ""
+    epoch: int = 0  # the epoch under which the volume was read
 
     def begin(self, step: str, total_bytes: int = 0) -> None:
         self.step, self.done_bytes, self.total_bytes = step, 0, total_bytes

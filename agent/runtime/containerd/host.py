@@ -109,6 +109,7 @@ def features(
         Feature("containerd.secret-variables", True, "from memory"),
         Feature("containerd.volume-from-image", True, "copied at the first start"),
         _unless(filesystems.FEATURE, no_volumes, f"{' and '.join(filesystems.available())} on loop devices"),
+        _unless(volume_tasks.SYNC_FEATURE, no_volumes or _why_no_snapshots(), "from node to node"),
         _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         *(
@@ -165,7 +166,7 @@ def _unless(name: str, why_not: str, detail: str) -> Feature:
 
 
 def _why_no_snapshots() -> str:
-    absent = [name for name in ("blake3", "pyfastcdc") if importlib.util.find_spec(name) is None]
+    absent = [name for name in ("blake3", "pyfastcdc", "xxhash") if importlib.util.find_spec(name) is None]
     return f"the Python package {absent[0]} is not installed" if absent else ""
 
 

@@ -506,7 +506,7 @@ class Assignment(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -519,6 +519,7 @@ class OpenChannel(_message.Message):
     PORT_FIELD_NUMBER: _ClassVar[int]
     COPY_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_ROUND_FIELD_NUMBER: _ClassVar[int]
     MEET_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     PING_FIELD_NUMBER: _ClassVar[int]
@@ -538,6 +539,7 @@ class OpenChannel(_message.Message):
     port: PortOpen
     copy: CopyOpen
     usage: UsageOpen
+    volume_round: VolumeRoundOpen
     meet: MeetOpen
     path: PathOpen
     ping: PingOpen
@@ -545,7 +547,7 @@ class OpenChannel(_message.Message):
     access_log: AccessLogOpen
     release: ReleaseOpen
     recovery_copy: _recovery_copy_pb2.RecoveryCopyOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ...) -> None: ...
 
 class LogsOpen(_message.Message):
     __slots__ = ("replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "namespace", "from_position")
@@ -1164,6 +1166,44 @@ class ReachReplicaStart(_message.Message):
     replica_id: str
     port: int
     def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
+
+class ReachVolumeCopyRequest(_message.Message):
+    __slots__ = ("start", "data", "data_end", "received_bytes")
+    START_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    DATA_END_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    start: ReachVolumeCopyStart
+    data: bytes
+    data_end: bool
+    received_bytes: int
+    def __init__(self, start: _Optional[_Union[ReachVolumeCopyStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+
+class ReachVolumeCopyStart(_message.Message):
+    __slots__ = ("task_id",)
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    def __init__(self, task_id: _Optional[str] = ...) -> None: ...
+
+class ReachVolumeCopyResponse(_message.Message):
+    __slots__ = ("connected", "data", "data_end", "received_bytes")
+    CONNECTED_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    DATA_END_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    connected: bool
+    data: bytes
+    data_end: bool
+    received_bytes: int
+    def __init__(self, connected: bool = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+
+class VolumeRoundOpen(_message.Message):
+    __slots__ = ("volume_uid", "round")
+    VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
+    ROUND_FIELD_NUMBER: _ClassVar[int]
+    volume_uid: str
+    round: int
+    def __init__(self, volume_uid: _Optional[str] = ..., round: _Optional[int] = ...) -> None: ...
 
 class ReachReplicaResponse(_message.Message):
     __slots__ = ("connected", "data", "data_end", "received_bytes")

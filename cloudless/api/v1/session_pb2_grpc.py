@@ -69,6 +69,11 @@ class SessionServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachReplicaRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachReplicaResponse.FromString,
                 _registered_method=True)
+        self.ReachVolumeCopy = channel.stream_stream(
+                '/cloudless.api.v1.SessionService/ReachVolumeCopy',
+                request_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachVolumeCopyRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachVolumeCopyResponse.FromString,
+                _registered_method=True)
 
 
 class SessionServiceServicer(object):
@@ -125,6 +130,13 @@ class SessionServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReachVolumeCopy(self, request_iterator, context):
+        """Opens a byte stream to the node that receives one of the caller's `send` tasks.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SessionServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -162,6 +174,11 @@ def add_SessionServiceServicer_to_server(servicer, server):
                     servicer.ReachReplica,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachReplicaRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachReplicaResponse.SerializeToString,
+            ),
+            'ReachVolumeCopy': grpc.stream_stream_rpc_method_handler(
+                    servicer.ReachVolumeCopy,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachVolumeCopyRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_session__pb2.ReachVolumeCopyResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -353,6 +370,33 @@ class SessionService(object):
             '/cloudless.api.v1.SessionService/ReachReplica',
             cloudless_dot_api_dot_v1_dot_session__pb2.ReachReplicaRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_session__pb2.ReachReplicaResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReachVolumeCopy(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/cloudless.api.v1.SessionService/ReachVolumeCopy',
+            cloudless_dot_api_dot_v1_dot_session__pb2.ReachVolumeCopyRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_session__pb2.ReachVolumeCopyResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -85,6 +85,12 @@ class VolumeTask:
     receive: ReceiveTask | None = None
 
     @property
+    def kind(self) -> str:
+        """Empty for a task of a newer release."""
+        kinds = ("capture", "restore", "prune", "check", "send", "receive")
+        return next((each for each in kinds if getattr(self, each, None) is not None), "")
+
+    @property
     def fills(self) -> bool:
         """Whether it overwrites the volume."""
         return self.restore is not None or self.receive is not None

@@ -29,7 +29,8 @@ from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.coordinator.sessions.image_peers import ImagePeers
-from cloudless.errors import CloudlessError, ResourceExhausted, Unavailable
+from cloudless.coordinator.volumes.core.tasks import tasks_of
+from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, Unavailable
 from cloudless.identity.spiffe import NODE, SpiffeId
 
 log = structlog.get_logger(__name__)
@@ -37,6 +38,7 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 ReachStream = GrpcMessageStream[pb.ReachReplicaResponse, pb.ReachReplicaRequest]
+CopyStream = GrpcMessageStream[pb.ReachVolumeCopyResponse, pb.ReachVolumeCopyRequest]
 BlobStream = GrpcMessageStream[pb.FetchBlobResponse, pb.FetchBlobRequest]
 # A transfer that stalls this long is aborted, because it holds a slot that other transfers need.
 _STALL_S: Final = 60.0
@@ -107,6 +109,17 @@ class Sessions:
             if not self._tunnels[node_id]:
                 del self._tunnels[node_id]
 
+    async def ReachVolumeCopy(self, stream: CopyStream, context: Any) -> None:
+        """Joins the source of a volume's round to its target. They encrypt the stream, and leave it for a direct path
+        if they have one."""
+        node_id, wanted = current().caller.name, await start_message(stream, "ReachVolumeCopy")
+        tasks = (each.task for each in tasks_of(self._backend.state, node_id))
+        if (send := next((task.send for task in tasks if task.id == wanted.task_id), None)) is None:
+            raise NotFound(f"node {node_id} has no such task", reason="TaskNotAssigned")
+        opening = pb.OpenChannel(volume_round=pb.VolumeRoundOpen(volume_uid=send.to_uid, round=send.round))
+        channel = await self._backend.hub.open_channel(send.to_node, opening)
+        await relay_port(stream, channel, "ReachVolumeCopy", pb.ReachVolumeCopyResponse)
+
     async def _report_altered(self, node_id: str, wanted: pb.FetchBlobStart) -> None:
         event = self._neighbours.altered(node_id, wanted)
         if event is None:
@@ -172,5 +185,6 @@ SERVICER: Final = Servicer(
         Method("RenewCertificate", AGENT, WRITE, None),
         Method("FetchBlob", AGENT, LOCAL, None),
         Method("ReachReplica", AGENT, LOCAL, None),
+        Method("ReachVolumeCopy", AGENT, LOCAL, None),
     ),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import fcntl
+import functools
 import os
 import threading
 from collections.abc import AsyncIterator, Callable
@@ -13,21 +14,25 @@ from typing import Any
 
 import pytest
 
+from cloudless.agent.channels import volume_rounds
 from cloudless.agent.core import volumes as rules
 from cloudless.agent.core.volumes import StoredVolume
 from cloudless.agent.snapshots import freeze_guard, freezer
+from cloudless.agent.snapshots.sync.rounds import Rounds
 from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.aio.tasks import TaskSet
 from cloudless.api.v1 import volume_task_pb2 as pb
+from cloudless.api.v1.session_pb2 import ChannelResponse, ReachVolumeCopyResponse, VolumeRoundOpen
 from cloudless.core.model import AssignedVolume
 from cloudless.core.replacing import replace
-from cloudless.core.storage.volume_tasks import CaptureTask, RestoreTask, SnapshotRef, VolumeTask
+from cloudless.core.storage.volume_tasks import CaptureTask, ReceiveTask, RestoreTask, SendTask, SnapshotRef, VolumeTask
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.repository.progress import Progress
 from cloudless.repository.retries import RetryingObjects
 from cloudless.s3.endpoint import S3Location
-from cloudless.testing.fakes import s3
+from cloudless.testing.fakes import s3, streams
 from cloudless.testing.storage.snapshot_volumes import KEY, MIB, new_volume, volume_store
 
 pytestmark = pytest.mark.timeout(300)
@@ -42,7 +47,35 @@ class Node:
     def __init__(self, store: VolumeStore, location: S3Location) -> None:
         self.volumes = Volumes(store, replicas=list, epochs_changed=lambda: None)
         self.reports: dict[str, pb.VolumeTaskStatus] = {}
-        self._store, self._location = store, location
+        self.rounds = Rounds(store, dial=functools.partial(volume_rounds.dial, self._relay), host=None, names=list)
+        self.relayed_bytes, self.break_at_bytes = 0, 0
+        self._store, self._location, self._relays = store, location, TaskSet()
+
+    def _relay(self) -> streams.MemoryStream:
+        near, far = streams.pair()
+        self._relays.spawn(self._coordinate(far))
+        return near
+
+    async def _coordinate(self, source: streams.MemoryStream) -> None:
+        """Forwards one round, as ReachVolumeCopy does."""
+
+        async def forward(one: streams.MemoryStream, other: streams.MemoryStream, kind: Any) -> None:
+            while (frame := await one.receive()) is not None:
+                ((field, value),) = frame.ListFields()
+                self.relayed_bytes += len(frame.data)
+                if 0 < self.break_at_bytes < self.relayed_bytes:
+                    self.break_at_bytes = 0
+                    break
+                await other.send(kind(connected=True) if field.name == "ready" else kind(**{field.name: value}))
+            one.break_off(), other.break_off()
+
+        send, (near, target) = self.volumes.tasks[(await source.receive()).start.task_id].send, streams.pair()
+        await asyncio.gather(
+            volume_rounds.serve(self.rounds.admit, VolumeRoundOpen(volume_uid=send.to_uid, round=send.round), target),
+            forward(source, near, ChannelResponse),
+            forward(near, source, ReachVolumeCopyResponse),
+            return_exceptions=True,
+        )
 
     async def call(self, method: str, request: Any) -> Any:
         if method == "OpenVolumeTask":
@@ -57,15 +90,15 @@ class Node:
     @contextlib.asynccontextmanager
     async def agent(self) -> AsyncIterator[None]:
         (ready := asyncio.Event()).set()
-        tasks = VolumeTasks(self.volumes, self._store, None, call=self.call, gateway=self.gateway)
+        tasks = VolumeTasks(self.volumes, self._store, None, call=self.call, gateway=self.gateway, rounds=self.rounds)
         async with asyncio.TaskGroup() as group:
             running = [group.create_task(self.volumes.run(ready)), group.create_task(tasks.run())]
             yield
             for each in running:
                 each.cancel()
 
-    async def result(self, task: VolumeTask) -> pb.VolumeTaskStatus:
-        self.volumes.assign_tasks([task])
+    async def result(self, task: VolumeTask, *others: VolumeTask) -> pb.VolumeTaskStatus:
+        self.volumes.assign_tasks([task, *others])
         await until(lambda: task.id in self.reports and self.reports[task.id].state != pb.VOLUME_TASK_STATE_RUNNING)
         return self.reports[task.id]
 
@@ -110,6 +143,31 @@ def test_a_move_includes_the_last_upload_and_never_opens_a_partial_copy(tmp_path
             await move(node, data)
 
     with volume_store(tmp_path) as store, s3.served(objects) as location:
+        asyncio.run(run(new_volume(store, "source", 16 * MIB)))
+
+
+@pytest.mark.slow
+def test_a_round_resumes_on_a_new_stream_and_only_a_whole_copy_is_promoted(tmp_path: Path) -> None:
+    def promotion(name: str) -> VolumeTask:
+        return VolumeTask(name, "", "target", receive=ReceiveTask(9))
+
+    async def run(data: Path) -> None:
+        async with (node := Node(store, None)).agent():
+            node.volumes.assign([SOURCE, replace(TARGET, create=True)])
+            await until(lambda: "target" in store.uids())
+            node.volumes.assign([SOURCE, TARGET])
+            assert (await node.result(promotion("early"))).reason == "NoCompleteRound"
+            (data / "table").write_bytes(contents := os.urandom(8 * MIB))
+            node.break_at_bytes = 6 * MIB
+            send = VolumeTask("send", "", "source", send=SendTask(7, "node", "target", epoch=3, max_pause_ms=60_000))
+            done = await node.result(VolumeTask("receive", "", "target", receive=ReceiveTask(7, "node")), send)
+            assert (done.state, done.epoch, done.size_bytes) == (pb.VOLUME_TASK_STATE_DONE, 3, 8 * MIB)
+            assert 8 * MIB < node.relayed_bytes < 12 * MIB
+            assert node.reports.get("send", done).state != pb.VOLUME_TASK_STATE_FAILED
+            assert (await node.result(promotion("late"))).root == "7"
+            assert (store.open("target", name="data") / "table").read_bytes() == contents
+
+    with volume_store(tmp_path) as store:
         asyncio.run(run(new_volume(store, "source", 16 * MIB)))
 
 

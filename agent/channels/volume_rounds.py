@@ -1,0 +1,63 @@
+"""Carries the stream between the two nodes of a volume's round through a coordinator, to and from a worker's socket."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any, Final, TypeAlias
+
+from cloudless.agent.channels import port_forward
+from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, send
+from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import cancel_all
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.errors import CloudlessError, Unavailable
+
+Relay: TypeAlias = Callable[[], MessageStream[pb.ReachVolumeCopyRequest, pb.ReachVolumeCopyResponse]]
+Admit: TypeAlias = Callable[[str, int, socket.socket], Awaitable[None]]
+
+_CONNECT_S: Final = 25.0
+_LAST_BYTES_S: Final = 2.0
+
+
+@contextlib.asynccontextmanager
+async def dial(relay: Relay, task_id: str) -> AsyncIterator[socket.socket]:
+    """The source's end. Raises CloudlessError."""
+    async with contextlib.AsyncExitStack() as stack:
+        stream = relay()
+        stack.push_async_callback(stream.close)
+        answer = None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_CONNECT_S):
+                await stream.send(pb.ReachVolumeCopyRequest(start=pb.ReachVolumeCopyStart(task_id=task_id)))
+                answer = await stream.receive()
+        if answer is None or not answer.connected:
+            raise Unavailable("the coordinator did not connect the nodes", reason="Unreachable")
+        ours, theirs = map(stack.enter_context, socket.socketpair())
+        joining = asyncio.ensure_future(_join(stream, ours, pb.ReachVolumeCopyRequest))
+        stack.push_async_callback(cancel_all, [joining])
+        yield theirs
+        theirs.close()
+        await asyncio.wait([joining], timeout=_LAST_BYTES_S)
+
+
+async def serve(admit: Admit, asked: pb.VolumeRoundOpen, stream: Stream) -> None:
+    """The target's end. Raises CloudlessError, and the channel's errors."""
+    ours, theirs = socket.socketpair()
+    with ours:
+        try:
+            await admit(asked.volume_uid, asked.round, theirs)
+        except BaseException:
+            theirs.close()
+            raise
+        await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
+        await _join(stream, ours, pb.ChannelRequest)
+
+
+async def _join(stream: MessageStream[Any, Any], ours: socket.socket, frame: Callable[..., Any]) -> None:
+    """A failure only closes the socket: the worker knows whether it still needs the stream."""
+    reader, writer = await asyncio.open_unix_connection(sock=ours, limit=2**18)
+    with contextlib.closing(writer), contextlib.suppress(OSError, CloudlessError, PeerDisconnected, StreamBroken):
+        await port_forward.join(stream, reader, writer, frame=frame)

@@ -1,0 +1,75 @@
+"""What every worker process does around its task.
+
+The job holds keys, so it arrives as JSON on the first line of the input. It writes a line of `Progress` every second,
+and at the end. It ends at once when its input closes, so it never outlives the agent.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import errno
+import json
+import os
+import resource
+import sys
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.agent.snapshots import freeze_guard
+from cloudless.errors import CloudlessError
+from cloudless.repository.progress import Progress
+
+_REPORT_INTERVAL_S: Final = 1.0
+_DESCRIPTORS: Final = 16384
+
+
+def open_mount(mount: Path) -> int:
+    """A descriptor of a volume's file system. Raises OSError."""
+    top = os.open(mount, os.O_RDONLY | os.O_DIRECTORY)
+    if not freeze_guard.is_mount_root(top):
+        raise OSError(errno.ENODEV, "its file system is not mounted")
+    return top
+
+
+def explain(error: CloudlessError | OSError) -> tuple[str, str]:
+    """A reason and a message."""
+    if isinstance(error, CloudlessError):
+        return error.reason, str(error)
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return "VolumeFull", "the volume, or the node's disk, has no space for the files"
+    return "VolumeUnavailable", f"cannot use the volume: {error.strerror or error}"
+
+
+def main(run: Callable[[dict[str, Any], Progress], None]) -> None:
+    job, progress, writing = json.loads(sys.stdin.buffer.readline()), Progress(), threading.Lock()
+
+    def report() -> None:
+        sys.stdout.write(json.dumps(dataclasses.asdict(progress)) + "\n")
+        sys.stdout.flush()
+
+    def follow_agent() -> None:
+        os.read(0, 1)
+        os._exit(1)
+
+    def keep_reporting() -> None:
+        with contextlib.suppress(BrokenPipeError):
+            while True:
+                time.sleep(_REPORT_INTERVAL_S)
+                with writing:
+                    report()
+
+    for target in (follow_agent, keep_reporting):
+        threading.Thread(target=target, daemon=True).start()
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _DESCRIPTORS)), hard))
+    try:
+        run(job, progress)
+    except (CloudlessError, OSError) as error:
+        progress.reason, progress.message = explain(error)
+    with writing:
+        report()
+        os._exit(1 if progress.reason else 0)  # without waiting for transfers that are still being retried

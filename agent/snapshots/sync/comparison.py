@@ -1,0 +1,123 @@
+"""Brings the source's index and the target's blocks up to date together. Every method blocks and raises OSError and
+CloudlessError."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import secrets
+import stat
+from collections.abc import Iterator, Sequence
+
+from cloudless.agent.snapshots.staging import Segment
+from cloudless.agent.snapshots.sync import blocks, wire
+from cloudless.agent.snapshots.sync.index import Index
+from cloudless.agent.snapshots.sync.link import Link
+from cloudless.agent.snapshots.sync.plan import Known
+from cloudless.agent.snapshots.sync.wire import FrameKind, Kind, Record
+from cloudless.agent.snapshots.tree import Tree, without
+from cloudless.repository import manifest
+from cloudless.repository.manifest import Entry
+from cloudless.repository.progress import Progress
+
+
+class Comparison:
+    def __init__(self, link: Link, index: Index, progress: Progress) -> None:
+        self.written: set[int] = set()  # the files of which the target has blocks that it has not applied
+        self._link, self._index, self._progress = link, index, progress
+        self._batch = wire.Batch(FrameKind.BLOCKS, self._send)
+
+    def rebuild(self, tree: Tree) -> None:
+        """Builds the index from the copy. Each of its files is the base for the one that has its path here."""
+        index = self._index
+        index.clear()
+        self._link.say(step="describe", seed=index.seed)
+        records, later = self._told(), list[Record]()
+
+        def lines() -> Iterator[bytes]:
+            for record in records:
+                if record.kind != Kind.ENTRY:
+                    later.append(record)
+                    return
+                yield bytes(record.data)
+
+        entries = manifest.decode(lines(), {})
+        self._progress.begin("comparing with the copy", sum(entry.size for entry in entries))
+        found, taken = list[Known](), set[int]()
+        for position, entry in enumerate(entries):
+            if entry.link is not None:
+                found.append(found[entry.link])
+                continue
+            if (inode := _inode(tree, entry)) is None or inode in taken:
+                inode = -1 - position
+            taken.add(inode)
+            found.append(Known(stat.S_IFMT(entry.mode), inode, entry.target))
+        for record in itertools.chain(later, records):
+            if not 0 <= record.file < len(found):
+                raise wire.malformed()
+            self._learn(found[record.file].inode, record)
+        index.commit(secrets.token_hex(16), {entry.path: known for entry, known in zip(entries, found, strict=True)})
+        self._link.say(step="adopt", token=index.token)
+
+    def resume(self) -> None:
+        """Learns what the target has received of interrupted rounds."""
+        self.written.clear()
+        self._link.say(step="resume", seed=self._index.seed)
+        for record in self._told():
+            self._learn(record.file, record)
+            self.written.add(record.file)
+
+    def send(self, file: int, size: int, segments: Sequence[Segment]) -> None:
+        """Sends the blocks in which the file differs from its copy. `segments`: all its data."""
+        index = self._index
+        covered = [_rounded(each.start, each.end) for each in segments] + [(_rounded(0, size)[1], 2**63)]
+        for start, end in without(list(index.groups(file)), _merged(covered)):
+            self._compare(file, start, None, blocks.HOLE * ((end - start) // blocks.BLOCK_BYTES))
+        for offset, data in blocks.pieces(segments):
+            self._compare(file, offset, data, blocks.digests(data, index.seed))
+            self._progress.done_bytes += len(data)
+
+    def flush(self) -> None:
+        self._batch.flush()
+
+    def _compare(self, file: int, offset: int, data: bytes | None, new: bytes) -> None:
+        if (old := self._index.exchange(file, offset, new)) != new:
+            self.written.add(file)
+            for record in blocks.differences(file, offset, data, old=old, new=new):
+                self._batch.add(record)
+
+    def _send(self, frame: wire.Frame) -> None:
+        self._link.send(frame)
+        self._progress.transferred_bytes += len(frame.body)
+
+    def _told(self) -> Iterator[Record]:
+        while (frame := self._link.receive()).kind == FrameKind.CONTENTS:
+            yield from frame.records()
+
+    def _learn(self, file: int, record: Record) -> None:
+        count, rest = divmod(len(record.data), blocks.DIGEST_BYTES)
+        if rest or record.offset % blocks.GROUP_BYTES + count * blocks.BLOCK_BYTES > blocks.GROUP_BYTES:
+            raise wire.malformed()
+        self._index.exchange(file, record.offset, bytes(record.data))
+        self._progress.done_bytes += count * blocks.BLOCK_BYTES
+
+
+def _inode(tree: Tree, entry: Entry) -> int | None:
+    with contextlib.suppress(OSError):
+        return tree.status(entry.parents, entry.name).st_ino
+    return None
+
+
+def _rounded(start: int, end: int) -> tuple[int, int]:
+    first, last = blocks.span(start, end)
+    return first * blocks.BLOCK_BYTES, last * blocks.BLOCK_BYTES
+
+
+def _merged(ranges: list[tuple[int, int]]) -> list[tuple[int, int]]:
+    merged = ranges[:1]
+    for start, end in ranges[1:]:
+        if start <= merged[-1][1]:
+            merged[-1] = merged[-1][0], end
+        else:
+            merged.append((start, end))
+    return merged

@@ -1,0 +1,121 @@
+"""The source's record of what a copy holds: its paths, and the digests of each file's blocks, in SQLite.
+
+It counts only while its token equals the copy's. Otherwise the target describes the copy again, so losing the index
+costs only time. It takes 0.2 % of the volume's data.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import sqlite3
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.snapshots.file_cache import boot_id
+from cloudless.agent.snapshots.sync.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES, HOLE, UNKNOWN
+from cloudless.agent.snapshots.sync.plan import Known, Listing, joined, split
+
+_FORMAT: Final = 1
+_BLOCKS: Final = GROUP_BYTES // BLOCK_BYTES
+_SPARE_BYTES: Final = 64 * 2**20
+_COPIES_MAX: Final = 2  # a standby, and the copy of a move
+_SCHEMA: Final = """
+PRAGMA locking_mode = EXCLUSIVE;
+CREATE TABLE IF NOT EXISTS header (format, token, seed, boot);
+CREATE TABLE IF NOT EXISTS paths (path BLOB PRIMARY KEY, kind, inode, target, stamp) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS digests (file INTEGER, part INTEGER, digests BLOB, UNIQUE (file, part));
+"""
+
+
+@contextlib.contextmanager
+def opened(volume: Path, to_uid: str, *, used_bytes: int) -> Iterator[Index]:
+    """`volume`: its directory on the node's disk. On a full disk the index is in memory, so that the node can still be
+    drained. Raises OSError."""
+    path, disk = volume / f"sent-{to_uid}.db", os.statvfs(volume)
+    others = sorted(set(volume.glob("sent-*.db")) - {path}, key=lambda each: -each.stat().st_mtime)
+    for other in others[_COPIES_MAX - 1 :]:
+        _delete(other)
+    fits = disk.f_bavail * disk.f_frsize > _SPARE_BYTES + used_bytes // 128
+    try:
+        with contextlib.closing(sqlite3.connect(path if fits else ":memory:")) as database:
+            yield Index(database)
+    except sqlite3.Error as error:
+        _delete(path)
+        raise OSError(f"the index of its copy is unusable, and is built again: {error}") from None
+
+
+def _delete(path: Path) -> None:
+    for each in (path, path.with_name(f"{path.name}-journal")):
+        each.unlink(missing_ok=True)
+
+
+class Index:
+    """Changes take effect for later rounds with `commit`."""
+
+    def __init__(self, database: sqlite3.Connection) -> None:
+        self._database = database
+        database.executescript(_SCHEMA)
+        header = database.execute("SELECT token, seed, boot FROM header WHERE format = ?", [_FORMAT]).fetchone()
+        self.token: str = header[0] if header else ""
+        self.seed: int = header[1] if header else 0
+        if header and header[2] != boot_id():  # after a power cut, data may be newer than its ctime
+            database.execute("UPDATE paths SET stamp = ''")
+        self.listing = {split(row[0]): Known(*row[1:]) for row in database.execute("SELECT * FROM paths")}
+
+    def clear(self) -> None:
+        self.token, self.seed, self.listing = "", secrets.randbits(63), {}
+        self._database.execute("DELETE FROM paths")
+        self._database.execute("DELETE FROM digests")
+
+    def commit(self, token: str, listing: Listing) -> None:
+        old, run = self.listing, self._database.executemany
+        run("DELETE FROM paths WHERE path = ?", [[joined(path)] for path in old.keys() - listing.keys()])
+        changed = [(joined(path), *known) for path, known in listing.items() if old.get(path) != known]
+        run("REPLACE INTO paths VALUES (?, ?, ?, ?, ?)", changed)
+        files = {known.inode for known in listing.values() if known.is_file}
+        stored = self._database.execute("SELECT DISTINCT file FROM digests").fetchall()
+        run("DELETE FROM digests WHERE file = ?", [row for row in stored if row[0] not in files])
+        self._database.execute("DELETE FROM header")
+        self._database.execute("INSERT INTO header VALUES (?, ?, ?, ?)", [_FORMAT, token, self.seed, boot_id()])
+        self._database.commit()
+        self.token, self.listing = token, dict(listing)
+
+    def exchange(self, file: int, offset: int, new: bytes) -> bytes:
+        """Stores the digests of the blocks from `offset` on, which are in one group. Returns the earlier ones."""
+        part, block = divmod(offset // BLOCK_BYTES, _BLOCKS)
+        start, end = block * DIGEST_BYTES, block * DIGEST_BYTES + len(new)
+        stored = self._group(file, part).ljust(end, b"\0")
+        if (old := stored[start:end]) != new:
+            self._put(file, part, stored[:start] + new + stored[end:])
+        return old
+
+    def groups(self, file: int) -> Iterable[tuple[int, int]]:
+        """The ranges outside which the file has only holes."""
+        rows = self._database.execute("SELECT part FROM digests WHERE file = ? ORDER BY part", [file])
+        return [(part * GROUP_BYTES, (part + 1) * GROUP_BYTES) for (part,) in rows]
+
+    def truncate(self, sizes: Mapping[int, int], *, unread: Iterable[int] = ()) -> None:
+        """Follows the target, which cuts each file of a plan to its size. That also changes the last block of the files
+        that were not compared at this size."""
+        for file, size in sizes.items():
+            part, blocks = divmod(-(-size // BLOCK_BYTES), _BLOCKS)
+            self._database.execute("DELETE FROM digests WHERE file = ? AND part > ?", [file, part])
+            if len(stored := self._group(file, part)) > blocks * DIGEST_BYTES:
+                self._put(file, part, stored[: blocks * DIGEST_BYTES])
+        for file in unread:
+            if sizes[file] % BLOCK_BYTES:
+                self.exchange(file, sizes[file], UNKNOWN)
+
+    def _group(self, file: int, part: int) -> bytes:
+        row = self._database.execute("SELECT digests FROM digests WHERE file = ? AND part = ?", [file, part]).fetchone()
+        return bytes(row[0]) if row else b""
+
+    def _put(self, file: int, part: int, digests: bytes) -> None:
+        if digests == HOLE * (len(digests) // DIGEST_BYTES):
+            self._database.execute("DELETE FROM digests WHERE file = ? AND part = ?", [file, part])
+        else:
+            upsert = "INSERT INTO digests VALUES (?, ?, ?) ON CONFLICT (file, part) DO UPDATE SET digests = ?"
+            self._database.execute(upsert, [file, part, digests, digests])

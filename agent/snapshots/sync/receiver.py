@@ -1,0 +1,157 @@
+"""The target's side of a round. The source leads, with these steps:
+
+describe   the source has no index of the copy: send its entries and digests
+adopt      the source has built an index from that, under this token
+resume     send the digests of the blocks in the journal
+fill       PLAN, then BLOCKS, then the next state; written at once, so only into a copy that is not whole
+update     BLOCKS, then PLAN, then the next state; written through the journal
+end
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import stat
+from collections.abc import Iterator
+from dataclasses import KW_ONLY, dataclass
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.snapshots import notes
+from cloudless.agent.snapshots.sync import apply, blocks, plan, state, wire
+from cloudless.agent.snapshots.sync.journal import Journal
+from cloudless.agent.snapshots.sync.link import Link
+from cloudless.agent.snapshots.sync.state import CopyState
+from cloudless.agent.snapshots.sync.wire import Frame, FrameKind, Kind, Record
+from cloudless.agent.snapshots.tree import Tree
+from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.repository import manifest
+from cloudless.repository.manifest import Entry
+
+_SLACK_BYTES: Final = 16 * 2**20  # a volume's size in bytes is only an estimate of the blocks that it needs
+_STATE: Final = {field.name: type(field.default) for field in dataclasses.fields(CopyState)}
+
+
+@dataclass(eq=False, repr=False)
+class Receiver:
+    """`top`: a descriptor of the copy's file system. `volume`: its directory. `growth_bytes`: by how much that file
+    system can grow."""
+
+    link: Link
+    journal: Journal
+    top: int
+    volume: Path
+    _: KW_ONLY
+    round: int
+    growth_bytes: int
+
+    def __post_init__(self) -> None:
+        self._next = Frame(0, b"")  # the frame after those that `_frames` has yielded
+
+    def run(self) -> None:
+        """The journal must be settled. Blocks. Raises CloudlessError, OSError."""
+        held = state.read(self.volume)
+        if self.journal.size_bytes > 2 * held.size_bytes + 2**30:  # rounds keep failing, and rewrite the same blocks
+            self.journal.discard()
+        self.link.say(format=wire.FORMAT, token=held.token, whole=held.whole)
+        while (asked := self.link.receive()).message(step=str)["step"] != "end":
+            held = state.read(self.volume)
+            match asked.message()["step"]:
+                case "describe":
+                    self.journal.discard()
+                    self._tell(self._contents(asked.message(seed=int)["seed"] % 2**63))
+                case "adopt":
+                    state.write(self.volume, dataclasses.replace(held, token=asked.message(token=str)["token"][:64]))
+                case "resume":
+                    seed = asked.message(seed=int)["seed"] % 2**63
+                    found = self.journal.resume()
+                    self._tell(Record(Kind.DIGESTS, *each[1:3], blocks.digests_of(each, seed)) for each in found)
+                case "fill" if not held.whole:
+                    self._fill()
+                case "update":
+                    self._update(held)
+                case _:
+                    raise wire.malformed()
+
+    def _tell(self, records: Iterator[Record]) -> None:
+        for frame in wire.frames(FrameKind.CONTENTS, records):
+            self.link.send(frame)
+        self.link.say()
+
+    def _contents(self, seed: int) -> Iterator[Record]:
+        """All entries, and then the digests of each by its position among them."""
+        with contextlib.closing(Tree(self.top)) as tree:
+            entries, firsts = list[Entry](), dict[int, int]()
+            for parents, name, status in tree.walk(live=False):
+                entry = Entry(parents, name, status.st_mode, size=status.st_size if stat.S_ISREG(status.st_mode) else 0)
+                if (first := firsts.setdefault(status.st_ino, len(entries))) != len(entries):
+                    entry.link = first
+                elif stat.S_ISLNK(status.st_mode):
+                    entry.target = os.readlink(name, dir_fd=tree.directory(parents))
+                entries.append(entry)
+            yield from (Record(Kind.ENTRY, data=line) for line in manifest.encode(entries, {}))
+            for position, entry in enumerate(entries):
+                if entry.size and entry.link is None:
+                    with tree.opened(entry.parents, entry.name) as file:
+                        for offset, data in blocks.pieces(blocks.whole_file(file, entry.size)):
+                            yield Record(Kind.DIGESTS, position, offset, blocks.digests(data, seed))
+
+    def _fill(self) -> None:
+        self._next = self.link.receive()
+        planned = _checked(self._frames(FrameKind.PLAN))
+        state.write(self.volume, CopyState())
+        self.journal.discard()
+        apply.remove_spares(self.top)
+        apply.apply(
+            self.top, self.volume, planned, (one for each in self._frames(FrameKind.BLOCKS) for one in each.records())
+        )
+        apply.remove_spares(self.top)
+        state.write(self.volume, dataclasses.replace(self._state(), whole=False))
+        self.link.say()
+
+    def _update(self, held: CopyState) -> None:
+        self._next = self.link.receive()
+        for frame in self._frames(FrameKind.BLOCKS):
+            self.journal.append(frame)
+        planned = list(self._frames(FrameKind.PLAN))
+        _checked(iter(planned))
+        after, disk = self._state(), os.fstatvfs(self.top)
+        if after.size_bytes - held.size_bytes > disk.f_bavail * disk.f_frsize + self.growth_bytes + _SLACK_BYTES:
+            raise FailedPrecondition(
+                "the copy has no space for the volume's new data",
+                reason="VolumeFull",
+                remedy="free disk space on its node, or ask the owner to lend more",
+            )
+        self.journal.commit(after, planned)
+        self._mention(total_bytes=self.journal.size_bytes)
+        self.journal.settle(lambda size_bytes: self._mention(done_bytes=size_bytes))
+        self.link.say(done_bytes=-1)
+
+    def _mention(self, **fields: object) -> None:
+        """A committed round is applied, also if the source has gone."""
+        with contextlib.suppress(Unavailable):
+            self.link.say(**fields)
+
+    def _frames(self, kind: FrameKind) -> Iterator[Frame]:
+        size_bytes = 0
+        while self._next.kind == kind:
+            if kind is FrameKind.PLAN and (size_bytes := size_bytes + len(self._next.body)) > manifest.BYTES_MAX:
+                raise wire.malformed()
+            yield self._next
+            self._next = self.link.receive()
+
+    def _state(self) -> CopyState:
+        fields = self._next.message(**_STATE)
+        after = CopyState(**{name: fields[name] for name in _STATE})
+        numbers = (after.epoch, after.size_bytes, after.files, after.pause_ms)
+        if after.round not in (0, self.round) or len(after.token) > 64 or not all(0 <= n < 2**63 for n in numbers):
+            raise wire.malformed()
+        return after
+
+
+def _checked(frames: Iterator[Frame]) -> plan.Plan:
+    planned = plan.decode(record for frame in frames for record in frame.records())
+    notes.check(planned.notes)
+    return planned

@@ -1,0 +1,46 @@
+"""What a copy holds, in `UID/received/state.json`. The directory is deleted when the copy is opened or restored."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.volumes.store import RECEIVED
+from cloudless.host.files import write_private
+
+PEER_UNREACHABLE: Final = "PeerUnreachable"
+BLOCKS, PLAN = "blocks", "plan"  # the journal's files; a round is committed once `plan` exists
+_FILE: Final = "state.json"
+_FORMAT: Final = 1
+
+
+@dataclass(frozen=True, slots=True)
+class CopyState:
+    token: str = ""  # equals that of the source's index if the index describes the files; empty: none does
+    round: int = 0  # the last round that ended
+    whole: bool = False  # the files are those of one moment, and only a committed round may change them
+    epoch: int = 0  # this and the rest are the source's, in that round
+    size_bytes: int = 0
+    files: int = 0
+    pause_ms: int = 0
+
+
+def read(volume: Path) -> CopyState:
+    """`volume`: its directory on the node's disk. Raises OSError."""
+    with contextlib.suppress(FileNotFoundError, ValueError, TypeError, AttributeError, KeyError):
+        fields = json.loads((volume / RECEIVED / _FILE).read_bytes())
+        if fields.pop("format") == _FORMAT:
+            return CopyState(**fields)
+    return CopyState()
+
+
+def write(volume: Path, state: CopyState) -> None:
+    write_private(volume / RECEIVED / _FILE, json.dumps({"format": _FORMAT} | asdict(state)).encode())
+
+
+def is_unapplied(volume: Path) -> bool:
+    """Whether a committed round may not have reached the files yet."""
+    return (volume / RECEIVED / PLAN).exists()

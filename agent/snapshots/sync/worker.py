@@ -1,0 +1,58 @@
+"""The process that runs one side of a round, on one connection. See `snapshots.worker`."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import socket
+from pathlib import Path
+from typing import Any
+
+from cloudless.agent.snapshots import process
+from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX, Freezer
+from cloudless.agent.snapshots.sync import index, link, state
+from cloudless.agent.snapshots.sync.journal import Journal
+from cloudless.agent.snapshots.sync.receiver import Receiver
+from cloudless.agent.snapshots.sync.sender import Sender
+from cloudless.agent.snapshots.tree import Tree
+from cloudless.core.storage.volume_tasks import SendTask
+from cloudless.repository.progress import Progress
+
+
+def run(job: dict[str, Any], progress: Progress) -> None:
+    """Raises CloudlessError, OSError."""
+    mount = Path(job["mount"])
+    top = process.open_mount(mount)
+    if "send" in job:
+        with contextlib.closing(link.dial(socket.socket(fileno=job["relay"]), direct=job["direct"])) as connection:
+            send(connection, top, mount.parent, SendTask(**job["send"]), progress)
+        return
+    fcntl.flock(top, fcntl.LOCK_EX)  # an earlier agent's worker may still be exiting
+    journal = Journal(top, mount.parent, spare_bytes=job.get("spare_bytes", 0))
+    journal.settle()
+    if "relay" in job and state.read(mount.parent).round != job["round"]:
+        relay = socket.socket(fileno=job["relay"])
+        with contextlib.closing(link.accept(relay, host=job["host"], names=job["names"])) as connection:
+            try:
+                Receiver(connection, journal, top, mount.parent, round=job["round"], growth_bytes=job["growth"]).run()
+            finally:
+                progress.transferred_bytes = connection.received_bytes
+
+
+def send(connection: link.Link, top: int, volume: Path, task: SendTask, progress: Progress) -> None:
+    usage, pause_ms_max = os.fstatvfs(top), 0 if task.stopped else task.max_pause_ms or PAUSE_MS_MAX
+    progress.message = "" if connection.direct else "through a coordinator, because the nodes have no direct path"
+    with (
+        index.opened(volume, task.to_uid, used_bytes=(usage.f_blocks - usage.f_bfree) * usage.f_frsize) as known,
+        contextlib.closing(Freezer(top, pause_ms_max=pause_ms_max)) as freezer,
+        contextlib.closing(Tree(top)) as tree,
+    ):
+        try:
+            Sender(connection, known, tree, freezer, volume, task, progress).run()
+        finally:
+            progress.pause_ms = freezer.longest_pause_ms
+
+
+if __name__ == "__main__":
+    process.main(run)
