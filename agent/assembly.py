@@ -32,6 +32,7 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.recovery.receiver import RecoveryReceiver
 from cloudless.agent.recovery.server import RecoveryServer
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.runtime import service_accounts
@@ -368,6 +369,9 @@ class Agent:
             admit_round=rounds.admit,
             access_log=self._ingress.access_log,
             receive_release=upgrades.receive,
+            receive_recovery_copy=RecoveryReceiver(
+                RecoveryStore(config.data_dir), lambda: device.recovery_bytes
+            ).receive,
         )
         last_usage = [NodeUsage()]
 

@@ -3,10 +3,11 @@
     python -m cloudless.agent.purge --yes --data-dir /var/lib/cloudless/agent
 
 It takes the agent's settings (flags, environment, `--config`). It removes containers, images and the containerd
-namespace, processes, networks with their bridge and nftables table, cgroups, logs, the ingress proxy and the object
-store's chunks. It keeps the identity and the journal in the data directory, and leaves net.ipv4.ip_forward unchanged.
-Persistent volumes are unmounted and kept, unless `--delete-volumes` is given. `--keep-chunks` keeps the chunks, for an
-agent that will be installed again. The agent must not be running.
+namespace, processes, networks with their bridge and nftables table, cgroups, logs, the ingress proxy, the object
+store's chunks and the recovery copy. It keeps the identity and the journal in the data directory, and leaves
+net.ipv4.ip_forward unchanged. Persistent volumes are unmounted and kept, unless `--delete-volumes` is given.
+`--keep-chunks` keeps the chunks and the recovery copy, for an agent that will be installed again. The agent must not be
+running.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from cloudless.agent.ingress import proxy
 from cloudless.agent.logs import retention
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.paths import INGRESS_DIRECTORY
+from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import cgroups
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
@@ -86,6 +88,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     await asyncio.to_thread(shutil.rmtree, config.data_dir / retention.FOLDER, ignore_errors=True)
     if not keep_chunks:
         await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
+        await asyncio.to_thread(shutil.rmtree, RecoveryStore(config.data_dir).directory, ignore_errors=True)
     await asyncio.to_thread(empty_spool, config.data_dir / "spool")
     # An agent waits at start for runtimes that it has used before. After a purge they hold no replicas.
     await asyncio.to_thread((config.data_dir / "runtimes").unlink, missing_ok=True)

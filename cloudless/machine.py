@@ -26,6 +26,11 @@ def machine_id() -> str:
     return hashlib.sha256(source).hexdigest()[:16]
 
 
+def machine_id_of(boot_id: str) -> str:
+    """The `machine_id` of a node that has reported this boot id."""
+    return hashlib.sha256(f"{boot_id}\n".encode()).hexdigest()[:16]
+
+
 def is_own_address(host: str) -> bool:
     """Whether this machine has the IP address. Also True for anything but an IP address, since nothing shows it to be
     remote."""

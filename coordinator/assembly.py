@@ -18,6 +18,7 @@ from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import cancel_all
 from cloudless.backups import recovered
 from cloudless.backups.file_format import BackupInfo
+from cloudless.backups.recovery_key import RecoveryKey
 from cloudless.config import CoordinatorConfig, MetricsConfig
 from cloudless.coordinator import bootstrap, engine_factory
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints
@@ -47,6 +48,8 @@ from cloudless.coordinator.engine_factory import EngineInputs, PreparedEngine
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.network.ingress.feed import Feed
 from cloudless.coordinator.network.relay import RelayPort
+from cloudless.coordinator.recovery.copies.shipper import RecoveryShipper
+from cloudless.coordinator.recovery.keys import first_key
 from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.interceptors import audit
@@ -81,6 +84,7 @@ class Coordinator:
         self.config = config
         self.clock = clock
         self.new_admin_context: Path | None = None  # set at the first start of a fabric only
+        self.new_recovery_key: RecoveryKey | None = None  # likewise
         self.metrics_address = self.metrics_tls_address = ""
         self.identity: Identity
         self.engine: PreparedEngine
@@ -194,9 +198,11 @@ class Coordinator:
             take_backup=backups.take_now,
             supersede=fenced.supersede,
             left_behind=caller.left_behind,
+            recovery=lambda: shipper.status(),
             audit_recorder=recorder,
             audit_checkpoints=checkpoints,
         )
+        shipper: RecoveryShipper = RecoveryShipper(backend, caller.contacts)
         self.rpc = RpcServer(backend, identity.certificate)
         stack.push_async_callback(self._stop_rpc)
         await self.rpc.start()
@@ -249,6 +255,8 @@ class Coordinator:
             self.new_admin_context = await bootstrap.first_admin(
                 config, identity, store, coordinators=backend.api_addresses
             )
+            if self.new_admin_context is not None and restored is None:
+                self.new_recovery_key = await first_key.create(store, config.data_dir)
         self._serving = True
         try:
             write_private(listen_file, json.dumps(self._listening()).encode())
@@ -282,6 +290,7 @@ class Coordinator:
         if restored is not None:
             self._run(self._after_restore(restored), "restore")
         self._run(self._back_up(backups), "scheduled-backups")
+        self._run(shipper.run(), "recovery-copies")
         self._run(keyring.run(), "keyring")
         self._run(KeyController(backend, backups, ready=self.presence.wait_ready).run(), "master-key")
         if self._alone():

@@ -34,6 +34,7 @@ with extras.required("coordinator"), extras.hidden("rich"):
     import structlog
 
     from cloudless.aio.clock import Clock, SystemClock
+    from cloudless.backups.recovery_key import FILE as KEY_FILE
     from cloudless.build import version
     from cloudless.config import CoordinatorConfig, load
     from cloudless.coordinator.assembly import Coordinator
@@ -133,6 +134,10 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
     try:
         if coordinator.new_admin_context is not None:
             _say(f"The first admin's context is in {coordinator.new_admin_context}")
+        if (key := coordinator.new_recovery_key) is not None:
+            _say(f"The recovery key is in {config.data_dir / KEY_FILE}. Store it elsewhere, then delete that file.")
+            if sys.stdout.isatty():  # any other output may be a log
+                _say(f"Recovery key: {key.text}")
         await coordinator.wait(stop)
         log.info("coordinator.stopping")
     finally:

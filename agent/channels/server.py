@@ -40,6 +40,7 @@ from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
+from cloudless.api.v1.recovery_copy_pb2 import RecoveryCopyOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.rules.exec_user import context_as
 from cloudless.core.spec import running_containers
@@ -98,6 +99,7 @@ class ChannelServer:
     admit_round: volume_rounds.Admit | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
+    receive_recovery_copy: Callable[[RecoveryCopyOpen, Stream], Awaitable[None]] | None = None
 
     def __post_init__(self) -> None:
         self._tasks = TaskSet()
@@ -168,6 +170,8 @@ class ChannelServer:
                     await self._import(order.import_image, stream)
                 case "release" if self.receive_release is not None:
                     await self.receive_release(order.release, stream)
+                case "recovery_copy" if self.receive_recovery_copy is not None:
+                    await self.receive_recovery_copy(order.recovery_copy, stream)
                 case "list_images":
                     for image in await self.runtime.images():
                         await _send_image(stream, image)

@@ -45,6 +45,7 @@ class Terms:
     object_disk_bytes: int = 0
     dedicated: bool = False
     allow_upgrades: bool = True
+    recovery_disk_bytes: int = 4 * 2**30
 
     @property
     def limits_capacity(self) -> bool:

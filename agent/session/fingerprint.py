@@ -22,6 +22,7 @@ from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.client import Session
 from cloudless.agent.volumes.filesystems import FEATURE
 from cloudless.aio.clock import Clock
+from cloudless.backups import parts
 from cloudless.config import AgentConfig
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus
 
@@ -37,6 +38,7 @@ class DeviceWatch:
     def __init__(self, config: AgentConfig, clock: Clock) -> None:
         self.known = DeviceInfo()
         self.object_bytes = 0  # disk space that the owner lends for chunks
+        self.recovery_bytes = 0  # and for a recovery copy
         self.storage_features: Callable[[int], Sequence[Feature]] = lambda object_bytes: ()
         self._config = config
         self._clock = clock
@@ -64,11 +66,15 @@ class DeviceWatch:
         if owner.terms is not None:
             phone = known.device_class is DeviceClass.PHONE
             self.object_bytes = owner.terms.object_bytes(offered_bytes=known.capacity.storage_bytes, phone=phone)
+            self.recovery_bytes = owner.terms.recovery_disk_bytes if self.object_bytes else 0
         self.take_storage()
 
     def take_storage(self) -> None:
-        """Updates the features that say whether this node can run a storage process and hold chunks."""
+        """Updates the features that say whether this node can run a storage process, and hold chunks and a recovery
+        copy."""
+        lent = self.recovery_bytes > 0
         features = {each.name: each for each in (*self.known.features, *self.storage_features(self.object_bytes))}
+        features[parts.FEATURE] = Feature(parts.FEATURE, lent, "" if lent else "the owner lends no disk space")
         self.known = dataclasses.replace(self.known, features=tuple(features[name] for name in sorted(features)))
 
     def take_release(self, status: ReleaseStatus) -> None:

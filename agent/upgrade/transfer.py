@@ -1,22 +1,31 @@
-"""Pulls a bundle over a channel. The channel shares its connection with the heartbeats, so the node asks only for as
+"""Pulls a file over a channel. The channel shares its connection with the heartbeats, so the node asks only for as
 many bytes as its link delivers in half a second; a fixed window would queue for minutes on a slow link."""
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import Final
+from typing import Any, Final, Protocol
 
 from cloudless.agent.channels.frames import Stream, receive, send
 from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import InvalidArgument, Unavailable
-from cloudless.release.staging import Download
 
 QUEUE_S: Final = 0.5
 WINDOW_BYTES_MIN: Final = 32 * 2**10
 _RANGES_PER_WINDOW: Final = 4
 _STALL_S: Final = 60.0
+
+
+class Download(Protocol):
+    """A file of which `offset` bytes have arrived. `file` has its `name` and `size_bytes`."""
+
+    offset: int
+
+    @property
+    def file(self) -> Any: ...
+    def append(self, data: bytes) -> None: ...
 
 
 class Pace:
@@ -48,8 +57,8 @@ async def pull(download: Download, stream: Stream) -> None:
             async with asyncio.timeout(_STALL_S):
                 data = (await receive(stream)).data
         except TimeoutError:
-            raise Unavailable(f"no part of the bundle arrived for {_STALL_S:.0f} s", reason="TransferStalled") from None
+            raise Unavailable(f"no part of the file arrived for {_STALL_S:.0f} s", reason="TransferStalled") from None
         if not 0 < len(data) <= asked - download.offset:
-            raise InvalidArgument("unexpected frame: expected a requested part of the bundle", reason="UnexpectedFrame")
+            raise InvalidArgument("unexpected frame: expected a requested part of the file", reason="UnexpectedFrame")
         pace.arrived(len(data), now_s=asyncio.get_running_loop().time())
         await asyncio.to_thread(download.append, data)

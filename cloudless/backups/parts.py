@@ -13,9 +13,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 
 BUCKET_DIRECTORY: Final = "recovery/"  # below the prefix of `backup.s3`
+OUTBOX: Final = "recovery-outbox"  # in the leader's data directory
+FEATURE: Final = "recovery-copies"  # of a node that holds a copy if it is chosen
 _NUMBER: Final = r"(0|[1-9][0-9]{0,17})"
 _NAME: Final = re.compile(rf"([0-9a-f]{{24}})-([0-9a-f]{{16}})-([0-9]{{10}})-{_NUMBER}-{_NUMBER}\.(base|log)")
 
@@ -58,6 +61,7 @@ class RecoveryCopy:
         return max(part.at_ms for part in (self.base, *self.segments[-1:]))
 
 
+@lru_cache(maxsize=8192)  # the leader goes through the same names for every segment
 def parse(name: str) -> Part | None:
     """None for any name that `Part.name` does not produce."""
     if (found := _NAME.fullmatch(name)) is None:

@@ -54,6 +54,12 @@ class OwnerTermsConfig:
         "data_dir at the first start, and none on phones or if namespaces is set.",
         kinds.SIZE_OR_NONE,
     )
+    recovery_disk_bytes: int = setting(
+        4 * 2**30,
+        "Most disk space for an encrypted copy of the coordinators' state; 0: none. A device that lends nothing to the "
+        "object store holds none either.",
+        kinds.SIZE_OR_NONE,
+    )
     host_paths: tuple[str, ...] = setting(
         (), "Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only."
     )

@@ -116,7 +116,7 @@ class StoreConfig:
 
 @dataclasses.dataclass(frozen=True)
 class BackupS3Config:
-    """An external S3 bucket that also gets each scheduled backup, encrypted."""
+    """An external S3 bucket that also gets each scheduled backup and a recovery copy, encrypted."""
 
     endpoint: str = setting("", "URL of the S3 endpoint; empty: backups are not uploaded.", kinds.S3_ENDPOINT)
     bucket: str = setting("", "Name of an existing bucket.")
@@ -129,6 +129,14 @@ class BackupS3Config:
     )
     ca_file: Path = setting(Path(), "CA certificate of the endpoint (PEM); empty: the system's CAs.", kinds.FILE)
     keep: int = setting(14, "Number of this coordinator's backups to keep in the bucket.", kinds.at_least(1))
+
+
+@dataclasses.dataclass(frozen=True)
+class BackupRecoveryConfig:
+    """Encrypted copies of the state and the log, on nodes and in `backup.s3`. The leader's settings apply."""
+
+    nodes: int = setting(3, "Number of nodes that keep a recovery copy; 0: none.", kinds.between(0, 16))
+    interval_ms: int = setting(5000, "Least time between two updates of the recovery copies.")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -145,6 +153,7 @@ class BackupConfig:
         kinds.FOLDER,
     )
     s3: BackupS3Config = BackupS3Config()
+    recovery: BackupRecoveryConfig = BackupRecoveryConfig()
 
 
 @dataclasses.dataclass(frozen=True)

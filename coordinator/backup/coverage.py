@@ -25,6 +25,20 @@ class BackupCopy:
     place: str
     current_at_ms: int
     fabric_changed_at_ms: int
+    continuous: bool = False  # a recovery copy; the remaining fields are only for those
+    node_id: str = ""
+    machine_id: str = ""
+    size_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryStatus:
+    """The `recovery_` fields of GetStatusResponse, and the recovery copies."""
+
+    key_id: str | None
+    key_file: str = ""
+    copies: tuple[BackupCopy, ...] = ()
+    failures: tuple[str, ...] = ()
 
 
 def fabric_changed_at_ms(state: State) -> int:

@@ -24,7 +24,7 @@ import structlog
 
 from cloudless import __version__
 from cloudless.backups import file_format as backup
-from cloudless.backups import recovery
+from cloudless.backups import recovery, recovery_key
 from cloudless.backups.file_format import BackupInfo, BackupWriter
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import fence, schedule
@@ -129,6 +129,6 @@ def _move_away(data_dir: Path, target: Path) -> None:
 
 
 def may_stay(name: str) -> bool:
-    """Whether a restore target may contain this entry: scheduled backups, data set aside by a recovery, or the index
-    of a later history, which the restored log must pass."""
-    return name in (schedule.FOLDER, fence.FILE) or name.startswith(LEFT)
+    """Whether a restore target may contain this entry: scheduled backups, data set aside by a recovery, the index of a
+    later history, which the restored log must pass, or a recovery key that the user has not saved yet."""
+    return name in (schedule.FOLDER, fence.FILE, recovery_key.FILE) or name.startswith(LEFT)

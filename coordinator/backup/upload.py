@@ -12,7 +12,7 @@ import contextlib
 import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import structlog
 from prometheus_client import Counter
@@ -20,7 +20,7 @@ from prometheus_client import Counter
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.backups import remote as remote_backup
-from cloudless.config import BackupConfig
+from cloudless.config import BackupConfig, BackupS3Config
 from cloudless.coordinator.backup.directory import BackupDirectory
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.observe.counters import from_zero
@@ -31,6 +31,7 @@ UPLOADS: Final = from_zero(
     "uploaded", "present", "failed",
 )  # fmt: skip
 RETRY_DELAY_S_MIN: Final = 30.0
+T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
@@ -43,6 +44,18 @@ def check_settings(settings: BackupConfig) -> None:
         raise InvalidArgument(f"uploading backups also needs {' and '.join(absent)}", reason="BadSetting")
     if s3.endpoint and not settings.interval_ms:
         raise InvalidArgument("backup.s3 uploads scheduled backups, but backup.interval is 0", reason="BadSetting")
+
+
+def destination(s3: BackupS3Config) -> remote_backup.Destination:
+    """Reads the credentials each time, so that new keys need no restart. Blocks. Raises InvalidArgument."""
+    return remote_backup.destination(
+        endpoint=s3.endpoint,
+        bucket=s3.bucket,
+        prefix=s3.prefix,
+        region=s3.region,
+        credentials_file=s3.credentials_file,
+        ca_file=None if s3.ca_file == Path() else s3.ca_file,
+    )
 
 
 class BackupUploads:
@@ -73,7 +86,7 @@ class BackupUploads:
         while True:
             self._due.clear()
             try:
-                await _in_daemon_thread(self._upload)
+                await in_daemon_thread(self._upload)
             except Exception as error:
                 cause = str(error) if isinstance(error, CloudlessError | OSError) else type(error).__name__
                 self.failure = f"it is not uploaded: {cause}"
@@ -92,24 +105,16 @@ class BackupUploads:
 
     def _upload(self) -> None:
         s3, now_ms = self._s3, self._clock.now_ms()
-        # Read the credentials each time, so that new keys need no restart.
-        destination = remote_backup.destination(
-            endpoint=s3.endpoint,
-            bucket=s3.bucket,
-            prefix=s3.prefix,
-            region=s3.region,
-            credentials_file=s3.credentials_file,
-            ca_file=None if s3.ca_file == Path() else s3.ca_file,
-        )
+        target = destination(s3)
         if not self._directory.directory.exists() or (newest := self._directory.newest(now_ms=now_ms)) is None:
             return
         suffix = remote_backup.SUFFIX
-        with contextlib.closing(S3Directory(destination.location)) as bucket:
+        with contextlib.closing(S3Directory(target.location)) as bucket:
             names = [name.removesuffix(suffix) for name in bucket.sizes("fabric-") if name.endswith(suffix)]
             if not (present := newest.path.name in names):
                 with newest.path.open("rb") as file:
                     pieces = iter(lambda: file.read(remote_backup.BLOCK_BYTES), b"")
-                    bucket.upload(newest.path.name + suffix, remote_backup.encrypt(pieces, destination.password))
+                    bucket.upload(newest.path.name + suffix, remote_backup.encrypt(pieces, target.password))
                 log.info("backup.uploaded", url=bucket.url + newest.path.name + suffix)
             self.uploaded = newest.path
             for old in self._directory.surplus(names, newest=newest.path.name, keep=s3.keep, now_ms=now_ms):
@@ -117,18 +122,16 @@ class BackupUploads:
         UPLOADS.labels("present" if present else "uploaded").inc()
 
 
-async def _in_daemon_thread(work: Callable[[], None]) -> None:
+async def in_daemon_thread(work: Callable[[], T]) -> T:
     """The loop's own threads are joined at exit, so a hanging endpoint would keep the process alive."""
-    done: concurrent.futures.Future[None] = concurrent.futures.Future()
+    done: concurrent.futures.Future[T] = concurrent.futures.Future()
 
     def run() -> None:
         if done.set_running_or_notify_cancel():
             try:
-                work()
+                done.set_result(work())
             except Exception as error:
                 done.set_exception(error)
-            else:
-                done.set_result(None)
 
     threading.Thread(target=run, name="backup-upload", daemon=True).start()
-    await asyncio.wrap_future(done)
+    return await asyncio.wrap_future(done)

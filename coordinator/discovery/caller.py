@@ -20,6 +20,7 @@ from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import wait_for_event
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.network.core.subnets import host_of_peer
+from cloudless.coordinator.rpc.addresses import joined
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.core.model import Node
 from cloudless.core.overlay.paths import Endpoint
@@ -57,6 +58,14 @@ class Caller:
             with contextlib.suppress(ValueError):
                 host, port = ip_address(choice.host_of(address)), int(address.rpartition(":")[2])
                 self._contacts.setdefault(name, Contact(str(host), port & _PORT_MAX, ""))
+
+    def contacts(self) -> dict[str, str]:
+        """Each node's host:port for calls. That of a node on another coordinator is its first overlay endpoint."""
+        nodes = self._nodes()
+        found = {
+            name: node.network.endpoints[0] for name, node in nodes.items() if node.network and node.network.endpoints
+        }
+        return found | {name: joined(c.host, c.port) for name, c in self._contacts.items() if c.port and name in nodes}
 
     def left_behind(self) -> dict[str, str]:
         """The nodes that have not connected since this coordinator moved, each with the address that it used."""

@@ -12,6 +12,7 @@ from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints
 from cloudless.coordinator.access.audit.recorder import Recorder
+from cloudless.coordinator.backup.coverage import RecoveryStatus
 from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.keyring import Keyring
@@ -62,6 +63,7 @@ class Backend:
     take_backup: Callable[[], Awaitable[Path]] = field(kw_only=True)
     supersede: Callable[[int], Awaitable[None]] = field(kw_only=True)
     left_behind: Callable[[], Mapping[str, str]] = dict  # nodes not seen since it moved, with the address they used
+    recovery: Callable[[], Awaitable[RecoveryStatus]] = field(kw_only=True)
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
 

@@ -19,9 +19,9 @@ import itertools
 import secrets
 import time
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Generic
 
@@ -117,6 +117,7 @@ class Store(Generic[S]):
             seconds=seconds,
         )
         self._feed: Feed[S] = Feed(0)
+        self._entry_listeners: list[Callable[[LogEntry], None]] = []
         self._time = FabricTime()
         self._timeline = IndexTimeline()
         self._failure: CloudlessError | None = None
@@ -260,6 +261,15 @@ class Store(Generic[S]):
         In each case, read `snapshot` and watch again from its index. Raises Unavailable when the store closes or fails.
         """
         return self._feed.watch(self._snapshot.index if from_index is None else from_index)
+
+    @contextmanager
+    def entries_to(self, listener: Callable[[LogEntry], None]) -> Iterator[None]:
+        """Passes each entry to the listener once it is applied. An installed snapshot leaves a gap."""
+        self._entry_listeners.append(listener)
+        try:
+            yield
+        finally:
+            self._entry_listeners.remove(listener)
 
     def traceparent(self, index: int) -> str:
         """The trace context of the entry at `index`, if it is among the last few thousand; else empty."""
@@ -418,6 +428,8 @@ class Store(Generic[S]):
                     self._learn_time(event, following=self._engine is not None and not self._engine.leading)
                     break
             result = applied.result
+        for listener in self._entry_listeners:
+            listener(entry)
         self._snapshot_writer.applied(index)
         return result
 

@@ -120,9 +120,7 @@ class RecoveryCopyOpen(_message.Message):
     def __init__(self, card: _Optional[_Union[RecoveryCard, _Mapping]] = ..., delete: _Optional[_Iterable[str]] = ..., put: _Optional[_Iterable[_Union[RecoveryFile, _Mapping]]] = ..., list: bool = ...) -> None: ...
 
 class RecoveryListing(_message.Message):
-    __slots__ = ("files", "machine_id")
+    __slots__ = ("files",)
     FILES_FIELD_NUMBER: _ClassVar[int]
-    MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
     files: _containers.RepeatedCompositeFieldContainer[RecoveryFile]
-    machine_id: str
-    def __init__(self, files: _Optional[_Iterable[_Union[RecoveryFile, _Mapping]]] = ..., machine_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, files: _Optional[_Iterable[_Union[RecoveryFile, _Mapping]]] = ...) -> None: ...

@@ -15,12 +15,14 @@ from cloudless.wording import span
 INTERVALS_MAX: Final = 3
 DEFAULT_INTERVAL_MS: Final = 12 * 3_600_000  # for downloads from a coordinator that schedules no backups
 # The places of a `BackupCopy`.
-DISK, NETWORK_DIRECTORY, BUCKET, DOWNLOAD = "disk", "network directory", "bucket", "download"
+DISK, NETWORK_DIRECTORY, BUCKET, DOWNLOAD, NODE = "disk", "network directory", "bucket", "download", "node"
 _WHERE: Final = {
     NETWORK_DIRECTORY: "in a network directory",
     BUCKET: "in the external bucket",
+    NODE: "on a node",
     DOWNLOAD: "downloaded to another machine",
 }
+RECOVERY_LAG_MS_MAX: Final = 60_000
 _TAKE_ONE: Final = "cloudlessctl cluster backup FILE"
 
 
@@ -45,6 +47,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
     statuses = facts.coordinators
     failures = [problem for status in statuses if (problem := _of_schedule(status))]
     yield from failures
+    yield from _of_recovery(statuses)
     if not statuses or good_backup(statuses):
         return
     if old := [status for status in statuses if not status.machine_id]:
@@ -66,7 +69,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         whose = "the coordinator's" if len(statuses) == 1 else "the coordinators'"
         cause = f"every backup is on {whose} own machine"
     cause += ": if that machine is lost, so are the fabric's state, its secrets and all objects"
-    step = f"set backup.s3, add coordinators on other machines, or run regularly on another machine: {_TAKE_ONE}"
+    step = f"set backup.s3, add a node or coordinators on other machines, or run regularly on another machine: {_TAKE_ONE}"
     yield _warning("", "NoRemoteCopy", cause, step)
 
 
@@ -100,18 +103,41 @@ def _survivor(copies: Sequence[Copy]) -> GoodBackup | None:
 
 def _copies(statuses: Sequence[Any]) -> list[Copy]:
     changed_at_ms = max((status.fabric_changed_at_ms for status in statuses), default=0)
+    key_saved = not any(status.recovery_key_file for status in statuses)
     return [
         Copy(
             copy.place,
             status.machine_id,
             age_ms,
             recent=age_ms <= INTERVALS_MAX * (status.backup_interval_ms or DEFAULT_INTERVAL_MS),
-            complete=copy.fabric_changed_at_ms >= changed_at_ms,
+            complete=copy.fabric_changed_at_ms >= changed_at_ms or (copy.continuous and age_ms <= RECOVERY_LAG_MS_MAX),
         )
         for status in statuses
         for copy in status.backup_copies
+        if not copy.continuous or (key_saved and copy.machine_id != status.machine_id)
         for age_ms in (max(0, status.wall_clock_ms - copy.current_at_ms),)
     ]
+
+
+def _of_recovery(statuses: Sequence[Any]) -> Iterator[Problem]:
+    if statuses and all(status.HasField("recovery_key_id") and not status.recovery_key_id for status in statuses):
+        cause = "the fabric has no recovery key, so no node keeps a copy of the coordinators' state"
+        yield _warning("", "NoRecoveryKey", cause, "create one, and store it safely: cloudlessctl backup key")
+    for status in statuses:
+        name = status.coordinator_id
+        if status.recovery_key_file:
+            cause = f"the recovery key is still in {status.recovery_key_file} on {name}, and would be lost with it"
+            step = "store it elsewhere and delete the file, or get a new key: cloudlessctl backup key --replace"
+            yield _warning(name, "RecoveryKeyNotSaved", cause, step)
+        ages_ms = [status.wall_clock_ms - copy.current_at_ms for copy in status.backup_copies if copy.continuous]
+        if status.recovery_failures:
+            cause = f"a recovery copy cannot be updated: {'; '.join(status.recovery_failures)}"
+            yield _warning(name, "RecoveryCopyFailing", cause, "fix the cause; it retries automatically")
+        elif min(ages_ms, default=0) > RECOVERY_LAG_MS_MAX:
+            cause = f"the newest recovery copy is {span(min(ages_ms))} behind"
+            yield _warning(
+                name, "RecoveryCopyBehind", cause, "check the links to its places: cloudlessctl backup status"
+            )
 
 
 def _of_schedule(status: Any) -> Problem | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
@@ -97,9 +97,11 @@ class Cluster:
                 self._counted[hashed] = await asyncio.to_thread(_count, snapshot.state, snapshot.index, hashed)
         state, counts = snapshot.state, self._counted[hashed]
         free_bytes, total_bytes = await asyncio.to_thread(_disk, backend.config.data_dir)
-        backups = backend.backups()
+        backups, recovery = backend.backups(), await backend.recovery()
         weights, pacer = backend.config.scheduler, backend.hub.pacer
         sees_nodes = (caller := current().caller).kind == COORDINATOR or caller.may(Role.VIEWER, EVERYWHERE)
+        recovery_copies = (copy if sees_nodes else replace(copy, node_id="") for copy in recovery.copies)
+        copies = (*backups.copies, counts.download, *recovery_copies)
         return pb.GetStatusResponse(
             version=version(),
             coordinator_id=backend.config.id,
@@ -135,7 +137,10 @@ class Cluster:
             backup_interval_ms=backups.interval_ms,
             last_backup_at_ms=backups.last_at_ms,
             backup_failure=backups.failure,
-            backup_copies=[to_proto(copy, pb.BackupCopy) for copy in (*backups.copies, counts.download) if copy],
+            backup_copies=[to_proto(copy, pb.BackupCopy) for copy in copies if copy],
+            recovery_key_id=recovery.key_id,
+            recovery_key_file=recovery.key_file if sees_nodes else "",
+            recovery_failures=recovery.failures if sees_nodes else (),
             machine_id=machine_id(),
             left_behind=dict(islice(backend.left_behind().items(), _LEFT_BEHIND_MAX)) if sees_nodes else {},
             fabric_changed_at_ms=counts.fabric_changed_at_ms,

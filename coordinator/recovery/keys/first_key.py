@@ -1,0 +1,43 @@
+"""The recovery key of a new fabric. It waits in a file for the user, because a daemon's output ends up in logs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+from cloudless.backups.recovery_key import FILE, RecoveryKey
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.recovery.keys.state import SetRecoveryKey, recovery_key_of
+from cloudless.coordinator.store.store import Store
+from cloudless.errors import InvalidArgument
+from cloudless.host.files import write_private
+
+
+async def create(store: Store[State], data_dir: Path) -> RecoveryKey | None:
+    """None if the fabric has a key. Raises OSError, and as `Store.propose` does."""
+    if recovery_key_of(store.snapshot.state) is not None:
+        return None
+    key = RecoveryKey.generate()
+    await asyncio.to_thread(write_private, data_dir / FILE, f"{key.text}\n".encode())
+    await store.propose(SetRecoveryKey(key.sealing), actor="system/bootstrap")
+    return key
+
+
+def file_of(data_dir: Path, key_id: str) -> str:
+    """The file's path if it holds this key, or empty. Blocks."""
+    return str(data_dir / FILE) if _stored_id(data_dir) == key_id else ""
+
+
+def delete_unless(data_dir: Path, key_id: str) -> None:
+    """Deletes the file if it holds another key. Blocks."""
+    if _stored_id(data_dir) not in ("", key_id):
+        with contextlib.suppress(OSError):
+            (data_dir / FILE).unlink()
+
+
+def _stored_id(data_dir: Path) -> str:
+    try:
+        return RecoveryKey.parse((data_dir / FILE).read_text(errors="replace")).id
+    except (OSError, InvalidArgument):
+        return ""

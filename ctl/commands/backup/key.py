@@ -1,0 +1,78 @@
+"""`backup key`: creates or replaces the recovery key. The key is generated here, and never sent anywhere."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import recovery_copy_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.backups.recovery_key import RecoveryKey
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
+
+
+@command("key")
+def key(
+    app: App,
+    *,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Replace the present key. The copies that it opens are deleted.")
+    ] = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Create the recovery key, and print it once.
+
+    With a recovery key, nodes and the bucket of backup.s3 keep an encrypted copy of the coordinators' state, a few
+    seconds old. Only the key opens it. Store the key outside the fabric, for example in a password manager: it cannot
+    be shown again, and together with a copy it gives full control of the fabric.
+
+    \b
+    cloudlessctl backup key
+    cloudlessctl backup key --replace > recovery-key.txt
+    """
+    status = _status(app)
+    if not status.HasField("recovery_key_id"):
+        raise FailedPrecondition(
+            "not every coordinator supports a recovery key", reason="UpgradeNotFinished", remedy="upgrade them first"
+        )
+    if status.recovery_key_id and not replace:
+        where = f"it is in {status.recovery_key_file} on {status.coordinator_id}; " if status.recovery_key_file else ""
+        raise Conflict(
+            f"the fabric already has a recovery key, with the id {status.recovery_key_id}",
+            reason="RecoveryKeyExists",
+            remedy=f"{where}to get a new one, add --replace",
+        )
+    print_and_register(app, format, {}, replaces=status.recovery_key_id)
+
+
+def unseen_key_id(app: App) -> str | None:
+    """The id of the key that a new fabric has left in a file; empty if it has no key; None if it needs no new one."""
+    status = _status(app)
+    needed = status.recovery_key_file or (status.HasField("recovery_key_id") and not status.recovery_key_id)
+    return str(status.recovery_key_id) if needed else None
+
+
+def print_and_register(app: App, format: str, result: dict[str, str], *lines: str, replaces: str) -> None:
+    """Prints a command's result with a new key. Printing comes first: an interruption must not leave the fabric with a
+    key that nobody has seen."""
+    new = RecoveryKey.generate()
+    formats.print_result(app, format, {**result, "recoveryKey": new.text, "recoveryKeyId": new.id}, *lines, new.text)
+    sys.stdout.flush()
+    request = pb.PutRecoveryKeyRequest(key=to_proto(new.sealing, pb.SealingKey), replaces=replaces)
+    try:
+        app.client.call("RecoveryKey", "PutRecoveryKey", request, write=True)
+    except (CloudlessError, KeyboardInterrupt):
+        app.note("warning: the fabric has not confirmed this key; keep any earlier key, and run `backup key` again")
+        raise
+    app.note("# this is the recovery key; store it outside the fabric now, because it is not shown again")
+
+
+def _status(app: App) -> Any:
+    return app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest(omit_state_hash=True))
