@@ -134,7 +134,7 @@ def test_four_commands_give_an_application_behind_the_ingress(fleet: Fleet, imag
     assert fleet.net.address("pi") not in fleet["pi"].run("hostname", "-I").stdout.split()  # that is its router's
     (fleet.directory / "compose.yaml").write_text(COMPOSE.format(image=image))
 
-    fleet.ctl("machine", "init", "vps")
+    assert "CLRK1-" in fleet.ctl("machine", "init", "vps").stdout
     fleet.ctl("machine", "add", "pc", stdin=PASSWORD + "\n")
     fleet.ctl("machine", "add", "pi")
     fleet.ctl("compose", "-f", str(fleet.directory / "compose.yaml"), "up", "-d")

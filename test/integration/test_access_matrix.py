@@ -74,7 +74,7 @@ EXPECTED = {
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
-        ResetAuditLog
+        ResetAuditLog PutRecoveryKey
     """,
     "user": "WhoAmI CanI ListApiTokens RevokeApiToken GetStatus ServerReflectionInfo",
     "user certificate": "RenewUserCertificate CreateApiToken",

@@ -10,6 +10,7 @@ import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, problem_pb2, problem_pb2_grpc
 from cloudless.backups import file_format as backup
+from cloudless.backups import recovery_key
 from cloudless.coordinator import assembly
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role
@@ -80,6 +81,7 @@ async def problems_of(member: RunningCoordinator, credentials: Any = None, **req
 
 async def test_a_download_counts_as_an_off_machine_backup_until_the_fabric_changes(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path, backup__interval_ms=0) as c, c.channel() as channel:
+        (c.config.data_dir / recovery_key.FILE).unlink()
 
         async def download(machine: str) -> list[str]:
             request = control_pb2.BackupRequest(format_max=2, machine_id=machine)
@@ -97,7 +99,7 @@ async def test_problems_are_shown_only_to_viewers_of_their_namespace(tmp_path: P
         for namespace in ("shop", "bank"):
             await c.put_workload("web", namespace=namespace)
         await eventually(lambda: len(c.state.pending) == 2, what="replicas that have no node")
-        fabric = ["backup///NoRemoteCopy", "nodes///NoNodes"]
+        fabric = ["backup//c1/RecoveryKeyNotSaved", "backup///NoRemoteCopy", "nodes///NoNodes"]
         shop, bank = "workload/shop/web/Pending", "workload/bank/web/Pending"
         assert await problems_of(c, all_namespaces=True) == [*fabric, bank, shop]
         assert await problems_of(c, namespace="shop") == [*fabric, shop]

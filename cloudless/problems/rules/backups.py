@@ -69,7 +69,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
         whose = "the coordinator's" if len(statuses) == 1 else "the coordinators'"
         cause = f"every backup is on {whose} own machine"
     cause += ": if that machine is lost, so are the fabric's state, its secrets and all objects"
-    step = f"set backup.s3, add a node or coordinators on other machines, or run regularly on another machine: {_TAKE_ONE}"
+    step = (
+        f"set backup.s3, add a node or coordinators on other machines, or run regularly on another machine: {_TAKE_ONE}"
+    )
     yield _warning("", "NoRemoteCopy", cause, step)
 
 

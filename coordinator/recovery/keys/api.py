@@ -41,6 +41,6 @@ SERVICERS: Final = (
         pb.DESCRIPTOR.services_by_name["RecoveryKeyService"],
         RecoveryKeys,
         # The key's holder can read the CA, as with a backup.
-        (Method("PutRecoveryKey", CERTIFIED_ADMIN, WRITE, None),),
+        (Method("PutRecoveryKey", CERTIFIED_ADMIN, WRITE, "PUT /v1/recovery-key"),),
     ),
 )

@@ -35,7 +35,7 @@ def key(
 
     \b
     cloudlessctl backup key
-    cloudlessctl backup key --replace > recovery-key.txt
+    cloudlessctl backup key --replace
     """
     status = _status(app)
     if not status.HasField("recovery_key_id"):

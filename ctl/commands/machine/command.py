@@ -14,6 +14,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.machine import ports, roles, ssh
 from cloudless.ctl.commands.machine.installation import Installation
@@ -83,7 +84,7 @@ def init(
 
     The fabric's admin context is imported and becomes the current one; --context names it. Without --release, a
     release is built from the source checkout that cloudlessctl runs from. The fabric keeps it for `machine add` and
-    `join`. The command is safe to interrupt and to repeat.
+    `join`. The fabric's recovery key is printed once, at the end. The command is safe to interrupt and to repeat.
 
     \b
     cloudlessctl machine init me@vps.example.org
@@ -118,7 +119,11 @@ def init(
         target.offer_to_fabric()
         node = roles.NodeOptions(name, region, zone, (f"{INGRESS_LABEL}=true", *labels), dedicated)
         roles.add_node(app, target, node)
-    formats.print_result(app, format, {"context": context, "node": name}, f"node/{name} is ready")
+    result, ready = {"context": context, "node": name}, f"node/{name} is ready"
+    if (unseen := recovery_key.unseen_key_id(app)) is None:
+        formats.print_result(app, format, result, ready)
+    else:
+        recovery_key.print_and_register(app, format, result, ready, replaces=unseen)
     app.note("# add more machines with: cloudlessctl machine add USER@HOST")
 
 
