@@ -75,6 +75,7 @@ nav:
           - Find problems: problems.md
           - Configure and troubleshoot nodes: operations.md
           - Replicate, back up and upgrade: cluster.md
+          - Recover from the loss of every coordinator: recovery.md
           - Change a coordinator's IP address: discovery.md
           - The updater: updater.md
           - Monitor: monitoring.md

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.backups import parts
+from cloudless.backups.histories import REVISION_GAP
 from cloudless.backups.parts import Part, RecoveryCopy
-from cloudless.coordinator.backup.restore import REVISION_GAP
 
 OTHER_HISTORY_KEPT_MS: Final = 7 * 24 * 3_600_000
 

@@ -61,3 +61,12 @@ def test_a_copy_is_a_base_and_the_segments_of_its_chain_up_to_the_first_gap():
     newest, other = parts.copies([*names, "card", base.name + ".partial", "../" + base.name])
     assert (newest.parts, newest.index, newest.at_ms) == ((base, logs[2], logs[3]), 30, 30)
     assert (other.parts, other.index) == ((older,), 29)
+
+
+def test_a_key_and_a_file_of_format_1_stay_readable():
+    key = RecoveryKey.parse("CLRK1-000G4-0R40M-30E20-9185G-R38E1-W8124-GK2GA-PPQ0Q")
+    file = bytes.fromhex(
+        "434c524301e991f33800869ff5328c67c92857e002826d2e160479d8f0bbf6df607da9e415"
+        "db73055752a73edb820b1639c18cb59101390ccc24d76b63b0008a4c88"
+    )
+    assert (key.id, b"".join(unseal([file], key, "name"))) == ("b43a80cc233545aa5a3116a0", b"rows")
