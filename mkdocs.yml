@@ -60,6 +60,7 @@ nav:
       - Store data:
           - Keep data in volumes: volumes.md
           - Snapshot, restore and move volumes: volume-snapshots.md
+          - Copy buckets off-site: bucket-snapshots.md
           - Recover from off-site snapshots: offsite.md
           - The snapshot format: snapshot-format.md
           - Store objects: storage.md

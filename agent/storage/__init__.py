@@ -3,5 +3,5 @@
 In the agent, `launcher` starts that process as a `child`, opens its `listeners` and `firewall`, and sends it `orders`.
 In the process, `node` assembles a `session` with the `coordinators`, its `view` of the other nodes, the `holder`, the
 `s3` gateway and the `repair` worker; `tls_listener` accepts the connections of holder and gateway.
-The parts use each other through `interfaces`; `chunks` is their data path.
+The parts use each other through `interfaces`; `chunks` is their data path. `snapshots` copies buckets off-site.
 """

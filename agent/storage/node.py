@@ -42,6 +42,8 @@ log = structlog.get_logger(__name__)
 ONLINE = Gauge("cloudless_storage_map_holders_online", "Holders that are online according to this node's map.")
 
 _BACKLOG: Final = 1024
+_SNAPSHOTS_MAX: Final = 3
+_SNAPSHOT_PAUSE_S: Final = 0.5
 
 
 class StorageNode:
@@ -70,7 +72,8 @@ class StorageNode:
         view.on_change = self._holders.follow
         ONLINE.set_function(lambda: sum(holder.online for holder in view.holders.values()))
         self._prober = Prober(view, self._holders.ping)
-        reader = ChunkReader(view, self._holders)
+        reader = self._reader = ChunkReader(view, self._holders)
+        self._snapshots: dict[str, asyncio.Task[None]] = {}  # by bucket
         self._gateway = S3Gateway(self._coordinators, view, BlobWriter(view, self._holders, reader), reader)
         self.obey(orders)
 
@@ -109,7 +112,7 @@ class StorageNode:
             for task in (await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED))[0]:
                 task.result()
         finally:
-            await cancel_all(tasks)
+            await cancel_all([*tasks, *self._snapshots.values()])
             self._holders.close()
             if self._store is not None:
                 self._store.save_usage()
@@ -158,6 +161,9 @@ class StorageNode:
         return report
 
     def _take(self, response: pb.ConnectStorageResponse) -> None:
+        for bucket in () if self.resting else response.snapshots_due:
+            if bucket not in self._snapshots and len(self._snapshots) < _SNAPSHOTS_MAX:
+                self._snapshots[bucket] = asyncio.create_task(self._snapshot(bucket))
         if self._tls is not None and response.s3_certificate_pem:
             self._tls.take(response.s3_certificate_pem.encode(), self._view.now_ms())
             usable = self._tls.usable(self._orders.s3_endpoints)
@@ -170,6 +176,15 @@ class StorageNode:
                     remedy=remedy,
                 )
             self._view.report_due.set()
+
+    async def _snapshot(self, bucket: str) -> None:
+        from cloudless.agent.storage.snapshots.runner import SnapshotRun  # most nodes never need it
+
+        try:
+            await SnapshotRun(bucket, self._coordinators, self._reader, self).run()
+            await asyncio.sleep(_SNAPSHOT_PAUSE_S)  # a response that is on its way may still list the bucket
+        finally:
+            del self._snapshots[bucket]
 
 
 def _credentials(orders: Orders) -> Credentials:

@@ -27,6 +27,7 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     taken_at_ms: Annotated[int, msgspec.Meta(ge=0, le=2**47)] = 0  # it holds everything that was written before this
     size_bytes: _Amount = 0  # of its files or objects
     files: _Amount = 0  # or object versions
+    unreadable: _Amount = 0  # of the object versions, those whose contents it lacks
     partial: bool = False  # only the parent of a later snapshot: it is incomplete or inconsistent, and not listed
     volume_size_bytes: _Amount = 0  # the capacity of its volume
 

@@ -45,6 +45,7 @@ _ROOT_BYTES_MAX: Final = 64 * 2**20
 _CHUNK_BYTES_MIN: Final = 128 * 2**10
 _ROOT_NAME: Final = re.compile(r"roots/([0-9]{19})-([0-9a-f]{64})")
 _INVALID: Final = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
+_WINDOW_BYTES: Final = 64 * 2**20  # fetched together, so that small files share requests
 _GAP_BYTES_MAX: Final = 64 * 2**10  # downloading a gap of this size is cheaper than another request
 
 
@@ -191,6 +192,21 @@ class Repository:
             while running:
                 yield from unpack(*running.popleft())
 
+    def contents(self, pieces: Iterator[Piece], locations: Mapping[str, Location]) -> Iterator[bytes]:
+        """The bytes of each piece, in order."""
+        while True:
+            window, size_bytes = [], 0
+            while size_bytes < _WINDOW_BYTES and (piece := next(pieces, None)) is not None:
+                window.append(piece)
+                size_bytes += piece.size
+            if not window:
+                return
+            chunks = dict(self.fetch({each.id: each.size for each in window}, locations))
+            for each in window:
+                if len(chunks[each.id]) != each.size:
+                    raise damaged("a chunk is listed with two sizes")
+                yield chunks[each.id]
+
     def _unframe(self, stored: bytes) -> bytearray:
         plain, at = bytearray(), len(_MAGIC + _FORMAT)
         while at < len(stored):
@@ -290,7 +306,7 @@ class SnapshotWriter:
         """Completes a snapshot of any kind. `pieces` are all that `lines` name. May be called again, for a later
         snapshot with the same id."""
         listed = self.add(lines)
-        self._flush(running_max=0)
+        self.flush()
         packs = {self.locations[piece.id].pack for piece in itertools.chain(pieces, listed)}
         document: dict[str, Any] = {
             "manifest": manifest.encode_pieces(listed, self.locations),
@@ -305,11 +321,15 @@ class SnapshotWriter:
             stored += _FRAME.pack(len(data), len(chunk)) + chunk
         if sum(piece.size for piece in listed) > manifest.BYTES_MAX or max(len(plain), len(stored)) > _ROOT_BYTES_MAX:
             raise FailedPrecondition(
-                "the volume's file list exceeds 1 GiB", reason="VolumeTooLarge", remedy="split it into several volumes"
+                "the list of files exceeds 1 GiB", reason="VolumeTooLarge", remedy="split the volume or bucket"
             )
         snapshot = Reference(self._id, blake3(stored).hexdigest())
         self._repository.objects.put(snapshot.object_name, bytes(stored))
         return snapshot
+
+    def flush(self) -> None:
+        """Returns when every chunk in `locations` is stored."""
+        self._flush(running_max=0)
 
     def _flush(self, *, running_max: int) -> None:
         if self._pack:

@@ -10,17 +10,16 @@ from typing import Final
 from cloudless.archive import tarstream
 from cloudless.archive.sparse import Range, Sparse, coalesced
 from cloudless.archive.tarstream import Kind
-from cloudless.repository.manifest import Entry, Location, Piece, damaged
+from cloudless.repository.manifest import Entry, Location, Piece
 from cloudless.repository.repository import Repository
 
-_WINDOW_BYTES: Final = 64 * 2**20  # fetched together, so that small files share requests
 _ZEROS_BYTES: Final = 2**20
 _KINDS: Final = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.SYMLINK}
 
 
 def tar_stream(repository: Repository, entries: Sequence[Entry], locations: Mapping[str, Location]) -> Iterator[bytes]:
     """Names are relative to the volume's top, which is `./`. Raises Corrupt, BadArchive."""
-    contents = _contents(repository, (piece for entry in entries for piece in entry.pieces), locations)
+    contents = repository.contents((piece for entry in entries for piece in entry.pieces), locations)
     for entry in entries:
         header = _header(entry, entries)
         if header.kind is not Kind.FILE:
@@ -74,19 +73,3 @@ def _ranges(pieces: Iterable[Piece]) -> list[Range]:
         start = ranges.pop()[0] if ranges and sum(ranges[-1]) == offset else offset
         ranges.append((start, offset + size - start))
     return ranges
-
-
-def _contents(repository: Repository, pieces: Iterator[Piece], locations: Mapping[str, Location]) -> Iterator[bytes]:
-    """The bytes of each piece, in order."""
-    while True:
-        window, size_bytes = [], 0
-        while size_bytes < _WINDOW_BYTES and (piece := next(pieces, None)) is not None:
-            window.append(piece)
-            size_bytes += piece.size
-        if not window:
-            return
-        chunks = dict(repository.fetch({each.id: each.size for each in window}, locations))
-        for each in window:
-            if len(chunks[each.id]) != each.size:
-                raise damaged("a chunk is listed with two sizes")
-            yield chunks[each.id]

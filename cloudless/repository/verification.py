@@ -6,7 +6,8 @@ from collections import defaultdict
 from collections.abc import Callable
 
 from cloudless.errors import Corrupt
-from cloudless.repository.about import VOLUME
+from cloudless.repository import object_list
+from cloudless.repository.about import BUCKET, VOLUME
 from cloudless.repository.manifest import Location, damaged
 from cloudless.repository.repository import PACKS, Reference, Repository
 
@@ -31,6 +32,8 @@ class Verifier:
         root = repository.root(snapshot)
         if root.about is None or root.about.kind == VOLUME:
             repository.entries(root)
+        elif root.about.kind == BUCKET:
+            object_list.read(repository, root)
         sizes = repository.chunk_sizes(root)
         present = repository.objects.sizes(PACKS)
         for pack, size in root.packs.items():
@@ -42,3 +45,5 @@ class Verifier:
             self._good[root.locations[chunk_id]].add((chunk_id, len(data)))
             done_bytes += len(data)
             on_progress(done_bytes, total_bytes)
+        if root.about is not None and root.about.unreadable:
+            raise Corrupt(f"it lacks {root.about.unreadable} objects that were unreadable when it was taken")

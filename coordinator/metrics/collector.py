@@ -20,7 +20,7 @@ from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.metrics import certificates, volume_snapshots
+from cloudless.coordinator.metrics import bucket_snapshots, certificates, volume_snapshots
 from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import free_bytes
@@ -78,6 +78,7 @@ _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
         ("namespace", "volume", "amount"),
     ),
     **volume_snapshots.GAUGES,
+    **bucket_snapshots.GAUGES,
     **certificates.GAUGES,
 }
 
@@ -119,10 +120,9 @@ async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> 
         await _count_nodes(gauges, state, live)
         await _count_workloads(gauges, state)
         _count_volumes(gauges, state)
-        for name, value, labels in volume_snapshots.samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
-            gauges.put(name, value, *labels)
-        for name, value, labels in certificates.samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
-            gauges.put(name, value, *labels)
+        for samples in (volume_snapshots.samples, bucket_snapshots.samples, certificates.samples):
+            for name, value, labels in samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
+                gauges.put(name, value, *labels)
         gauges.put("cloudless_policies", len(state.table(Policy)))
         families = tuple(gauges.families.values())
     _latest.families = families if store.leading else ()

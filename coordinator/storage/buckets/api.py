@@ -86,10 +86,7 @@ def _snapshots(state: State, bucket: Bucket) -> BucketSnapshots | None:
     if bucket.spec.snapshots is None:
         return None
     known = bucket.current_snapshots()
-    if known.failures or any(grants.serves(state, node_id, bucket) for node_id in state.nodes):
-        return known
-    label = f"cloudlessctl label node NAME {grants.GATEWAY_LABEL}=true"
-    return replace(known, message=f"no node may read the bucket; as an administrator, choose one: {label}")
+    return replace(known, message=grants.unserved(state, bucket) or known.message)
 
 
 SERVICERS: Final = (Buckets.servicer(), key_api.SERVICER, gateway_api.SERVICER)

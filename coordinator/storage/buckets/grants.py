@@ -75,6 +75,14 @@ def serves(state: State, node_id: str, bucket: Bucket) -> bool:
     return any(use is not None and use.name == bucket.metadata.name for use in uses)
 
 
+def unserved(state: State, bucket: Bucket) -> str:
+    """Why no node can take a snapshot of the bucket; empty if one can."""
+    if any(serves(state, node_id, bucket) for node_id in state.nodes):
+        return ""
+    label = f"cloudlessctl label node NAME {GATEWAY_LABEL}=true"
+    return f"no node may read the bucket; an administrator can choose one: {label}"
+
+
 def _step_bucket(state: State, replica: Replica) -> str:
     spec = state.spec_of(replica)
     if spec is None or spec.step is None or replica.status.phase is ReplicaPhase.LOST or is_internal(spec.step.bucket):

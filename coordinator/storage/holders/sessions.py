@@ -23,11 +23,12 @@ from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.holders import rules
 from cloudless.coordinator.storage.holders.maps import StorageMaps
 from cloudless.coordinator.storage.holders.state import MarkStorageNode, ReportStorageNode
-from cloudless.coordinator.storage.snapshots.rules import due_on
+from cloudless.coordinator.storage.snapshots.rules import awaited, due_on
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition, Unavailable
+from cloudless.resources.bucket.model import Bucket
 
 log = structlog.get_logger(__name__)
 
@@ -62,6 +63,7 @@ class StorageSessions(LeaderLoop):
         self._sessions: dict[str, _Session] = {}
         self._expected_s: dict[str, float] = {}  # until when a node without a session may still return
         self._limits = (0, 0)  # the horizon and the inline size that sessions were sent
+        self._awaited: frozenset[str] = frozenset()
         self._active = asyncio.Event()
 
     async def run(self) -> None:
@@ -142,7 +144,8 @@ class StorageSessions(LeaderLoop):
     def _follow(self) -> None:
         state = self._store.snapshot.state
         before, self._limits = self._limits, (horizon_of(state), inline_max_bytes(state))
-        if self._maps.follow(state) or before != self._limits:
+        earlier, self._awaited = self._awaited, awaited(state.table(Bucket))
+        if self._maps.follow(state) or before != self._limits or self._awaited - earlier:
             for session in self._sessions.values():
                 if session.started:
                     session.due.set()

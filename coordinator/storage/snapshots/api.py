@@ -17,7 +17,7 @@ from cloudless.coordinator.rpc.access import AGENT, in_namespace, namespace_or_d
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import WRITE, Audit, Method, Servicer
-from cloudless.coordinator.storage.buckets import sealing
+from cloudless.coordinator.storage.buckets import grants, sealing
 from cloudless.coordinator.storage.buckets.keys import bucket_not_found
 from cloudless.coordinator.storage.buckets.state import bucket_named
 from cloudless.coordinator.storage.objects.expiry_rules import clock_doubt
@@ -44,6 +44,8 @@ class BucketSnapshots:
             if bucket.spec.snapshots is None:
                 remedy = "set spec.snapshots; see `cloudlessctl bucket snapshot --help`"
                 raise FailedPrecondition(f"bucket {name} has no destination", reason="NoDestination", remedy=remedy)
+            if why := grants.unserved(state, bucket):
+                raise FailedPrecondition(why, reason="NoGateway")
             return rules.record(bucket, replace(bucket.current_snapshots(), requested=True))
 
         await self._backend.store.read_barrier()
@@ -63,7 +65,8 @@ class BucketSnapshots:
         assert policy is not None
         assert policy.destination is not None
         note_for_audit(namespace=namespace, resource=f"bucket/{request.bucket}")
-        suffix = f"#{index}"  # a retry begins another snapshot, because the first one's keys never arrived
+        new = secrets.token_hex(16)
+        suffix = f"#{new}"  # a retry begins another snapshot, because the first one's keys never arrived
         try:
             values = destinations.credentials(state, self._envelope, namespace, policy.destination, now_ms=now_ms)
             fingerprint = sealing.fingerprint(state, self._envelope, bucket, values["PASSWORD"])
@@ -71,7 +74,6 @@ class BucketSnapshots:
             last = replace(bucket.current_snapshots(), requested=False, started_at_ms=now_ms)
             await backend.write(rules.record(bucket, rules.failed(last, "", str(error), now_ms=now_ms)), suffix=suffix)
             raise
-        new = secrets.token_hex(16)
         begun = rules.begun(bucket, node_id, index=index, now_ms=now_ms, fingerprint=fingerprint, new_repository=new)
         await backend.write(rules.record(bucket, begun), suffix=suffix)
         expires = policy.keep_for_ms and not clock_doubt(now_ms, backend.store.clock_stability, state.nodes.values())

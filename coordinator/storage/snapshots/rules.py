@@ -34,6 +34,13 @@ def scheduled(buckets: Map[Key, Bucket]) -> list[Bucket]:
     return sorted(found, key=lambda each: (each.current_snapshots().taken_at_ms, each.metadata.name))
 
 
+@remembered
+def awaited(buckets: Map[Key, Bucket]) -> frozenset[str]:
+    """The buckets for whose snapshot a user may be waiting. Nodes learn of these at once, not with a heartbeat."""
+    lasts = ((each.metadata.name, each.current_snapshots()) for each in scheduled(buckets))
+    return frozenset(name for name, last in lasts if not last.node_id and (last.requested or not last.started_at_ms))
+
+
 def due_on(state: State, node_id: str, *, now_ms: int) -> list[str]:
     buckets = scheduled(state.table(Bucket))
     return [each.metadata.name for each in buckets if is_due(state, each, node_id, now_ms=now_ms)][:_DUE_MAX]

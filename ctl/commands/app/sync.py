@@ -12,9 +12,9 @@ from cloudless.api.v1 import app_git_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
+from cloudless.ctl.cli.following import read_again
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.app.revisions import Name
-from cloudless.ctl.commands.volume.following import read_again
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.app.resource import STUB, current
 from cloudless.errors import DeadlineExceeded, FailedPrecondition

@@ -11,8 +11,8 @@ from cloudless.api.v1 import app_update_pb2 as pb
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
+from cloudless.ctl.cli.following import follow
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.volume.following import follow
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.app import updates

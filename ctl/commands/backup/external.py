@@ -114,6 +114,7 @@ def data(stored: Stored) -> dict[str, Any]:
         "takenAtMs": about.taken_at_ms,
         "sizeBytes": about.size_bytes if stored.described else None,
         "files": about.files if stored.described else None,
+        "unreadable": about.unreadable,
         "repository": stored.repository_id,
         "problem": stored.problem,
     }

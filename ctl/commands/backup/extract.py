@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -21,10 +21,12 @@ from cloudless.ctl.commands.backup import external
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 
 if TYPE_CHECKING:
     from cloudless.repository.catalog import Stored
+    from cloudless.repository.manifest import Entry
+    from cloudless.repository.repository import Root
 
 _STDOUT: Final = "-"
 
@@ -41,12 +43,16 @@ def extract(
     region: external.Region = "us-east-1",
     ca_file: external.CaFile = None,
     include_deleted: external.IncludeDeleted = False,
+    prefix: Annotated[
+        str, typer.Option("--key-prefix", metavar="TEXT", help="Of a bucket, only the keys that start with this.")
+    ] = "",
     format: options.DataOutput = "table",
 ) -> None:
     """Write the files of a snapshot in an external S3 bucket to a local directory. It needs no fabric.
 
-    SNAPSHOT is an ID or a name from `backup list`, or volume/NAME for the latest. DIRECTORY must be new or empty; with
-    `-`, a tar archive goes to stdout. Only root on Linux gets the owners, extended attributes and special files.
+    SNAPSHOT is an ID or a name from `backup list`, or volume/NAME or bucket/NAME for the latest. DIRECTORY must be new
+    or empty; with `-`, a tar archive goes to stdout. Only root on Linux gets the owners, extended attributes and
+    special files. Of a bucket, it writes the current version of each object.
 
     \b
     cloudlessctl backup extract s3://backups volume/db ./db --endpoint https://s3.example --credentials-file s3.env
@@ -59,7 +65,13 @@ def extract(
             raise FailedPrecondition(f"{directory} is not empty", reason="NotEmpty", remedy="name a new directory")
         with external.snapshots(app, at, include_deleted=include_deleted) as found:
             stored = external.chosen(app, found, snapshot)
-            report = _volume(app, stored, directory)
+            if stored.about.kind == "bucket":
+                report = _bucket(app, stored, directory, prefix)
+            elif prefix:
+                raise usage("--key-prefix is only for the snapshot of a bucket")
+            else:
+                root = stored.root()
+                report = _write(app, stored, root, stored.repository.entries(root), directory)
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -78,11 +90,25 @@ def extract(
     formats.print_result(app, format, value, f"wrote {report.files} files of snapshot {stored.id} to {directory}")
 
 
-def _volume(app: App, stored: Stored, directory: str) -> Report | None:
+def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:
+    from cloudless.ctl.commands.backup.bucket_restore import refuse_incomplete
+    from cloudless.repository import object_files, object_list
+
+    root, other = stored.root(), object_files.OTHER_KEYS
+    objects = object_files.current(object_list.read(stored.repository, root), prefix)
+    if prefix and not objects:
+        raise NotFound(f"no key in the snapshot starts with {prefix!r}", reason="NoSuchKey")
+    entries = object_files.entries(objects, directory_time_ms=stored.about.taken_at_ms)
+    if count := sum(entry.parents[1:] == (other,) for entry in entries):
+        app.note(f"note: {count} keys are not file names; their objects are in {other.decode()}/")
+    report = _write(app, stored, root, entries, directory)
+    refuse_incomplete(app, objects, "written")
+    return report
+
+
+def _write(app: App, stored: Stored, root: Root, entries: Sequence[Entry], directory: str) -> Report | None:
     from cloudless.repository.tar_export import tar_stream
 
-    root = stored.root()
-    entries = stored.repository.entries(root)
     total_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
     with Progress(app) as line:
 

@@ -16,7 +16,7 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
-from cloudless.ctl.commands.bucket import access, copying, objects
+from cloudless.ctl.commands.bucket import access, copying, objects, snapshot
 from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.errors import AlreadyExists, Conflict, NotFound
 
@@ -101,4 +101,4 @@ def delete(
 
 bucket.add(create, get_.lister("buckets"), delete, objects.ls, copying.cp, objects.rm)
 bucket.add(describe_.describer("bucket", "Show the settings, usage and health of buckets.", "photos"))
-bucket.add(access.credentials, access.keys, access.revoke)
+bucket.add(access.credentials, access.keys, access.revoke, snapshot.snapshot)

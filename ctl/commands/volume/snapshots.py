@@ -13,9 +13,9 @@ from cloudless.core.syntax.quantity import parse_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, pairs, positive
 from cloudless.ctl.cli import options
+from cloudless.ctl.cli.following import TIMEOUT, Volume, Wait, follow
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands import get as get_
-from cloudless.ctl.commands.volume.following import TIMEOUT, Volume, Wait, follow
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.stub import Query

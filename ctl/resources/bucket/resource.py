@@ -10,6 +10,7 @@ from cloudless.core.syntax.quantity import format_age
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.bucket import snapshots
 from cloudless.ctl.resources.bucket.health import describe_health
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import block, labels, metadata_lines, pair
@@ -45,7 +46,7 @@ def _status(bucket: Any) -> dict[str, Any]:
         "sizeBytes": status.size_bytes,
         "storageNodes": status.storage_nodes,
         "degraded": _is_degraded(bucket),
-    }
+    } | ({"snapshots": snapshots.data(bucket)} if bucket.HasField("snapshots") else {})
 
 
 def _describe(app: App, bucket: Any) -> Iterator[str]:
@@ -59,6 +60,7 @@ def _describe(app: App, bucket: Any) -> Iterator[str]:
     yield pair("Versioning", spec.versioning or "off")
     yield pair("Size", _size(bucket))
     yield pair("Objects", f"{status.objects}; {status.versions} earlier versions, {status.uploads} incomplete uploads")
+    yield from snapshots.describe_snapshots(bucket, app.clock.now_ms())
     users = [each.metadata.name for each in list_workloads(app, namespace) if each.spec.bucket.name == name]
     yield pair("Workloads", ", ".join(users) or "none")
     yield pair("Tags", labels({tag.key: tag.value for tag in spec.tags}))

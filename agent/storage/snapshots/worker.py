@@ -1,0 +1,140 @@
+"""The process that takes one snapshot of a bucket, so that its hashing and its memory never harm the gateway.
+
+Its standard input is a socket to the runner. It reads a `Job`, then sends `Request`s. Each message is a frame: its size
+in 4 bytes, then MessagePack. It ends within a second of the runner.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import socket
+import threading
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final, NoReturn, TypeVar
+
+import msgspec
+
+from cloudless.agent.storage.snapshots import retention
+from cloudless.agent.storage.snapshots.copier import SOURCE_FAILED, Copier, Position, Range
+from cloudless.errors import CloudlessError, Unavailable
+from cloudless.repository import object_list
+from cloudless.repository.about import About
+from cloudless.repository.object_list import Version
+from cloudless.repository.progress import Progress
+from cloudless.repository.repository import Repository
+from cloudless.repository.retries import RetryingObjects
+from cloudless.s3.endpoint import S3Directory, S3Location
+
+T = TypeVar("T")
+
+_REPORT_INTERVAL_S: Final = 1.0
+
+
+class Job(msgspec.Struct, kw_only=True):
+    location: S3Location
+    key: bytes
+    about: About
+    settings: bytes
+    floor_id: int
+    keep: int
+    expire_before_ms: int
+
+
+class Request(msgspec.Struct, kw_only=True):
+    """The runner answers `page`, `read` and `stored`, with a result and an error message."""
+
+    progress: Progress
+    page: Position | None = None
+    read: Sequence[Range] = ()
+    stored: bool = False
+    unreadable: int = 0  # with `stored`; `progress.message` then has one of the keys
+    kept: int = 0  # it has finished
+    failed: bool = False
+
+
+def frame(message: object) -> bytes:
+    data = msgspec.msgpack.encode(message)
+    return len(data).to_bytes(4) + data
+
+
+class _Runner:
+    """A `Source`."""
+
+    def __init__(self) -> None:
+        self.progress = Progress()
+        self._socket = socket.socket(fileno=0)
+        self._input, self._sending = self._socket.makefile("rb"), threading.Lock()
+
+    def page(self, after: Position) -> tuple[list[Version], Position | None]:
+        page: tuple[list[Version], Position | None] = self.ask(tuple[list[Version], Position | None], page=after)
+        return page
+
+    def read(self, ranges: Sequence[Range]) -> list[bytes | str]:
+        return list(self.ask(list[Any], read=ranges))
+
+    def ask(self, result_type: Any, **request: Any) -> Any:
+        self.send(**request)
+        result, error = self.receive(tuple[msgspec.Raw, str])
+        if error:
+            raise Unavailable(error, reason=SOURCE_FAILED)
+        return msgspec.msgpack.decode(result, type=result_type)
+
+    def receive(self, message_type: type[T]) -> T:
+        if not (size := int.from_bytes(self._input.read(4))):
+            os._exit(1)
+        return msgspec.msgpack.decode(self._input.read(size), type=message_type)
+
+    def send(self, **request: Any) -> None:
+        with self._sending:
+            self._socket.sendall(frame(Request(progress=self.progress, **request)))
+
+    def keep_reporting(self) -> NoReturn:
+        with contextlib.suppress(OSError):
+            while True:
+                time.sleep(_REPORT_INTERVAL_S)
+                self.send()
+        os._exit(1)
+
+
+def _run(job: Job, runner: _Runner) -> int:
+    progress = runner.progress
+    repository = Repository(RetryingObjects(S3Directory(job.location), progress), job.key)
+    snapshot, unreadable = Copier(
+        repository,
+        runner,
+        progress,
+        about=job.about,
+        notes={object_list.SETTINGS: job.settings},
+        floor_id=job.floor_id,
+        seconds=time.monotonic,
+        rng=random.SystemRandom(),
+    ).run()
+    progress.step, progress.message = "deleting old snapshots", repr(unreadable[0]) if unreadable else ""
+    runner.ask(None, stored=True, unreadable=len(unreadable))
+    return retention.apply(repository, snapshot, keep=job.keep, expire_before_ms=job.expire_before_ms)
+
+
+def main() -> NoReturn:
+    os.nice(10)
+    with contextlib.suppress(OSError):  # if memory runs out, the kernel ends this process before any replica
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    runner = _Runner()
+    job, progress = runner.receive(Job), runner.progress
+    threading.Thread(target=runner.keep_reporting, daemon=True).start()
+    try:
+        runner.send(kept=_run(job, runner))
+    except CloudlessError as error:
+        runner.progress = Progress(progress.step, reason=error.reason, message=str(error))
+        runner.send(failed=True)
+    except MemoryError:
+        runner.progress = Progress(reason="OutOfMemory", message="it ran out of memory; raise storage.memory_limit")
+        runner.send(failed=True)
+    os._exit(0)  # without waiting for transfers that are still being retried
+
+
+if __name__ == "__main__":
+    main()

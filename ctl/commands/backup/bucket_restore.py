@@ -1,0 +1,178 @@
+"""Restores the snapshot of a bucket through an S3 gateway. A label on the bucket lets an interrupted run continue."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter, deque
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+from google.protobuf import json_format
+
+from cloudless.api.v1 import bucket_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.bucket import s3_client
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.bucket.resource import STUB
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.repository import object_list
+from cloudless.repository.catalog import Stored
+from cloudless.repository.manifest import damaged
+from cloudless.repository.object_list import Listed, Version
+from cloudless.resources.bucket.model import ENABLED
+
+RESTORING: Final = "cloudless.dev/restoring"  # a label, whose value is the snapshot's id
+PART_BYTES: Final = 16 * 2**20
+_PARTS_MAX: Final = 10_000
+_NAMED_MAX: Final = 20
+
+
+def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
+    """Into a new or empty bucket of the current namespace. Returns the number of objects and versions."""
+    root = stored.root()
+    listed = object_list.read(stored.repository, root)
+    try:
+        saved = json_format.Parse(root.notes[object_list.SETTINGS], bucket_pb2.BucketSpec(), ignore_unknown_fields=True)
+    except (KeyError, ValueError, json_format.ParseError):
+        raise damaged("it lacks the bucket's settings") from None
+    _prepare(app, name, saved, stored.id)
+    try:
+        with s3_client.connected(app, [s3_client.Location(name, "")], endpoint=gateway) as client:
+            present = Counter(
+                each["Key"]
+                for page in s3_client.pages(client, "list_object_versions", name, "")
+                for each in (*page.get("Versions", ()), *page.get("DeleteMarkers", ()))
+            )
+            histories = (history[::-1] for history in object_list.histories(e for e in listed if not e[0].unreadable))
+            todo = [rest for each in histories if (rest := each[present[each[0].version.key] :])]
+            pieces = (piece for history in todo for each in history for piece in each.pieces)
+            contents = stored.repository.contents(pieces, root.locations)
+            taken = _Uploads(client, name, contents, present).run(app, todo)
+        if taken:
+            raise FailedPrecondition(f"another client has written {taken[0]!r} meanwhile", reason="BucketInUse")
+    except CloudlessError as error:
+        error.message += f"; bucket {name} is incomplete until you restore snapshot {stored.id} again"
+        raise
+    bucket = STUB.get(app, app.namespace, name)
+    bucket.metadata.labels.pop(RESTORING, None)
+    bucket.spec.versioning = saved.versioning or bucket.spec.versioning
+    STUB.put_metadata(app, bucket, bucket.metadata)
+    if not bucket.spec.HasField("snapshots"):
+        app.note(f"note: bucket {name} has no snapshots of its own until you set its spec.snapshots")
+    refuse_incomplete(app, listed, "restored")
+    return len(listed)
+
+
+def refuse_incomplete(app: App, listed: Sequence[Listed], verb: str) -> None:
+    if missing := [version.key for version, _ in listed if version.unreadable]:
+        for key in missing[:_NAMED_MAX]:
+            app.note(f"warning: missing {key!r}")
+        raise FailedPrecondition(
+            f"{len(missing)} objects were unreadable when the snapshot was taken; all others were {verb}",
+            reason="EntriesSkipped",
+            remedy="look for them in an earlier snapshot from `cloudlessctl backup list`",
+        )
+
+
+def _prepare(app: App, name: str, saved: Any, snapshot_id: str) -> None:
+    """A new bucket gets the saved settings, except the schedule: its secret may not exist here."""
+    try:
+        bucket = STUB.get(app, app.namespace, name)
+    except NotFound:
+        bucket = bucket_pb2.Bucket(metadata={"name": name, "namespace": app.namespace}, spec=saved)
+        bucket.spec.ClearField("snapshots")
+    if (bucket.status.objects or bucket.status.versions) and bucket.metadata.labels.get(RESTORING) != snapshot_id:
+        raise FailedPrecondition(
+            f"bucket {name} is not empty", reason="BucketNotEmpty", remedy="restore into another one with --as NAME"
+        )
+    bucket.metadata.labels[RESTORING] = snapshot_id
+    bucket.spec.versioning = ENABLED if saved.versioning else bucket.spec.versioning
+    STUB.put_metadata(app, bucket, bucket.metadata)
+
+
+class _Uploads:
+    """`contents` has the pieces of all objects, in the order of their upload. `present` counts the versions by key."""
+
+    def __init__(self, client: Any, bucket: str, contents: Iterator[bytes], present: Counter[str]) -> None:
+        self._client, self._bucket, self._contents, self._present = client, bucket, contents, present
+        self._taken: list[str] = []
+        for operation in ("PutObject", "CreateMultipartUpload"):  # botocore's own parameters refuse some stored values
+            client.meta.events.register(f"provide-client-params.s3.{operation}", _keep_headers)
+            client.meta.events.register(f"before-call.s3.{operation}", _add_headers)
+
+    def run(self, app: App, histories: Sequence[Sequence[Listed]]) -> list[str]:
+        """Each history is oldest first. Returns the keys that another client has created since `present` was read."""
+        done_bytes, total_bytes = 0, sum(version.size for history in histories for version, _ in history)
+        running: deque[Future[None]] = deque()
+        with Progress(app) as line, ThreadPoolExecutor(s3_client.CONNECTIONS) as threads:
+
+            def parts(listed: Listed) -> Iterator[bytes]:
+                nonlocal done_bytes
+                part, part_bytes = bytearray(), max(PART_BYTES, listed.version.size // _PARTS_MAX + 1)
+                for _ in listed.pieces:
+                    if len(part) >= part_bytes:
+                        yield bytes(part)
+                        part.clear()
+                    part += (data := next(self._contents))
+                    done_bytes += len(data)
+                    line.show(f"{rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")
+                yield bytes(part)
+
+            for history in histories:
+                for each in history:
+                    body, first = parts(each), each is history[0] and not self._present[each.version.key]
+                    if len(history) == 1 and each.version.size <= PART_BYTES:
+                        running.append(threads.submit(self._write, each.version, iter(list(body)), first=first))
+                    else:
+                        self._write(each.version, body, first=first)
+                        deque(body, maxlen=0)
+                while len(running) > s3_client.CONNECTIONS:
+                    running.popleft().result()
+            for future in running:
+                future.result()
+        return self._taken
+
+    def _write(self, version: Version, parts: Iterator[bytes], *, first: bool) -> None:
+        client, key = self._client, {"Bucket": self._bucket, "Key": version.key}
+        if version.key in self._taken:
+            return
+        tags = {"x-amz-tagging": urlencode(version.tags, quote_via=quote)} if version.tags else {}
+        headers, condition = version.headers | tags, {"IfNoneMatch": "*"} if first else {}
+        try:
+            with s3_client.translated(f"s3://{self._bucket}/{version.key}"):
+                if not version.data_id:
+                    client.delete_object(**key)
+                elif version.size <= PART_BYTES:
+                    client.put_object(**key, **condition, Body=next(parts), Headers=headers)
+                else:
+                    self._write_in_parts(key, parts, headers, condition)
+        except CloudlessError as error:
+            if error.reason != "PreconditionFailed":
+                raise
+            self._taken.append(version.key)
+
+    def _write_in_parts(self, key: dict[str, str], parts: Iterator[bytes], headers: Any, condition: Any) -> None:
+        client = self._client
+        upload = key | {"UploadId": client.create_multipart_upload(**key, Headers=headers)["UploadId"]}
+        try:
+            stored = [
+                {"PartNumber": number, "ETag": client.upload_part(**upload, PartNumber=number, Body=part)["ETag"]}
+                for number, part in enumerate(parts, 1)
+            ]
+            client.complete_multipart_upload(**upload, **condition, MultipartUpload={"Parts": stored})
+        except BaseException:
+            with contextlib.suppress(CloudlessError), s3_client.translated(self._bucket):
+                client.abort_multipart_upload(**upload)
+            raise
+
+
+def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+    context["stored_headers"] = params.pop("Headers", {})
+
+
+def _add_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+    # botocore extends Content-Encoding, and finds it only under that spelling.
+    params["headers"].update({name.title(): value for name, value in context["stored_headers"].items()})
