@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from cloudless.agent.snapshots import notes, reflinks, staging
 from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns, is_before
 from cloudless.agent.snapshots.freezer import Freezer, turn
@@ -25,6 +27,7 @@ from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
 from cloudless.agent.snapshots.tree import CHANGED, Found, Tree, allocated, data_ranges
 from cloudless.agent.volumes.store import INCOMPLETE
 from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.repository.about import About
 from cloudless.repository.manifest import Entry, Parents, Piece
 from cloudless.repository.progress import Progress
 from cloudless.repository.repository import Reference, Repository, SnapshotWriter
@@ -50,6 +53,7 @@ def capture(
     stopped: bool,
     ahead: bool,
     progress: Progress,
+    about: About | None = None,
 ) -> Reference:
     """`top`: a descriptor of the volume's file system. `work`: a directory of this volume on the node's own disk.
     `stopped`: the volume is unused, and a replica awaits the snapshot. Blocks. Raises CloudlessError, OSError."""
@@ -61,7 +65,7 @@ def capture(
             with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
                 writer.build_on(parent, compact=not stopped)
         cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
-        taking = _Capture(tree, freezer, writer, cache, progress, lambda: turn(top, work))
+        taking = _Capture(tree, freezer, writer, cache, progress, lambda: turn(top, work), about)
         try:
             if ahead:
                 return taking.copy_live()
@@ -81,6 +85,7 @@ class _Capture:
     cache: FileCache
     progress: Progress
     turn: Callable[[], contextlib.AbstractContextManager[None]]
+    about: About | None
 
     def __post_init__(self) -> None:
         self._entries: list[Entry] = []
@@ -158,7 +163,8 @@ class _Capture:
     def _write(self, own_files: Mapping[str, bytes]) -> Reference:
         self.progress.files = len(self._entries) - 1
         self.progress.size_bytes = sum(piece.size for entry in self._entries for piece in entry.pieces)
-        snapshot = self.writer.finish(self._entries, own_files)
+        amounts = {"files": self.progress.files, "size_bytes": self.progress.size_bytes}
+        snapshot = self.writer.finish(self._entries, own_files, self.about and replace(self.about, **amounts))
         self.cache.save(self._inodes)
         return snapshot
 

@@ -22,10 +22,10 @@ INTERRUPTED: Final = "SnapshotInterrupted"
 
 
 async def run_worker(
-    task: VolumeTask, location: S3Location, key: bytes, mount: Path | None, progress: Progress
+    task: VolumeTask, location: S3Location, key: bytes, mount: Path | None, progress: Progress, *, about: str = ""
 ) -> None:
     job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex()}
-    await run_process("cloudless.agent.snapshots.worker", job, mount, progress)
+    await run_process("cloudless.agent.snapshots.worker", job | {"about": about}, mount, progress)
 
 
 async def run_process(

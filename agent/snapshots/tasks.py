@@ -150,7 +150,7 @@ class VolumeTasks:
             await self._run_round(task, progress)
             return
         progress.begin("opening the repository")
-        location, key = await self._open(task, progress)
+        location, key, about = await self._open(task, progress)
         await self._until_ready(task, progress)
         uid, store = task.volume_uid, self.store
         if task.prune is not None:
@@ -166,7 +166,7 @@ class VolumeTasks:
                 if command is not None and (found := hook.place(command, uid, self.volumes.replicas())) is not None:
                     progress.begin("running the hook")
                     await hook.run(command, self.runtime, replica_id=found[0], container=found[1])
-                await launcher.run_worker(task, location, key, data.parent, progress)
+                await launcher.run_worker(task, location, key, data.parent, progress, about=about)
         else:
             raise FailedPrecondition("this agent does not know the task", reason="FeatureMissing", remedy="upgrade it")
 
@@ -184,7 +184,7 @@ class VolumeTasks:
             await self.volumes.changed()
         progress.begin("starting")
 
-    async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes]:
+    async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes, str]:
         while True:
             try:
                 response = await self.call("OpenVolumeTask", pb.OpenVolumeTaskRequest(task_id=task.id))
@@ -196,10 +196,9 @@ class VolumeTasks:
                 await asyncio.sleep(_RETRY_S)
         progress.message = ""
         endpoint = response.endpoint or await self.gateway()
-        named = ("bucket", "access_key_id", "secret_access_key", "prefix", "region", "ca_pem")
-        return S3Location(
-            endpoint=endpoint, **{name: getattr(response, name) for name in named}
-        ), response.repository_key
+        named = ("bucket", "access_key_id", "secret_access_key", "prefix", "region", "ca_pem", "first_versions")
+        location = S3Location(endpoint=endpoint, **{name: getattr(response, name) for name in named})
+        return location, response.repository_key, response.about
 
     async def _keep_reporting(self, task: VolumeTask, progress: Progress) -> None:
         while task.receive is None:  # the source reports a round's progress

@@ -6,21 +6,25 @@ import fcntl
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from cloudless.agent.snapshots import process
 from cloudless.agent.snapshots.capture import capture
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX
 from cloudless.agent.snapshots.restore import restore
+from cloudless.repository.about import About
 from cloudless.repository.progress import Progress
 from cloudless.repository.prune import prune
 from cloudless.repository.repository import Reference, Repository
 from cloudless.repository.retries import RetryingObjects
-from cloudless.s3.endpoint import S3Directory, S3Location
+from cloudless.s3.endpoint import S3Location
+from cloudless.s3.versions import open_directory
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:
     """Raises CloudlessError, OSError."""
     objects = RetryingObjects(
-        S3Directory(S3Location(**job["location"])), progress, reading=job["task"]["restore"] is not None
+        open_directory(S3Location(**job["location"])), progress, reading=job["task"]["restore"] is not None
     )
     repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]
     if (pruning := task["prune"]) is not None:
@@ -43,6 +47,7 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         pause_ms_max=taking["max_pause_ms"] or PAUSE_MS_MAX,
         stopped=taking["stopped"],
         ahead=taking["ahead"],
+        about=msgspec.json.decode(job["about"], type=About) if job["about"] else None,
         progress=progress,
     ).root
 

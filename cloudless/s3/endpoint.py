@@ -48,6 +48,7 @@ class S3Location:
     prefix: str = ""  # a directory; slashes at its ends are optional
     region: str = ""
     ca_pem: str = ""  # empty: the system's CAs
+    first_versions: bool = False  # for `versions.open_directory`
 
 
 def check_endpoint(endpoint: str) -> None:

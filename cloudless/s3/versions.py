@@ -30,5 +30,5 @@ class FirstVersions(S3Directory):
         return iter(oldest.items())
 
 
-def open_directory(location: S3Location, *, include_deleted: bool) -> S3Directory:
-    return FirstVersions(location) if include_deleted else S3Directory(location)
+def open_directory(location: S3Location) -> S3Directory:
+    return FirstVersions(location) if location.first_versions else S3Directory(location)

@@ -50,7 +50,7 @@ EXPECTED = {
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
-        GenerateAccessToken ListAccessTokens RevokeAccessToken
+        ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages
         SyncApp ApproveAppCommit
         UpdateApp UndoAppUpdate CancelAppUpdate

@@ -153,7 +153,7 @@ class OpenVolumeTaskRequest(_message.Message):
     def __init__(self, task_id: _Optional[str] = ...) -> None: ...
 
 class OpenVolumeTaskResponse(_message.Message):
-    __slots__ = ("repository_key", "endpoint", "region", "bucket", "prefix", "access_key_id", "secret_access_key", "ca_pem")
+    __slots__ = ("repository_key", "endpoint", "region", "bucket", "prefix", "access_key_id", "secret_access_key", "ca_pem", "first_versions", "about")
     REPOSITORY_KEY_FIELD_NUMBER: _ClassVar[int]
     ENDPOINT_FIELD_NUMBER: _ClassVar[int]
     REGION_FIELD_NUMBER: _ClassVar[int]
@@ -162,6 +162,8 @@ class OpenVolumeTaskResponse(_message.Message):
     ACCESS_KEY_ID_FIELD_NUMBER: _ClassVar[int]
     SECRET_ACCESS_KEY_FIELD_NUMBER: _ClassVar[int]
     CA_PEM_FIELD_NUMBER: _ClassVar[int]
+    FIRST_VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    ABOUT_FIELD_NUMBER: _ClassVar[int]
     repository_key: bytes
     endpoint: str
     region: str
@@ -170,7 +172,9 @@ class OpenVolumeTaskResponse(_message.Message):
     access_key_id: str
     secret_access_key: str
     ca_pem: str
-    def __init__(self, repository_key: _Optional[bytes] = ..., endpoint: _Optional[str] = ..., region: _Optional[str] = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., access_key_id: _Optional[str] = ..., secret_access_key: _Optional[str] = ..., ca_pem: _Optional[str] = ...) -> None: ...
+    first_versions: bool
+    about: str
+    def __init__(self, repository_key: _Optional[bytes] = ..., endpoint: _Optional[str] = ..., region: _Optional[str] = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., access_key_id: _Optional[str] = ..., secret_access_key: _Optional[str] = ..., ca_pem: _Optional[str] = ..., first_versions: bool = ..., about: _Optional[str] = ...) -> None: ...
 
 class ReportVolumeTaskRequest(_message.Message):
     __slots__ = ("status",)

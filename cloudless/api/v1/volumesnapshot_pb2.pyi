@@ -25,6 +25,7 @@ class SnapshotTrigger(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     SNAPSHOT_TRIGGER_MANUAL: _ClassVar[SnapshotTrigger]
     SNAPSHOT_TRIGGER_SCHEDULE: _ClassVar[SnapshotTrigger]
     SNAPSHOT_TRIGGER_MOVE: _ClassVar[SnapshotTrigger]
+    SNAPSHOT_TRIGGER_IMPORT: _ClassVar[SnapshotTrigger]
 
 class TransferStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -56,6 +57,7 @@ SNAPSHOT_TRIGGER_UNSPECIFIED: SnapshotTrigger
 SNAPSHOT_TRIGGER_MANUAL: SnapshotTrigger
 SNAPSHOT_TRIGGER_SCHEDULE: SnapshotTrigger
 SNAPSHOT_TRIGGER_MOVE: SnapshotTrigger
+SNAPSHOT_TRIGGER_IMPORT: SnapshotTrigger
 TRANSFER_STEP_UNSPECIFIED: TransferStep
 TRANSFER_STEP_BEGIN: TransferStep
 TRANSFER_STEP_COPY: TransferStep
@@ -144,9 +146,11 @@ class VolumeSnapshot(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeSnapshotStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
 
 class VolumeRepository(_message.Message):
-    __slots__ = ("metadata", "destination", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at")
+    __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    IMPORTED_FROM_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_DELETED_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     WRITER_FIELD_NUMBER: _ClassVar[int]
     HORIZON_FIELD_NUMBER: _ClassVar[int]
@@ -157,6 +161,8 @@ class VolumeRepository(_message.Message):
     KNOWN_AT_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     destination: _volume_pb2.SnapshotDestination
+    imported_from: str
+    include_deleted: bool
     revision: int
     writer: str
     horizon: int
@@ -165,7 +171,7 @@ class VolumeRepository(_message.Message):
     failed_at_ms: int
     failures: int
     known_at: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ...) -> None: ...
 
 class PutVolumeSnapshotRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")

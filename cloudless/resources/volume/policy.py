@@ -74,7 +74,7 @@ def policy_violations(
         if snapshots.hook is not None:
             yield from _hook(snapshots.hook, "spec.snapshots.hook")
         if snapshots.destination is not None:
-            yield from _destination(snapshots.destination, "spec.snapshots.destination")
+            yield from destination_violations(snapshots.destination, "spec.snapshots.destination")
     if source is not None and not is_dns_name(source.snapshot):
         what = f"{source.snapshot[:80]!r} is not a valid name"
         yield Violation("spec.source.snapshot", what, "name a snapshot; see `cloudlessctl volume snapshots`")
@@ -115,7 +115,7 @@ def _hook(hook: SnapshotHook, path: str) -> Iterator[Violation]:
         yield Violation(f"{path}.timeout", "the duration is out of range", "use at most 5m")
 
 
-def _destination(to: SnapshotDestination, path: str) -> Iterator[Violation]:
+def destination_violations(to: SnapshotDestination, path: str) -> Iterator[Violation]:
     if not _ENDPOINT.fullmatch(to.endpoint):  # not quoted: it may hold a password
         yield Violation(f"{path}.endpoint", "a URL without a path or user is required", "write https://HOST[:PORT]")
     if not _BUCKET.fullmatch(to.bucket):

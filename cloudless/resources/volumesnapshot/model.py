@@ -8,7 +8,7 @@ from typing import Annotated
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
-from cloudless.core.since import Since
+from cloudless.core.since import Since, members_since
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
@@ -28,10 +28,12 @@ class SnapshotPhase(StrEnum):
     FAILED = "Failed"
 
 
+@members_since(17, "IMPORT")
 class SnapshotTrigger(StrEnum):
     MANUAL = "Manual"
     SCHEDULE = "Schedule"
     MOVE = "Move"
+    IMPORT = "Import"  # it was found in an external bucket
 
 
 @quick_frozen
@@ -83,6 +85,8 @@ class VolumeRepository:
     prune_id: int = 0  # the log index at which it got the task
     failed_at_ms: int = 0  # of the latest prune that failed
     failures: int = 0  # consecutive failed prunes
+    imported_from: Annotated[str, Since(17)] = ""  # not empty: it is only read, and has this id in the bucket
+    include_deleted: Annotated[bool, Since(17)] = False  # nodes read the first version of each object
     known_at: Annotated[int, Since(17)] = 0  # a log index at which it held no wanted snapshot without a record
 
 

@@ -51,7 +51,8 @@ def is_sealed(repository: VolumeRepository, index: int) -> bool:
 
     They share packs with the known ones, and a second restore can reuse their ids, so such a repository is only read.
     One in the fabric's store needs no seal: its objects were restored too, and `Maintenance` protects the chunks."""
-    return repository.destination is not None and restored_since(repository.known_at, index)
+    is_own = repository.destination is not None and not repository.imported_from
+    return is_own and restored_since(repository.known_at, index)
 
 
 def sealed_repositories(state: State, index: int) -> list[VolumeRepository]:

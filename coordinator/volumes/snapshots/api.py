@@ -9,7 +9,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.kind import KindHandlers
 from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obstacle
-from cloudless.coordinator.volumes.snapshots import task_api, transfer_api
+from cloudless.coordinator.volumes.snapshots import import_api, task_api, transfer_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
 from cloudless.core.replacing import replace
 from cloudless.errors import NotFound
@@ -40,9 +40,13 @@ class VolumeSnapshots(KindHandlers[VolumeSnapshot, VolumeSnapshotSpec]):
             status = replace(status, message=capture_obstacle(state, namespace, record.spec.volume))
         elif (repository := state.table(VolumeRepository).get((namespace, status.repository))) is not None:
             to = repository.destination
-            parts = (to.endpoint, to.bucket, to.prefix, status.repository) if to else ("fabric",)
+            parts = (
+                (to.endpoint, to.bucket, to.prefix, repository.imported_from or status.repository)
+                if to
+                else ("fabric",)
+            )
             status = replace(status, location="/".join(part.strip("/") for part in parts if part))
         return replace(record, status=status)
 
 
-SERVICERS: Final = (VolumeSnapshots.servicer(), transfer_api.SERVICER, task_api.SERVICER)
+SERVICERS: Final = (VolumeSnapshots.servicer(), transfer_api.SERVICER, task_api.SERVICER, import_api.SERVICER)

@@ -58,7 +58,7 @@ def put_snapshot(t: Transition, command: c.PutVolumeSnapshot) -> ApplyResult:
     before = t.state.table(VolumeSnapshot).get((metadata.namespace, metadata.name))
     expect_revision(before, command.expected_revision, resource=resource)
     if before is None:
-        if why := _limit_reached(t.state, metadata.namespace, spec.volume):
+        if why := limit_reached(t.state, metadata.namespace, spec.volume):
             raise ResourceExhausted(why, reason="TooManySnapshots", remedy="delete older snapshots")
         if why := _quota_used_up(t.state, metadata.namespace, spec.volume):
             remedy = "delete older snapshots, or ask an administrator to raise the quota"
@@ -101,7 +101,7 @@ def schedule_snapshot(t: Transition, command: c.ScheduleVolumeSnapshot) -> Apply
     if volume.status.scheduled_until_ms == command.due_at_ms:
         return t.accepted("unchanged", revision=volume.revision)
     note_volume(t, replace(volume, status=replace(volume.status, scheduled_until_ms=command.due_at_ms)))
-    why = _limit_reached(t.state, namespace, name) or _quota_used_up(t.state, namespace, name)
+    why = limit_reached(t.state, namespace, name) or _quota_used_up(t.state, namespace, name)
     if why := why or count_excess(t.state, namespace, SNAPSHOTS.kind):
         table.emit(t, volume, "snapshot_skipped", f"a scheduled snapshot was skipped: {why}", Severity.WARNING)
     else:
@@ -205,11 +205,13 @@ def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
 
 def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:
     repository = t.state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
-    if repository is not None and snapshot.status.phase is not SnapshotPhase.FAILED:
+    if repository is not None and repository.imported_from:  # its data belongs to the fabric that wrote it
+        t.remove(REPOSITORIES, REPOSITORIES.key(repository))
+    elif repository is not None and snapshot.status.phase is not SnapshotPhase.FAILED:
         t.put(REPOSITORIES, replace(repository, horizon=t.index))
 
 
-def _limit_reached(state: State, namespace: str, volume: str) -> str:
+def limit_reached(state: State, namespace: str, volume: str) -> str:
     if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX:
         return f"the limit of {SNAPSHOTS_MAX} volume snapshots is reached"
     if len(snapshots_of(state, namespace, volume)) >= PER_VOLUME_MAX:

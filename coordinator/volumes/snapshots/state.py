@@ -6,13 +6,14 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
-from cloudless.coordinator.volumes.snapshots import captures, results, rounds, transfers
+from cloudless.coordinator.volumes.snapshots import captures, imports, results, rounds, transfers
 from cloudless.coordinator.volumes.snapshots import commands as c
 
 TABLE: Final = SNAPSHOTS
 TABLES: Final = (REPOSITORIES,)
 COMMANDS: Final = (
     CommandType(c.PutVolumeSnapshot, captures.put_snapshot, since=16),
+    CommandType(imports.ImportVolumeSnapshot, imports.import_snapshot, since=17),
     CommandType(c.DeleteVolumeSnapshot, captures.delete_snapshot, since=16),
     CommandType(c.ScheduleVolumeSnapshot, captures.schedule_snapshot, since=16),
     CommandType(c.BeginVolumeSnapshot, captures.begin_snapshot, since=16),

@@ -6,6 +6,7 @@ import asyncio
 import hmac
 from typing import Any, Final
 
+import msgspec
 from prometheus_client import Counter
 
 from cloudless.api.v1 import volume_task_pb2 as pb
@@ -25,8 +26,9 @@ from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
+from cloudless.repository.about import About
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.resources.volumesnapshot.model import VolumeRepository
+from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 PROGRESS_INTERVAL_MS: Final = 1_500  # between two entries of one task that only update its progress
 _QUIET_MS: Final = 10_000  # a standby's round is usually shorter, and then needs no entry for its progress
@@ -71,11 +73,13 @@ class VolumeTasks:
             raise FailedPrecondition("a copy from node to node uses no repository", reason="NoRepository")
         note_for_audit(detail=f"{_verb(assigned)} of {namespace}/{assigned.key[1]}")
         key_holders.require_trusted(state, current().caller.name, assigned)
-        destination = state.table(VolumeRepository)[namespace, name].destination
-        if destination is not None:
+        repository = state.table(VolumeRepository)[namespace, name]
+        if (destination := repository.destination) is not None:
             now_ms = self._backend.clock.now_ms()
             values = destinations.credentials(state, self._envelope, namespace, destination, now_ms=now_ms)
-            return await asyncio.to_thread(destinations.opened, destination, name, values)
+            opened = await asyncio.to_thread(destinations.opened, destination, repository.imported_from or name, values)
+            opened.first_versions, opened.about = repository.include_deleted, _about(state, assigned)
+            return opened
         key_id, secret, data_key = await internal_bucket(self._backend, namespace, BUCKET_PREFIX + name)
         return pb.OpenVolumeTaskResponse(
             repository_key=hmac.digest(data_key, b"cloudless volume repository v1", "sha256"),
@@ -93,6 +97,22 @@ class VolumeTasks:
         if recorded and status.state is not VolumeTaskState.RUNNING:
             RESULTS.labels(verb, str(status.state).lower()).inc()
         return pb.ReportVolumeTaskResponse(recorded=recorded)
+
+
+def _about(state: State, assigned: BoundTask) -> str:
+    if assigned.task.capture is None:
+        return ""
+    snapshot = state.table(VolumeSnapshot)[assigned.key]
+    about = About(
+        fabric=state.trust_domain,
+        namespace=snapshot.metadata.namespace,
+        source=snapshot.spec.volume,
+        name=snapshot.metadata.name,
+        taken_at_ms=snapshot.status.started_at_ms,
+        partial=assigned.task.capture.ahead,
+        volume_size_bytes=snapshot.status.volume_size_bytes,
+    )
+    return msgspec.json.encode(about).decode()
 
 
 def _verb(assigned: BoundTask) -> str:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cloudless.ctl.cli.tree import group
-from cloudless.ctl.commands.backup import extract, key, listing, recover, verify
+from cloudless.ctl.commands.backup import extract, key, listing, recover, restore, verify
 
 backup = group("backup", "Show which data has copies, and recover from them.")
-backup.add(listing.list_snapshots, verify.verify, extract.extract)
+backup.add(listing.list_snapshots, verify.verify, extract.extract, restore.restore)
 backup.add(key.key, recover.recover)

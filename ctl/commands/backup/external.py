@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -72,7 +73,7 @@ def snapshots(app: App, at: Destination, *, include_deleted: bool) -> Iterator[l
         ) from None
     from cloudless.s3.versions import open_directory
 
-    with contextlib.closing(open_directory(at.location, include_deleted=include_deleted)) as objects:
+    with contextlib.closing(open_directory(replace(at.location, first_versions=include_deleted))) as objects:
         with Progress(app) as line:
             line.show(f"searching {objects.url}")
             found = catalog.find(objects, at.password, on_found=lambda count: line.show(f"found {count} snapshots"))

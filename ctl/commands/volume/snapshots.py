@@ -128,7 +128,7 @@ def clone(
             remedy=f"to replace its contents: cloudlessctl volume restore {name} {origin.snapshot}",
         ) from None
     if wait and node:
-        record = _filled(app, name, timeout_ms)
+        record = filled(app, name, timeout_ms)
     text = f"volume/{name} created from snapshot {origin.snapshot}"
     formats.print_result(app, format, volumes.VOLUME.data(record), text)
     if not node:
@@ -177,7 +177,7 @@ def _taken(app: App, record: Any, timeout_ms: int) -> Any:
     return record
 
 
-def _filled(app: App, name: str, timeout_ms: int) -> Any:
+def filled(app: App, name: str, timeout_ms: int) -> Any:
     """Raises FailedPrecondition (RestoreFailed), DeadlineExceeded."""
 
     def doing(volume: Any) -> str:

@@ -131,7 +131,7 @@ def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, f
         app.note(f"warning: {each}")
     _announce(app, request.name, members)
     if wait:
-        members = [_ended(app, each, timeout_ms) for each in members]
+        members = [ended(app, each, timeout_ms) for each in members]
     if format != "table":
         formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in members]})
         return
@@ -161,7 +161,7 @@ def _announce(app: App, name: str, members: list[Any]) -> None:
         app.note(f"warning: if {transfer.from_node} is only partitioned, its replicas keep running on the old copy")
 
 
-def _ended(app: App, started: Any, timeout_ms: int) -> Any:
+def ended(app: App, started: Any, timeout_ms: int) -> Any:
     """Raises FailedPrecondition (TransferFailed), DeadlineExceeded."""
     name, transfer_id = started.metadata.name, started.status.transfer.id
 

@@ -62,7 +62,7 @@ def _describe(app: App, snapshot: Any) -> Iterator[str]:
     yield pair("Trigger", field_word(status, "trigger"))
     if status.id:
         ago = age(status.started_at_ms, app.clock.now_ms())
-        yield pair("Taken", f"{instant(status.started_at_ms)} ({ago} ago) on {status.node_id}")
+        yield pair("Taken", f"{instant(status.started_at_ms)} ({ago} ago) on {status.node_id or 'an unknown node'}")
         yield pair("Stored in", status.location)
     if status.root:
         yield pair("Size", f"{rough_bytes(status.size_bytes)} in {status.files} files")

@@ -89,6 +89,7 @@ from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
 from cloudless.testing.golden import schema_17 as golden_schema_17
 from cloudless.testing.golden import secret_versions as golden_secret_versions
+from cloudless.testing.golden import snapshot_imports as golden_snapshot_imports
 from cloudless.testing.golden import standbys as golden_standbys
 from cloudless.testing.golden import step_jobs as golden_step_jobs
 from cloudless.testing.golden import stops as golden_stops
@@ -206,6 +207,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "standbys": lambda: _encoded(golden_standbys.commands()),
     "thin_volumes": lambda: _encoded(golden_thin_volumes.commands()),
     "recovery_key": lambda: _encoded(golden_recovery_key.commands()),
+    "snapshot_imports": lambda: _encoded(golden_snapshot_imports.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),

@@ -50,6 +50,7 @@ def test_tags_are_permanent():
         "create_api_token": 95, "revoke_api_token": 96, "put_service_account": 97, "delete_service_account": 98,
         "put_ingress": 189, "delete_ingress": 190, "report_ingress": 191, "report_node_ports": 231,
         "advance_volume_standby": 232,
+        "import_volume_snapshot": 222,
         "put_quota": 105, "delete_quota": 106,
         "start_authority_rotation": 115, "acknowledge_authority": 116, "finish_authority_rotation": 117,
         "abort_authority_rotation": 118, "record_certificates": 119,

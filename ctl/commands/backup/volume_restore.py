@@ -1,0 +1,171 @@
+"""Restores a volume from an external bucket: imports the snapshot's record, and clones it or restores it in place."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from dataclasses import KW_ONLY, dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.api.v1 import snapshot_import_pb2 as pb
+from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.core.secret import OPAQUE
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.quantity import format_bytes
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.commands.volume import snapshots, transfers
+from cloudless.ctl.commands.volume.target import Target, planned_node
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources.secret.resource import STUB as SECRETS
+from cloudless.ctl.resources.stub import Query
+from cloudless.ctl.resources.volume.resource import VOLUME, uses
+from cloudless.ctl.resources.volume.transfer import is_running
+from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
+from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
+from cloudless.resources.secret.manifest import SecretManifest
+from cloudless.resources.volume.thin import size_for
+
+if TYPE_CHECKING:
+    from cloudless.backups.remote import Destination
+    from cloudless.repository.catalog import Stored
+
+_FILE_BYTES: Final = 4096  # that a file system needs for each entry, beside its data
+
+
+@dataclass(frozen=True)
+class VolumeRestore:
+    """`name` is the volume's, in the current namespace."""
+
+    app: App
+    at: Destination
+    stored: Stored
+    name: str
+    _: KW_ONLY
+    include_deleted: bool
+
+    @property
+    def record(self) -> str:
+        """The name of the imported snapshot and of its secret. It is the same when the command is repeated."""
+        return "import-" + hashlib.sha256(f"{self.name}/{self.stored.reference.root}".encode()).hexdigest()[:12]
+
+    def run(self, *, node: str, size_bytes: int, confirmed: bool, timeout_ms: int, format: str) -> None:
+        app, name = self.app, self.name
+        volume = Target(app, app.namespace, name, timeout_ms).get()
+        is_bound = volume is not None and bool(volume.status.node_id)
+        is_filling = is_bound and volume.status.fill.snapshot == self.record and not volume.status.fill.snapshot_id
+        is_replacing = (
+            is_bound and volume.status.transfer.snapshot == self.record and is_running(volume.status.transfer)
+        )
+        if is_bound and not (is_filling or is_replacing or confirmed):
+            raise usage(
+                f"nothing was changed: volume/{name} exists, and would lose all its contents",
+                "add --yes to confirm, or restore to another name with --as",
+            )
+        external = self._external(size_bytes or (volume.spec.size_bytes if volume and not is_bound else 0))
+        try:
+            self._import(external)
+            if not is_bound:
+                self._create(volume, node, size_bytes=size_bytes, needed_bytes=external.volume_size_bytes)
+            elif not (is_filling or is_replacing):
+                volume = self._replace(node)
+        except CloudlessError as error:
+            if not (is_filling or is_replacing or isinstance(error, Unavailable)):  # else a node may need them
+                with contextlib.suppress(CloudlessError):
+                    self._forget()
+            raise
+        try:
+            if is_bound and not is_filling:
+                volume = transfers.ended(app, volume, timeout_ms)
+            else:
+                volume = snapshots.filled(app, name, timeout_ms)
+        except CloudlessError:
+            records = f"volumesnapshot/{self.record} and secret/{self.record}"
+            app.note(f"note: {records} stay until you repeat this command successfully, or delete them")
+            raise
+        self._forget()
+        text = f"volume/{name} restored on {volume.status.node_id} from snapshot {self.stored.id}"
+        formats.print_result(app, format, VOLUME.data(volume), text)
+        if not volume.spec.snapshots.schedule:
+            app.note("note: apply its manifest with spec.snapshots, so that it gets new snapshots")
+
+    def _external(self, size_bytes: int) -> Any:
+        stored, location = self.stored, self.at.location
+        data_bytes, files = stored.about.size_bytes, stored.about.files
+        if not stored.described:
+            entries = stored.repository.entries(stored.root())
+            data_bytes, files = sum(piece.size for entry in entries for piece in entry.pieces), len(entries) - 1
+        if 0 < size_bytes < data_bytes:
+            raise FailedPrecondition(
+                f"the snapshot's {format_bytes(data_bytes)} do not fit into {format_bytes(size_bytes)}",
+                reason="VolumeTooSmall",
+                remedy="use a larger --size",
+            )
+        path = f"{location.prefix.strip('/')}/{stored.directory}".strip("/")
+        destination = volume_pb2.SnapshotDestination(
+            endpoint=location.endpoint,
+            region=location.region,
+            bucket=location.bucket,
+            prefix=path.rpartition("/")[0],
+            secret=self.record,
+        )
+        needed_bytes = stored.about.volume_size_bytes or size_for(0, data_bytes + files * _FILE_BYTES + 1)
+        return pb.ExternalSnapshot(
+            destination=destination,
+            repository=stored.repository_id,
+            id=stored.reference.id,
+            root=stored.reference.root,
+            volume=self.name,
+            taken_at_ms=stored.about.taken_at_ms,
+            size_bytes=data_bytes,
+            files=files,
+            volume_size_bytes=size_bytes or needed_bytes,
+            include_deleted=self.include_deleted,
+        )
+
+    def _import(self, external: Any) -> None:
+        app, location = self.app, self.at.location
+        metadata = spec_pb2.Metadata(name=self.record, namespace=app.namespace)
+        request = pb.ImportVolumeSnapshotRequest(metadata=metadata, snapshot=external)
+        app.client.call("SnapshotImport", "ImportVolumeSnapshot", request, write=True)
+        values = {
+            "AWS_ACCESS_KEY_ID": location.access_key_id,
+            "AWS_SECRET_ACCESS_KEY": location.secret_access_key,
+            "PASSWORD": self.at.password,
+            "CA_PEM": location.ca_pem,
+        }
+        data = {key: value.encode() for key, value in values.items() if value}
+        SECRETS.put(app, SecretManifest("the command", 0, Metadata(self.record, app.namespace), OPAQUE, data))
+
+    def _create(self, pending: Any | None, node: str, *, size_bytes: int, needed_bytes: int) -> None:
+        """On a node at once: while it is pending, applying its manifest would remove the source."""
+        app, key = self.app, (self.app.namespace, self.name)
+        request = volume_pb2.PutVolumeRequest(metadata={"namespace": key[0], "name": key[1]}, expected_revision=0)
+        if pending is not None:
+            request = volume_pb2.PutVolumeRequest(
+                metadata=pending.metadata, spec=pending.spec, expected_revision=pending.revision
+            )
+        if not node:
+            planned = volume_pb2.PutVolumeRequest(metadata=request.metadata, spec={"size_bytes": needed_bytes})
+            users = [each for each in WORKLOAD.items(app, Query(key[0]))[0] if uses(each, self.name)]
+            node = planned_node(app, users, [planned], key)
+        request.spec.node, request.spec.source.snapshot = node, self.record
+        request.spec.size_bytes = size_bytes or request.spec.size_bytes
+        app.client.call("Volume", "PutVolume", request, write=True)
+
+    def _replace(self, node: str) -> Any:
+        request = volumesnapshot_pb2.TransferVolumeRequest(
+            namespace=self.app.namespace,
+            name=self.name,
+            kind=volume_pb2.TRANSFER_KIND_RESTORE,
+            to_node=node,
+            snapshot=self.record,
+        )
+        members = self.app.client.call("VolumeTransfer", "TransferVolume", request, write=True).volumes
+        return next(each for each in members if each.metadata.name == self.name)
+
+    def _forget(self) -> None:
+        for stub in (SECRETS, SNAPSHOTS):
+            with contextlib.suppress(NotFound):
+                stub.delete(self.app, self.app.namespace, self.record)
