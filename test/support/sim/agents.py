@@ -142,6 +142,7 @@ class SimAgent(Host):
         names = list(world.coordinators)
         self.rng.shuffle(names)
         self._enrolled_with = tuple(names[: world.profile.told])
+        self.hints: tuple[str, ...] = ()  # further addresses, as from its settings or a search
         self._directory = scratch / name
         self.network: NodeNetwork | None = None  # the agent's copy; None if it has no network or has not run yet
         self.boots = 1
@@ -201,6 +202,7 @@ class SimAgent(Host):
             learn_coordinators=journal.learn_coordinators,
             grants=grants,
             journal_refused=lambda: journal.refused,
+            signed_lease=lambda: supervisor.signed_lease,
             learn_catalogue=network.catalogue.take if network is not None else None,
             network=network.membership if network is not None else None,
             volumes=supervisor.volumes if disk is not None else None,
@@ -208,7 +210,7 @@ class SimAgent(Host):
         session = self._session = Session(
             self._dial,
             services,
-            addresses=lambda: journal.coordinators or self._enrolled_with,
+            addresses=lambda: (*(journal.coordinators or self._enrolled_with), *self.hints),
             jitter=rng.random,
         )
         if network is not None:

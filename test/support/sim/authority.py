@@ -10,7 +10,7 @@ from typing import Final
 from cloudless.agent.state.signed_assignments import AssignmentVerifier
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.csr import CertificateInfo
-from cloudless.identity.signing import Signer
+from cloudless.identity.signing import Signer, Verifier
 from cloudless.identity.spiffe import COORDINATOR, NODE, SpiffeId
 from cloudless.testing.identity import Fabric
 from cloudless.testing.simloop import SimClock
@@ -53,6 +53,11 @@ def certificate(node: str, enrolment: int, *, now_ms: int) -> CertificateInfo:
     return CertificateInfo(
         SpiffeId(TRUST_DOMAIN, NODE, node), f"key-{node}-{enrolment}", "", issued_at_ms, issued_at_ms + _LIFE_MS
     )
+
+
+@cache
+def verifier() -> Verifier:
+    return Verifier(_fabric().ca.trust_bundle_pem, TRUST_DOMAIN)
 
 
 @cache

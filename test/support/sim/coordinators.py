@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -114,6 +114,7 @@ class SimCoordinator(Host):
             services_network=VIRTUAL_IPS,
             new_channel_id=lambda: f"{rng.getrandbits(64):x}",
             jitter=rng.random,
+            admit=self._fence(store),
         )
         authentication = Authentication(trust_domain=TRUST_DOMAIN, state=lambda: store.snapshot.state, clock=self.clock)
         authorization = Authorization(
@@ -139,6 +140,10 @@ class SimCoordinator(Host):
         )
         self.spawn(presence.run())
         raise await store.wait_failed()
+
+    def _fence(self, store: Store[State]) -> Callable[[str, Any], Awaitable[None]] | None:
+        """Only `sim_recovery` has a fence."""
+        return None
 
     async def _open_engine(self, parts: EngineDependencies, host: StateHost) -> ConsensusEngine:
         world, process = self.world, self.process
