@@ -165,7 +165,8 @@ class MeshConfig:
 
     listen: str = setting(
         "[::]:8445",
-        "UDP listen address of the overlay network; another port is used if this one is taken; empty: overlay off.",
+        "Listen address of the overlay network (UDP) and for a recovery (TCP); another port is used if this one is "
+        "taken; empty: both off.",
         kinds.OPTIONAL_LISTENER,
     )
     mtu: int = setting(

@@ -1,7 +1,7 @@
 """Remembers where each node connected from, and calls the nodes that lost this coordinator when it moved.
 
-This is the only case in which a coordinator sends to an address unasked. The address is the source of the node's last
-authenticated session; nothing that a node or a user states can change it.
+Apart from the fence after a recovery, this is the only case in which a coordinator sends to an address unasked.
+The address is the source of the node's last authenticated session; nothing that a node or a user states can change it.
 """
 
 from __future__ import annotations

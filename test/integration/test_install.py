@@ -296,3 +296,28 @@ def test_one_command_makes_the_last_release_from_source_upgradable(machine: Mach
     machine.run("systemctl", "is-active", "cloudless-updater.path")
     assert "this device is enrolled" in machine.run("sh", stdin=machine.run("cloudlessctl", "join").stdout).stdout
     assert machine.run(*kept).stdout == before
+
+
+@pytest.mark.soak
+def test_one_command_recovers_a_fabric_on_a_surviving_node(machine: Machine) -> None:
+    release = checkout.ensure_release(ROOT, [metadata.this_architecture()])
+    there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"
+    machine.run("sh", "-c", OWN_SSH, "sh", there, metadata.this_architecture())
+    ctl = "/var/tmp/cli/bin/cloudlessctl"
+    init = (ctl, "machine", "init", "localhost", "--name", "pi-1", "--release", there)
+    key = next(word for word in machine.run(*init).stdout.split() if word.startswith("CLRK1-"))
+    machine.run(ctl, "apply", "-f", "-", "--wait", stdin=WORK.rpartition("---")[2])
+    kept = ("sh", "-c", "pgrep -xf '/.*/sleep 77002' && sha256sum /var/lib/cloudless/agent/identity/node.key")
+    before = machine.run(*kept).stdout
+    assert "already has a coordinator" in machine.run(*init, "--recover", "localhost", stdin=key, check=False).stderr
+    check = f"{ctl} backup recover localhost --check --key-file /tmp/key 2>&1"
+    machine.run(
+        "sh", "-c", f"cat >/tmp/key; sleep 6; while {check} | grep -q 'no copy has'; do sleep 1; done", stdin=key
+    )
+    machine.run("sh", "-c", f"systemctl stop cloudless-coordinator && rm -r {STATE}")
+
+    for _ in ("it can be", "repeated"):
+        done = machine.run(*init, "--recover", "localhost", stdin=key)
+        assert (done.stdout, "The copy" in done.stderr) == ("node/pi-1 is ready\n", True), done.stderr
+    assert "plain" in machine.run(ctl, "get", "workloads").stdout
+    assert machine.run(*kept).stdout == before

@@ -38,7 +38,7 @@ def address(agent):
 
 def wait_copied(fabric, source, key):
     """Until a copy has all writes so far. Returns how long that took, in seconds."""
-    index, began_s = fabric.status().applied_index, time.monotonic()
+    index, began_s = fabric.status(fabric.coordinators()[-1]).applied_index, time.monotonic()
 
     def copied():
         done = fabric.ctl("backup", "recover", source, "--check", "-o", "json", stdin=key, check=False)
@@ -143,7 +143,7 @@ def test_objects_runs_rows_and_containers_survive_the_loss_of_the_only_coordinat
         fabric.kill_coordinator()
         shutil.rmtree(fabric.coordinator_data())
         for file in (tmp_path / "agents").glob("*/**/*"):
-            if file.is_file() and not file.is_symlink() and file.stat().st_size < 2**26:
+            if file.is_file() and not file.is_symlink() and 0 < file.stat().st_size < 2**26:
                 assert not any(secret in file.read_bytes() for secret in secrets), file
 
         recover(fabric, address(agents[2]), key)

@@ -71,12 +71,17 @@ class Copies:
         return self._world.coordinators[name].history  # type: ignore[attr-defined, no-any-return]
 
     def spoil(self) -> None:
-        """One holder damages or withholds a file, or renames one to look newer."""
+        """A file is damaged on every holder, or one holder withholds it or renames it to look newer."""
         node = self._nodes[self._rng.choice(HOLDERS)]
-        name, kind = self._rng.choice(list(node.files)), self._rng.choice(("damage", "withhold", "forge"))
+        name, kind = (
+            self._rng.choice(list(node.files)[max(2, len(node.files) // 2) :]),
+            self._rng.choice(("damage", "withhold", "forge")),
+        )
         self._world.note(f"== {node.name}: {kind} {name[25:]}")
         if kind == "damage":
-            node.damage(name)
+            for each in self._nodes.values():
+                if name in each.files:
+                    each.damage(name)
         elif kind == "withhold":
             del node.files[name]
         else:

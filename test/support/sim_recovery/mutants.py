@@ -24,14 +24,14 @@ MUTANTS: Final = (
         (("return copy.index, copy.at_ms", "return copy.at_ms, copy.index"),),
     ),
     Mutant(
-        "a damaged copy reports the time of its name",
+        "a damaged copy reports the time of its last name",
         "more is lost than was reported",
         _RETRIEVAL + "Retrieval._read",
         (("copy.base.index, copy.base.at_ms", "copy.base.index, copy.at_ms"),),
     ),
     Mutant(
         "a recovery ignores the indexes that nodes have seen",
-        "all nodes have rejoined",
+        "not after 60 s",
         "backups.histories:first_index",
         (("(seen + _LAG_MAX) // REVISION_GAP", "0"),),
     ),
@@ -55,7 +55,7 @@ MUTANTS: Final = (
     ),
     Mutant(
         "a node does not journal unchanged assignments of a recovery",
-        "has returned to",
+        "obeys an earlier history again",
         "agent.supervisor.supervisor:Supervisor.assign",
         ((" and not recovered:", ":"),),
     ),

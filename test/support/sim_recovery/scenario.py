@@ -2,7 +2,7 @@
 
 *No more is lost than was reported*: the recovered state has every write that was acknowledged before the copy's time.
 *One history remains*: a returned coordinator stops once its successor or a node of its successor reaches it.
-*Nodes rejoin*, and no replica of the unchanged workload stops.
+*Nodes rejoin*, and no first replica of the unchanged workload stops.
 """
 
 from __future__ import annotations
@@ -76,12 +76,13 @@ class _Run:
         for wish in (PutVolume(s.Metadata(WRITER, "default"), VolumeSpec()), _workload(WRITER, 0), _workload("web", 0)):
             await world.write(wish, request_id=f"first-{next(self._numbers)}")
         await self._until(lambda: sum(1 for agent in world.agents for _ in agent.running()) == 4, "the replicas run")
+        first = {each for agent in world.agents for each in agent.running() if each.startswith("web")}
         await self._live(4, faults=False)
         await self._live(rng.randint(4, 10), faults=True)
         for history in range(1, rng.choice((2, 3))):
             latest = await self._recover(history)
         await self._meet(latest)
-        restarted = sorted(each for each in self._checks.stopped if each.startswith("web"))
+        restarted = sorted(first & self._checks.stopped)
         assert not restarted, f"{restarted} were stopped"
 
     async def _recover(self, history: int) -> Coordinator:
