@@ -168,7 +168,7 @@ def test_errors_name_the_cause(backup, bucket, tmp_path):
 
 
 def test_a_file_of_several_windows_is_extracted(backup, bucket, tmp_path, monkeypatch):
-    monkeypatch.setattr("cloudless.repository.tar_export._WINDOW_BYTES", 2**20)
+    monkeypatch.setattr("cloudless.repository.repository._WINDOW_BYTES", 2**20)
     content = random.Random(1).randbytes(2**21) * 2
     assert backup("extract", add_snapshot(bucket, content), tmp_path / "out").code == 0
     assert (tmp_path / "out/note").read_bytes() == content
