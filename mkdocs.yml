@@ -75,6 +75,8 @@ nav:
           - Use the terminal dashboard: dashboard.md
           - Find problems: problems.md
           - Configure and troubleshoot nodes: operations.md
+          - See what is backed up: backups.md
+          - Recover from a disaster: disasters.md
           - Replicate, back up and upgrade: cluster.md
           - Recover from the loss of every coordinator: recovery.md
           - Change a coordinator's IP address: discovery.md

@@ -135,6 +135,8 @@ class VolumeTasks:
         owner = task.volume_uid or task.repository
         if task.send is not None:  # a long snapshot must not delay a standby
             owner = f"{task.volume_uid} {task.send.to_uid}"
+        elif task.check is not None:  # checks only read; they wait for each other, so that they delay no snapshot
+            owner = "checks"
         while owner in self._busy:
             await self._busy[owner].wait()
         self._busy[owner] = asyncio.Event()
@@ -160,6 +162,9 @@ class VolumeTasks:
             if (mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, root))) is not None:
                 await launcher.run_worker(task, location, key, mount, progress)
                 await run_to_completion(asyncio.to_thread(store.finish_restore, uid, root))
+        elif task.check is not None:
+            async with store.pinned(uid, name=store.describe(uid)) as data:
+                await launcher.run_worker(task, location, key, data.parent, progress)
         elif task.capture is not None:
             async with store.pinned(uid, name=store.describe(uid)) as data:
                 command = task.capture.hook

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import random
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ import msgspec
 
 from cloudless.agent.snapshots import process
 from cloudless.agent.snapshots.capture import capture
+from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX
 from cloudless.agent.snapshots.restore import restore
 from cloudless.repository.about import About
@@ -23,9 +25,8 @@ from cloudless.s3.versions import open_directory
 
 def run(job: dict[str, Any], progress: Progress) -> None:
     """Raises CloudlessError, OSError."""
-    objects = RetryingObjects(
-        open_directory(S3Location(**job["location"])), progress, reading=job["task"]["restore"] is not None
-    )
+    reading = bool(job["task"]["restore"] or job["task"]["check"])
+    objects = RetryingObjects(open_directory(S3Location(**job["location"])), progress, reading=reading)
     repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]
     if (pruning := task["prune"]) is not None:
         progress.begin("pruning")
@@ -34,6 +35,10 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         return
     mount = Path(job["mount"])
     top = process.open_mount(mount)
+    if (sampled := task["check"]) is not None:
+        snapshot, rng = Reference(**sampled["snapshot"]), random.SystemRandom()
+        check(repository, top, mount.parent, snapshot=snapshot, rng=rng, progress=progress)
+        return
     fcntl.flock(top, fcntl.LOCK_EX)  # the guard shares it; an earlier agent's worker may still be exiting
     if (taking := task["capture"]) is None:
         restore(repository, top, mount.parent, snapshot=Reference(**task["restore"]["snapshot"]), progress=progress)

@@ -86,6 +86,7 @@ REPLACED: Final[Mapping[str, str]] = {
     "SnapshotPolicy.keep": "7 snapshots are kept",
     "SnapshotPolicy.keepFor": "no snapshot is deleted for its age",
     "SnapshotPolicy.maxPause": "the replicas may be frozen for 10s",
+    "SnapshotScheduleSpec.app": "it applies to the whole namespace",
     "SnapshotHook.container": "the hook runs in the first container",
     "SnapshotHook.timeout": "the timeout is 30s",
     "SnapshotDestination.region": "the region is us-east-1",

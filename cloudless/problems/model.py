@@ -45,6 +45,7 @@ class Facts:
     autoscalers: Sequence[Any] = ()
     volumes: Sequence[Any] = ()
     snapshots: Sequence[Any] = ()
+    buckets: Sequence[Any] = ()
     ingresses: Sequence[Any] = ()
     incidents: Sequence[Any] = ()
     storage: Any = None  # GetStorageStatusResponse
@@ -82,6 +83,7 @@ SOURCES: Final = (
     Source("autoscalers", "Autoscaler", "ListAutoscalers", "autoscalers"),
     Source("volumes", "Volume", "ListVolumes", "volumes"),
     Source("snapshots", "VolumeSnapshot", "ListVolumeSnapshots", "volumesnapshots"),
+    Source("buckets", "Bucket", "ListBuckets", "buckets"),
     Source("ingresses", "Ingress", "ListIngresses", "ingresses"),
     Source("incidents", "WorkflowRun", "ListIncidents", "incidents", pages_max=20),
     Source("tasks", "HumanTask", "ListHumanTasks", "tasks", pages_max=20, only="undelivered"),

@@ -59,6 +59,7 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("ConfigMap", "configmaps", 32, ("cm",), command_help="Manage config maps."),
     Kind("Volume", "volumes", 34, ("vol", "pvc"), command_help="Manage persistent volumes."),
     Kind("VolumeSnapshot", "volumesnapshots", 35, ("vs", "snapshot", "snapshots")),
+    Kind("SnapshotSchedule", "snapshotschedules", 35),
     Kind("NetworkPolicy", "networkpolicies", 36, ("netpol",)),
     Kind("DisruptionBudget", "disruptionbudgets", 38, ("pdb",)),
     Kind("ServiceAccount", "serviceaccounts", 31, ("sa",)),

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.checks import check_of
+from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, own_snapshots
 from cloudless.coordinator.volumes.core.standbys import latest_standby, sync_of
 from cloudless.core.spec import Schedule
@@ -25,6 +27,7 @@ GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "cloudless_volume_snapshot_failed": ("1 if the latest snapshot of a volume with a schedule has failed.", _VOLUME),
     "cloudless_volume_standby_lag_seconds": ("Age of the contents of a volume's standby.", _VOLUME),
     "cloudless_volume_standby_interval_seconds": ("Interval at which a volume's standby should be updated.", _VOLUME),
+    "cloudless_volume_checks_failed": ("Volumes with a schedule whose latest restore check has failed.", ()),
     "cloudless_volume_transfers": ("Volumes by the kind and phase of their latest transfer.", ("kind", "phase")),
     "cloudless_volume_transfer_pause_seconds": ("Pause of the replicas in the volume's latest transfer.", _VOLUME),
     "cloudless_volume_kept_copies": ("Copies that were kept aside, as by a failover, and that nobody has claimed.", ()),
@@ -51,6 +54,8 @@ def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
         policy = volumes[key].spec.standby or StandbyPolicy()
         yield "cloudless_volume_standby_lag_seconds", lag_ms / 1000, key
         yield "cloudless_volume_standby_interval_seconds", (policy.interval_ms or INTERVAL_MS) / 1000, key
+    checks = (check_of(state, each) for each in volumes.values() if policy_of(state, each).schedule)
+    yield "cloudless_volume_checks_failed", sum(bool(each and each.failure) for each in checks), ()
     scheduled = ((ms, key) for key, each in volumes.items() if (ms := _overdue_ms(state, each, now_ms)) is not None)
     for overdue_ms, key in heapq.nlargest(named_max, scheduled):
         yield "cloudless_volume_snapshot_overdue_seconds", overdue_ms / 1000, key
@@ -70,8 +75,8 @@ def _lag_ms(state: State, volume: PersistentVolume, now_ms: int) -> int:
 
 def _overdue_ms(state: State, volume: PersistentVolume, now_ms: int) -> int | None:
     """None: no snapshot has been due yet, or there is no schedule."""
-    policy, latest = volume.spec.snapshots, latest_snapshot(state, volume)
-    if policy is None or not policy.schedule or not volume.status.scheduled_until_ms or volume.deleting:
+    policy, latest = policy_of(state, volume), latest_snapshot(state, volume)
+    if not policy.schedule or not volume.status.scheduled_until_ms or volume.deleting:
         return None
     schedule = Schedule(cron=policy.schedule, time_zone=policy.time_zone)
     due_ms = cron.next_due(schedule, volume.updated_at_ms if latest is None else latest.status.started_at_ms)

@@ -15,6 +15,7 @@ from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.rpc.services import (
     audit,
     authority,
+    backup_status,
     can_i,
     cluster,
     enrollment,
@@ -61,6 +62,7 @@ SERVICERS: Final[tuple[Servicer, ...]] = (
     *(servicer for module in subsystems.load("api") for servicer in module.SERVICERS),
     can_i.servicer(lambda: METHODS),
     problems.servicer(lambda: SERVICERS),
+    backup_status.servicer(lambda: SERVICERS),
     audit.SERVICER,
     HEALTH,
     _REFLECTION,

@@ -2,6 +2,7 @@
 
 persistent  the Volume kind: the commands and RPCs of users
 core        pure rules that the scheduler, the reconciler and apply share
+schedules   the SnapshotSchedule kind: a default for the volumes of a namespace or an app
 snapshots   the VolumeSnapshot kind, and the leader's loop for snapshots, moves, restores and failovers
 
 In `core`, start at `attachments`, which attaches a volume in the entry that places its replica, and `fencing`, which
@@ -27,7 +28,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("persistent", "snapshots"),
-    api=("persistent", "snapshots"),
+    state=("persistent", "schedules", "snapshots"),
+    api=("persistent", "schedules", "snapshots"),
     loops=_loops,
 )

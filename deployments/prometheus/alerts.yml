@@ -325,6 +325,28 @@ groups:
           summary: "Volume {{ $labels.namespace }}/{{ $labels.volume }} has no recent snapshot"
           description: "A scheduled snapshot has been due for {{ $value | humanizeDuration }}."
           runbook_url: docs/alerts.md#cloudlessvolumesnapshotsoverdue
+      - alert: CloudlessRestoreCheckFailed
+        expr: max(cloudless_volume_checks_failed) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A sample of a snapshot could not be restored
+          description: "The latest restore check of {{ $value }} volumes has failed."
+          runbook_url: docs/alerts.md#cloudlessrestorecheckfailed
+      - alert: CloudlessBucketSnapshotsOverdue
+        expr: max by (namespace, bucket) (cloudless_bucket_snapshot_overdue_seconds) > 6 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Bucket {{ $labels.namespace }}/{{ $labels.bucket }} has no recent off-site snapshot"
+          description: "A snapshot has been due for {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#cloudlessbucketsnapshotsoverdue
+      - alert: CloudlessVolumeStandbyBehind
+        expr: >-
+          max by (namespace, volume) (cloudless_volume_standby_lag_seconds - cloudless_volume_standby_interval_seconds) > 900
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby of volume {{ $labels.namespace }}/{{ $labels.volume }} is behind"
+          description: "Its lag exceeds its interval by {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#cloudlessvolumestandbybehind
   - name: cloudless-workflows
     rules:
       - alert: CloudlessWorkflowRunFailed

@@ -202,6 +202,24 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{volume="db"}', value: 1}]
 
+  - name: a failed check, a late bucket and a standby that falls behind raise alerts, and a long interval does not
+    interval: 5m
+    input_series:
+      - {series: 'cloudless_volume_checks_failed', values: 0x3 1x2}
+      - {series: 'cloudless_bucket_snapshot_overdue_seconds{namespace="shop", bucket="photos"}', values: 20700+300x6}
+      - {series: 'cloudless_volume_standby_lag_seconds{namespace="shop", volume="db"}', values: 0+300x6}
+      - {series: 'cloudless_volume_standby_interval_seconds{namespace="shop", volume="db"}', values: 60x6}
+      - {series: 'cloudless_volume_standby_lag_seconds{namespace="shop", volume="logs"}', values: 0+300x6}
+      - {series: 'cloudless_volume_standby_interval_seconds{namespace="shop", volume="logs"}', values: 3600x6}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 15m}
+      - expr: count by (alertname, volume) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="CloudlessBucketSnapshotsOverdue"}', value: 1}
+          - {labels: '{alertname="CloudlessRestoreCheckFailed"}', value: 1}
+          - {labels: '{alertname="CloudlessVolumeStandbyBehind", volume="db"}', value: 1}
+
   - name: workflows that work raise no alert, and each kind of trouble raises its own
     interval: 1m
     input_series:

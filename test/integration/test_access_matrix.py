@@ -37,6 +37,7 @@ EXPECTED = {
         GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems
         GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
+        GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus
         GetHostGrant ListHostGrants WatchHostGrants
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
@@ -50,6 +51,7 @@ EXPECTED = {
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
+        PutSnapshotSchedule DeleteSnapshotSchedule
         ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages
         SyncApp ApproveAppCommit

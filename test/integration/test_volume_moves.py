@@ -212,6 +212,49 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         fabric.wait_for(lambda: not objects.sizes(), what="an empty bucket", timeout_s=180)
 
 
+def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric: LocalFabric, tmp_path: Path) -> None:
+    def ctl(*words: str, stdin: str | None = None) -> str:
+        return str(fabric.ctl(*words, "-n", "shop", stdin=stdin).stdout)
+
+    def row() -> dict[str, Any]:
+        listed = json.loads(ctl("backup", "status", "-o", "json"))["data"]
+        return next((each for each in listed if each["name"] == "files"), {})
+
+    def alter_new_packs(verb: str, name: str) -> None:
+        if verb == "get" and "/packs/" in name and not altered:
+            altered.append(name)
+            objects.stored[name] = b"altered!" + objects.stored[name][8:]
+
+    objects, altered = s3.MemoryObjects(), list[str]()
+    with s3.served(objects) as location:
+        keys = {"AWS_ACCESS_KEY_ID": s3.KEY_ID, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY, "PASSWORD": "example" * 3}
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s3"}, "stringData": keys}
+        ctl("apply", "-f", "-", stdin=json.dumps(secret))
+        apply(fabric, "Volume", "files", {"size": "32Mi", "node": "n1"}, "-n", "shop")
+        (tmp_path / "file").write_text("contents")
+        copy = ("cp", str(tmp_path / "file"), "volume/files:/file")
+        fabric.wait_for(lambda: [ctl(*copy)], what="the file", retry=(CloudlessError,))
+        assert (row()["protection"], fabric.ctl("backup", "status", "--check", check=False).returncode) == (
+            "Unprotected",
+            1,
+        )
+        assert "backup schedule @daily -n shop" in ctl("backup", "status")
+
+        objects.before = alter_new_packs
+        to = ("--to", f"s3://{s3.BUCKET}/shop", "--endpoint", location.endpoint, "--secret", "s3")
+        assert "1 volume: files" in ctl("backup", "schedule", "@yearly", *to)
+        fabric.wait_for(lambda: "SnapshotDamaged" in ctl("get", "problems"), what="the failed check", timeout_s=180)
+        assert (row()["protection"], row()["copies"]) == ("Unprotected", [])
+
+        assert "updated" in ctl("backup", "schedule", "@yearly", "--keep", "3")  # the destination stays
+        ctl("volume", "snapshot", "files", *TIMEOUT)
+        fabric.wait_for(lambda: int(row()["checkedAtMs"]), what="a check that passes", timeout_s=180)
+        assert (row()["protection"], row()["warning"]) == ("External", "")
+        assert "of snapshotschedule all-volumes" in ctl("describe", "volume", "files")
+        ctl("delete", "snapshotschedule", "all-volumes")
+        ctl("delete", "volume", "files", "--wait", *TIMEOUT)
+
+
 def test_a_drain_moves_the_database_and_loses_no_committed_row(fabric: LocalFabric) -> None:
     """The last test: what is written during a drain has a copy on one node only."""
     source = status(fabric)["node"]

@@ -167,7 +167,7 @@ class RevokeTokenResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class NodeView(_message.Message):
-    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms", "heartbeat_interval_ms")
+    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms", "heartbeat_interval_ms", "machine_id")
     NODE_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_AGE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -175,6 +175,7 @@ class NodeView(_message.Message):
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     CLOCK_SKEW_MS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
     node: _types_pb2.Node
     usage: _types_pb2.NodeUsage
     heartbeat_age_ms: int
@@ -182,7 +183,8 @@ class NodeView(_message.Message):
     replicas: int
     clock_skew_ms: int
     heartbeat_interval_ms: int
-    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ..., heartbeat_interval_ms: _Optional[int] = ...) -> None: ...
+    machine_id: str
+    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ..., heartbeat_interval_ms: _Optional[int] = ..., machine_id: _Optional[str] = ...) -> None: ...
 
 class GetPathRequest(_message.Message):
     __slots__ = ("source", "target")

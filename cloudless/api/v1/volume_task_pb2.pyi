@@ -19,13 +19,14 @@ VOLUME_TASK_STATE_DONE: VolumeTaskState
 VOLUME_TASK_STATE_FAILED: VolumeTaskState
 
 class VolumeTask(_message.Message):
-    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune", "send", "receive")
+    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune", "check", "send", "receive")
     ID_FIELD_NUMBER: _ClassVar[int]
     REPOSITORY_FIELD_NUMBER: _ClassVar[int]
     VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
     CAPTURE_FIELD_NUMBER: _ClassVar[int]
     RESTORE_FIELD_NUMBER: _ClassVar[int]
     PRUNE_FIELD_NUMBER: _ClassVar[int]
+    CHECK_FIELD_NUMBER: _ClassVar[int]
     SEND_FIELD_NUMBER: _ClassVar[int]
     RECEIVE_FIELD_NUMBER: _ClassVar[int]
     id: str
@@ -34,9 +35,10 @@ class VolumeTask(_message.Message):
     capture: CaptureTask
     restore: RestoreTask
     prune: PruneTask
+    check: RestoreTask
     send: SendTask
     receive: ReceiveTask
-    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ..., send: _Optional[_Union[SendTask, _Mapping]] = ..., receive: _Optional[_Union[ReceiveTask, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ..., check: _Optional[_Union[RestoreTask, _Mapping]] = ..., send: _Optional[_Union[SendTask, _Mapping]] = ..., receive: _Optional[_Union[ReceiveTask, _Mapping]] = ...) -> None: ...
 
 class SnapshotRef(_message.Message):
     __slots__ = ("id", "root")
@@ -115,6 +117,30 @@ class ReceiveTask(_message.Message):
     from_node: str
     from_uid: str
     def __init__(self, round: _Optional[int] = ..., from_node: _Optional[str] = ..., from_uid: _Optional[str] = ...) -> None: ...
+
+class SnapshotCheck(_message.Message):
+    __slots__ = ("id", "snapshot", "node_id", "volume_uid", "started_at_ms", "finished_at_ms", "failure", "damaged", "size_bytes", "files")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    snapshot: str
+    node_id: str
+    volume_uid: str
+    started_at_ms: int
+    finished_at_ms: int
+    failure: str
+    damaged: bool
+    size_bytes: int
+    files: int
+    def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: bool = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ...) -> None: ...
 
 class VolumeTaskStatus(_message.Message):
     __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch")

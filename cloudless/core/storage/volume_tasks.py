@@ -8,6 +8,7 @@ from typing import Final
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 
+CHECK_FEATURE: Final = "containerd.snapshot-checks"  # a node without it gets no `check`
 FEATURE: Final = "containerd.volume-snapshots"  # a node without it gets no task
 SYNC_FEATURE: Final = "containerd.volume-sync"  # a node without it gets no `send` or `receive`
 
@@ -81,6 +82,7 @@ class VolumeTask:
     capture: CaptureTask | None = None
     restore: RestoreTask | None = None
     prune: PruneTask | None = None
+    check: RestoreTask | None = None  # restores a sample into memory, and compares it
     send: SendTask | None = None
     receive: ReceiveTask | None = None
 
@@ -100,6 +102,22 @@ class VolumeTask:
         """Whether it reads the volume for the last time, so that a later write would be lost."""
         reading = self.capture or self.send
         return reading is not None and reading.stopped
+
+
+@quick_frozen
+class SnapshotCheck:
+    """The latest restore check of a repository, and the latest result."""
+
+    id: int = 0  # the log index at which it began
+    snapshot: str = ""
+    node_id: str = ""  # empty: it has ended
+    volume_uid: str = ""
+    started_at_ms: int = 0
+    finished_at_ms: int = 0  # of the latest result; 0: there is none
+    failure: str = ""  # empty: it passed
+    damaged: bool = False  # a check has found missing or wrong data, so the next snapshot goes to a new repository
+    size_bytes: int = 0  # of the sample
+    files: int = 0  # that were also compared with the volume
 
 
 class VolumeTaskState(StrEnum):

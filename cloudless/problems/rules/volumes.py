@@ -57,7 +57,7 @@ def _of_volume(
             Severity.WARNING,
             "NodeAbsent",
             cause,
-            "bring the node back; `cloudlessctl volume failover` needs a snapshot",
+            "bring the node back; `cloudlessctl volume failover` needs a standby or a snapshot",
         )
     if not status.thin and 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
         cause = f"is {min(100, 100 * status.used_bytes // status.node_size_bytes)}% full"

@@ -12,6 +12,7 @@ from cloudless.core.rules.stateful import volume_size_violations
 from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
+from cloudless.core.storage.volume_tasks import SnapshotCheck
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
 from cloudless.resources.volume.standby import StandbyPolicy, StandbyStatus, VolumeSync, standby_violations
@@ -63,6 +64,10 @@ class VolumeStatus:
     thin: Annotated[bool, Since(17)] = False  # it shares its node's pool; its sizes follow its use
     sync: Annotated[VolumeSync | None, Since(17)] = None  # of a copy that is filled from node to node
     standby: Annotated[StandbyStatus | None, Since(17)] = None
+    # Computed when read.
+    schedule: Annotated[str, Since(17)] = ""  # the SnapshotSchedule that it follows
+    snapshots: Annotated[SnapshotPolicy | None, Since(17)] = None  # with `schedule`: the policy that applies
+    check: Annotated[SnapshotCheck | None, Since(17)] = None  # of the repository with its latest snapshot
 
 
 @quick_frozen

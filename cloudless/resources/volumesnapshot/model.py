@@ -10,6 +10,7 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.since import Since, members_since
 from cloudless.core.spec import Metadata
+from cloudless.core.storage.volume_tasks import SnapshotCheck
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import SnapshotDestination
@@ -88,6 +89,7 @@ class VolumeRepository:
     imported_from: Annotated[str, Since(17)] = ""  # not empty: it is only read, and has this id in the bucket
     include_deleted: Annotated[bool, Since(17)] = False  # nodes read the first version of each object
     known_at: Annotated[int, Since(17)] = 0  # a log index at which it held no wanted snapshot without a record
+    check: Annotated[SnapshotCheck | None, Since(17)] = None
 
 
 def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[Violation]:

@@ -7,7 +7,7 @@ export const AREAS = [
     segments: ["workloads", "replicas", "services", "ingresses", "deploy"],
     Routes: lazy(() => import("@/areas/workloads/routes")),
   },
-  { segments: ["volumes", "snapshots", "buckets"], Routes: lazy(() => import("@/areas/storage/routes")) },
+  { segments: ["volumes", "snapshots", "buckets", "backups"], Routes: lazy(() => import("@/areas/storage/routes")) },
   { segments: ["workflows", "runs", "incidents", "lineage"], Routes: lazy(() => import("@/areas/workflows/routes")) },
   { segments: ["tasks"], Routes: lazy(() => import("@/areas/tasks/routes")) },
   {

@@ -7,6 +7,7 @@ import {
   Camera,
   CirclePlay,
   ClipboardCheck,
+  DatabaseBackup,
   Gauge,
   GitFork,
   Globe,
@@ -67,6 +68,7 @@ const SECTIONS: Record<string, Entry[]> = {
     ["Volumes", "/volumes", HardDrive],
     ["Snapshots", "/snapshots", Camera],
     ["Buckets", "/buckets", Archive],
+    ["Backups", "/backups", DatabaseBackup],
   ],
   Workflows: [
     ["Workflows", "/workflows", Workflow],

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.apps.core.members import Members, Name, metadata_of
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.schedules import schedules_in
 from cloudless.core import references
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.syntax.label_matching import replica_labels, selects
@@ -68,4 +69,7 @@ def in_use(state: State, resources: Members, app: App) -> set[Name]:
             used.update(("Secret", each.secret) for each in (*record.spec.tls, record.spec.basic_auth) if each)
         elif kind in ("Volume", "Bucket") and record.spec.snapshots and record.spec.snapshots.destination:
             used.add(("Secret", record.spec.snapshots.destination.secret))
+    for schedule in schedules_in(state, app.metadata.namespace):
+        if schedule.spec.snapshots and schedule.spec.snapshots.destination:
+            used.add(("Secret", schedule.spec.snapshots.destination.secret))
     return used

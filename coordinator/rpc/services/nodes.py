@@ -21,6 +21,7 @@ from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
+from cloudless.machine import machine_id_of
 
 NOT_CONNECTED_MS = -1
 
@@ -91,6 +92,7 @@ class Nodes(NetworkProbes):
             view.heartbeat_age_ms = live.heartbeat_age_ms
             view.heartbeat_interval_ms = live.heartbeat_interval_ms
             view.clock_skew_ms = live.clock_skew_ms
+            view.machine_id = machine_id_of(live.boot_id) if live.boot_id else ""
         return view
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from google.protobuf.message_factory import GetMessageClass
 
@@ -21,11 +21,13 @@ from cloudless.problems.find import find_problems
 from cloudless.problems.messages import to_message
 from cloudless.problems.model import SOURCES, Facts, Source
 
+T = TypeVar("T")
+
 PROBLEMS_MAX: Final = 1000
 _PAGE_SIZE: Final = 50  # small, because building a page blocks the event loop
 
 
-class Problems:
+class FactReader:
     def __init__(self, backend: Backend, servicers: Sequence[Servicer]) -> None:
         self._backend = backend
         self._servicers = {method.name: (servicer, method) for servicer in servicers for method in servicer.methods}
@@ -33,26 +35,21 @@ class Problems:
         # Each call scans the state. With a single lock, one share waiting for the pool would stall all other shares.
         self._gathering = work_pool.Turns()
 
-    async def ListProblems(self, request: pb.ListProblemsRequest, context: Any) -> pb.ListProblemsResponse:
-        caller = current().caller
-        namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
-        sees_fabric = caller.may(Role.VIEWER, EVERYWHERE)
-        coordinators = await self._statuses(context) if sees_fabric else []
-        async with self._gathering.take(caller.share):
-            found = {source.field: await self._read(source, namespace, context) for source in SOURCES}
-            facts = Facts(self._backend.clock.now_ms(), coordinators, **found)
-            problems = await work_pool.run(caller.share, find_problems, facts)
+    async def judge(
+        self,
+        decide: Callable[[Facts], T],
+        sources: Sequence[Source],
+        namespace: str | None,
+        coordinators: Sequence[Any],
+        context: Any,
+    ) -> T:
+        """`namespace` None: every one that the caller may see."""
+        share = current().caller.share
+        async with self._gathering.take(share):
+            found = {source.field: await self._read(source, namespace, context) for source in sources}
+            return await work_pool.run(share, decide, Facts(self._backend.clock.now_ms(), coordinators, **found))
 
-        def visible(of: str) -> bool:
-            return namespace in (None, of) and caller.may(Role.VIEWER, of) if of else sees_fabric
-
-        # The handlers of nodes and storage do not filter by the caller's roles.
-        shown = [problem for problem in problems if visible(problem.namespace)]
-        return pb.ListProblemsResponse(
-            problems=map(to_message, shown[:PROBLEMS_MAX]), omitted=len(shown[PROBLEMS_MAX:])
-        )
-
-    async def _statuses(self, context: Any) -> list[Any]:
+    async def statuses(self, context: Any) -> list[Any]:
         own = await self._handler("GetStatus")(control_pb2.GetStatusRequest(omit_state_hash=True), context)
         return [own, *await self._backend.peer_statuses()]
 
@@ -77,6 +74,24 @@ class Problems:
             servicer, method = self._servicers[name]
             self._handlers[name] = getattr(servicer.create(self._backend), method.handler or name)
         return self._handlers[name]
+
+
+class Problems(FactReader):
+    async def ListProblems(self, request: pb.ListProblemsRequest, context: Any) -> pb.ListProblemsResponse:
+        caller = current().caller
+        namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
+        sees_fabric = caller.may(Role.VIEWER, EVERYWHERE)
+        coordinators = await self.statuses(context) if sees_fabric else []
+        problems = await self.judge(find_problems, SOURCES, namespace, coordinators, context)
+
+        def visible(of: str) -> bool:
+            return namespace in (None, of) and caller.may(Role.VIEWER, of) if of else sees_fabric
+
+        # The handlers of nodes and storage do not filter by the caller's roles.
+        shown = [problem for problem in problems if visible(problem.namespace)]
+        return pb.ListProblemsResponse(
+            problems=map(to_message, shown[:PROBLEMS_MAX]), omitted=len(shown[PROBLEMS_MAX:])
+        )
 
 
 def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:

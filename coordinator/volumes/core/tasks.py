@@ -10,7 +10,9 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.volumes.core import standbys
+from cloudless.coordinator.volumes.core.checks import checks_on
 from cloudless.coordinator.volumes.core.inventory import grouped, takes_snapshots, volumes_on
+from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.remembered import remembered
@@ -25,7 +27,7 @@ from cloudless.core.storage.volume_tasks import (
     VolumeTask,
 )
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
-from cloudless.resources.volume.policy import HOOK_TIMEOUT_MS, SnapshotPolicy
+from cloudless.resources.volume.policy import HOOK_TIMEOUT_MS
 from cloudless.resources.volume.standby import SyncRound
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
 
@@ -51,7 +53,7 @@ def tasks_of(state: State, node_id: str) -> list[BoundTask]:
         prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
         task_id = f"prune-{name}-{repository.horizon}-{repository.prune_id}"
         found.append(BoundTask(VolumeTask(task_id, name, prune=prune), REPOSITORIES.key(repository)))
-    return found
+    return [*found, *(BoundTask(*each) for each in checks_on(state, node_id))]
 
 
 def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
@@ -70,7 +72,7 @@ def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
     for task, key in tasks_of(state, node_id):
         if task.repository and state.table(VolumeRepository)[key[0], task.repository].destination is None:
             name = BUCKET_PREFIX + task.repository
-            grants[name] = grants.get(name, False) or task.restore is None
+            grants[name] = grants.get(name, False) or not (task.restore or task.check)
     return grants
 
 
@@ -108,14 +110,14 @@ def _rounds_on(state: State, held: PersistentVolume) -> Iterator[BoundTask]:
             task = VolumeTask(f"receive-{target.uid}-{number}", "", target.uid, receive=ReceiveTask(number, *origin))
             yield BoundTask(task, TABLE.key(copy))
         elif kind is not SyncRound.PROMOTION:
-            max_pause_ms = (volume.spec.snapshots or SnapshotPolicy()).max_pause_ms
+            max_pause_ms = policy_of(state, volume).max_pause_ms
             stopped, ahead = kind is SyncRound.STOPPED, kind is SyncRound.AHEAD
             send = SendTask(number, target.node_id, target.uid, source.epoch, max_pause_ms, stopped, ahead)
             yield BoundTask(VolumeTask(f"send-{target.uid}-{number}", "", source.uid, send=send), TABLE.key(copy))
 
 
 def _capture(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> CaptureTask:
-    policy, status = volume.spec.snapshots or SnapshotPolicy(), snapshot.status
+    policy, status = policy_of(state, volume), snapshot.status
     parent = state.table(VolumeSnapshot).get((snapshot.metadata.namespace, status.parent))
     hook = None if status.trigger is SnapshotTrigger.MOVE else policy.hook  # a move stops the replicas instead
     return CaptureTask(
@@ -147,11 +149,12 @@ def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change])
         key = (change.namespace, change.key)
         for state in (before, after):
             if change.kind == REPOSITORIES.kind and (repository := state.table(VolumeRepository).get(key)):
-                nodes.add(repository.pruner)
+                nodes.update((repository.pruner, repository.check.node_id if repository.check else ""))
             elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)):
                 volume = state.table(PersistentVolume).get((change.namespace, snapshot.spec.volume))
                 repository = state.table(VolumeRepository).get((change.namespace, snapshot.status.repository))
                 nodes.update((snapshot.status.node_id, repository.pruner if repository else ""))
+                nodes.add(repository.check.node_id if repository and repository.check else "")
                 nodes.add(volume.status.transfer.to_node if volume and volume.status.transfer else "")
             elif change.kind == TABLE.kind and (volume := state.table(PersistentVolume).get(key)):
                 owner = standbys.owner_of(state, volume) if volume.status.sync else None

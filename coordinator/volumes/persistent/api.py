@@ -8,8 +8,11 @@ from cloudless.api.v1 import volume_pb2
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
+from cloudless.coordinator.volumes.core.checks import check_of
+from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumeSpec, validate_volume
@@ -36,7 +39,11 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
             raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
 
     def with_status(self, state: State, record: PersistentVolume) -> PersistentVolume:
-        return shown(state, record)
+        volume = shown(state, record)
+        status = replace(volume.status, check=check_of(state, record))
+        if (schedule := followed_by(state, record)) is not None:
+            status = replace(status, schedule=schedule.metadata.name, snapshots=policy_of(state, record))
+        return replace(volume, status=status)
 
 
 SERVICERS: Final = (Volumes.servicer(),)

@@ -8,6 +8,7 @@ from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.kind import KindHandlers
+from cloudless.coordinator.volumes.core.checks import is_damaged
 from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obstacle
 from cloudless.coordinator.volumes.snapshots import import_api, task_api, transfer_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
@@ -46,6 +47,8 @@ class VolumeSnapshots(KindHandlers[VolumeSnapshot, VolumeSnapshotSpec]):
                 else ("fabric",)
             )
             status = replace(status, location="/".join(part.strip("/") for part in parts if part))
+            if status.phase is SnapshotPhase.READY and is_damaged(repository):
+                status = replace(status, message="may be damaged: a restore check of its repository has failed")
         return replace(record, status=status)
 
 

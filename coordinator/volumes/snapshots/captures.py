@@ -18,6 +18,8 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core.checks import is_damaged
+from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
 from cloudless.coordinator.volumes.core.snapshots import (
     REPOSITORIES,
     SNAPSHOTS,
@@ -34,6 +36,7 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
+from cloudless.resources.snapshotschedule.model import TAKEN_BY
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.thin import full_size
 from cloudless.resources.volumesnapshot.model import (
@@ -107,6 +110,8 @@ def schedule_snapshot(t: Transition, command: c.ScheduleVolumeSnapshot) -> Apply
     else:
         when = f"{_EPOCH + timedelta(milliseconds=command.due_at_ms):%Y%m%d-%H%M}"
         metadata = free_name(t.state.table(VolumeSnapshot), key, when)
+        if (schedule := followed_by(t.state, volume)) is not None:
+            metadata = replace(metadata, labels={TAKEN_BY: schedule.metadata.name})
         t.put(SNAPSHOTS, pending(t, metadata, name, SnapshotTrigger.SCHEDULE))
     return t.accepted("updated")
 
@@ -188,13 +193,13 @@ def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
 
 
 def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
-    """The repository of earlier snapshots at the volume's current destination; a new one if sealed or missing."""
+    """The repository of earlier snapshots at the volume's current destination; a new one if there is none to use."""
     namespace, name = table.TABLE.key(volume)
-    destination = volume.spec.snapshots.destination if volume.spec.snapshots else None
+    destination = policy_of(t.state, volume).destination
     seals = destination is not None and versions.level(t.state) >= table.RESTORE_SCHEMA
     for earlier in reversed(own_snapshots(t.state, volume)):
         repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
-        if repository is None or (seals and is_sealed(repository, t.index)):
+        if repository is None or is_damaged(repository) or (seals and is_sealed(repository, t.index)):
             continue
         if repository.destination == destination:
             return repository
@@ -223,7 +228,7 @@ def limit_reached(state: State, namespace: str, volume: str) -> str:
 def _quota_used_up(state: State, namespace: str, name: str) -> str:
     """A snapshot's size is known only after its capture, so `results` checks the quota again."""
     volume = state.table(PersistentVolume).get((namespace, name))
-    if volume is not None and volume.spec.snapshots and volume.spec.snapshots.destination:
+    if volume is not None and policy_of(state, volume).destination:
         return ""
     why = snapshot_excess(state, namespace, more_bytes=1)
     return why and f"even one byte {why}"

@@ -14,6 +14,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import volumes_on
+from cloudless.coordinator.volumes.core.schedules import SCHEDULES, schedules_in
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
 from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA
@@ -57,10 +58,13 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
         return []
     found: set[Subject] = set()
     running = _in_transfer(state.table(PersistentVolume))
+    rescheduled: set[str] = set()  # namespaces
     for change in changes:
         key = (change.namespace, change.key)
         if change.kind == "coordinator":  # the last upgrade of a member allows these entries
             return all_subjects(state)
+        if change.kind == SCHEDULES.kind or (change.kind == "workload" and _has_app_schedule(state, change.namespace)):
+            rescheduled.add(change.namespace)
         if change.kind == TABLE.kind:
             found.update(_of_volume(state, key))
         elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)) is not None:
@@ -75,7 +79,13 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
             found.update(subject for each in keys for subject in _of_volume(state, each))
         if change.kind in (TABLE.kind, SNAPSHOTS.kind, "node", "replica", "workload"):
             found.update((_TRANSFERS, *each) for each in running if change.namespace in ("", each[0]))
+    if rescheduled:
+        found.update((_SNAPSHOTS, *key) for key in state.table(PersistentVolume) if key[0] in rescheduled)
     return sorted(found)
+
+
+def _has_app_schedule(state: State, namespace: str) -> bool:
+    return any(each.spec.app for each in schedules_in(state, namespace))
 
 
 def _of_volume(state: State, key: Key) -> Iterator[Subject]:

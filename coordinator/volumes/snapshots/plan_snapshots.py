@@ -10,6 +10,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.volumes.core.inventory import volumes_on
+from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
 from cloudless.coordinator.volumes.core.snapshots import (
     SNAPSHOTS,
     capture_obstacle,
@@ -23,11 +24,13 @@ from cloudless.coordinator.volumes.core.snapshots import (
 )
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots import key_holders
+from cloudless.coordinator.volumes.snapshots.checks import plan_check
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.core.model import NodeState
 from cloudless.core.spec import Schedule
 from cloudless.core.syntax import cron
 from cloudless.core.syntax.quantity import format_duration
+from cloudless.resources.snapshotschedule.model import TAKEN_BY
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.policy import KEEP, SnapshotPolicy
 from cloudless.resources.volume.transfer import TaskProgress
@@ -61,6 +64,7 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
         return
     if not any(each.status.trigger is SnapshotTrigger.SCHEDULE for each in waiting):
         yield from _scheduled(state, volume, deadlines)
+    yield from plan_check(state, volume, deadlines)
     fill = None if volume.status.copy_of else volume.status.fill  # a transfer fails instead
     if fill and fill.failure and deadlines.passed(deadlines.since(fill.finished_at_ms) + _RETRY_MS):
         yield c.RetryVolumeFill(*key)
@@ -72,7 +76,7 @@ def schedule_of(policy: SnapshotPolicy | None) -> Schedule | None:
 
 def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
     """The first one is due at once. Several that were missed become one."""
-    schedule, now_ms = schedule_of(volume.spec.snapshots), deadlines.now_ms
+    schedule, now_ms = schedule_of(policy_of(state, volume)), deadlines.now_ms
     if schedule is None or volume.status.phase is not VolumePhase.READY:
         return
     begun = (
@@ -85,11 +89,17 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
 
 
 def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[VolumeSnapshot]:
-    """Retention covers only scheduled snapshots, while there is a schedule. One that a failover needs stays."""
-    policy = volume.spec.snapshots
-    if policy is None or not policy.schedule:
+    """Retention covers only the snapshots of the present schedule, because a volume may come to follow a shorter one
+    without any edit of it. One that a failover needs stays."""
+    policy, followed = policy_of(state, volume), followed_by(state, volume)
+    if not policy.schedule:
         return
-    scheduled = [each for each in own_snapshots(state, volume) if each.status.trigger is SnapshotTrigger.SCHEDULE]
+    scheduled = [
+        each
+        for each in own_snapshots(state, volume)
+        if each.status.trigger is SnapshotTrigger.SCHEDULE
+        if each.metadata.labels.get(TAKEN_BY) == (followed.metadata.name if followed else None)
+    ]
     ended = [each for each in scheduled if each.status.phase is not SnapshotPhase.CAPTURING]
     yield from (each for each in ended[:-1] if each.status.phase is SnapshotPhase.FAILED)
     ready = [each for each in ended if each.status.phase is SnapshotPhase.READY and not each.deleting]

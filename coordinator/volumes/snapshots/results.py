@@ -15,7 +15,7 @@ from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, stored_in
 from cloudless.coordinator.volumes.core.standbys import round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
-from cloudless.coordinator.volumes.snapshots import captures, rounds
+from cloudless.coordinator.volumes.snapshots import captures, checks, rounds
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
@@ -75,6 +75,8 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
         _synced(t, assigned, status, node_id=command.node_id)
     elif assigned.task.prune is not None:
         _pruned(t, t.state.table(VolumeRepository)[assigned.key], status)
+    elif assigned.task.check is not None:
+        checks.record_check(t, t.state.table(VolumeRepository)[assigned.key], status, _cause(status))
     elif not is_fenced(assigned.task.capture, status):
         _captured(t, assigned, status)
     return t.accepted("unchanged" if t.state is before else "updated")

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
-from cloudless.coordinator.volumes.snapshots import captures, imports, results, rounds, transfers
+from cloudless.coordinator.volumes.snapshots import captures, checks, imports, results, rounds, transfers
 from cloudless.coordinator.volumes.snapshots import commands as c
 
 TABLE: Final = SNAPSHOTS
@@ -19,6 +19,7 @@ COMMANDS: Final = (
     CommandType(c.BeginVolumeSnapshot, captures.begin_snapshot, since=16),
     CommandType(c.FailVolumeSnapshot, captures.fail_snapshot, since=16),
     CommandType(c.RecordVolumeTask, results.record_task, since=16),
+    CommandType(checks.BeginSnapshotCheck, checks.begin_check, since=17),
     CommandType(c.RetryVolumeFill, results.retry_fill, since=16),
     CommandType(c.PruneVolumeRepository, results.prune_repository, since=16),
     CommandType(c.StartVolumeTransfer, transfers.start_transfer, since=16),

@@ -17,6 +17,7 @@ from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.policy import KEEP
 from cloudless.resources.volume.standby import INTERVAL_MS
+from cloudless.wording import counted
 
 _SNAPSHOTS_SHOWN: Final = 5
 
@@ -66,14 +67,19 @@ def describe_standby(volume: Any, now_ms: int) -> Iterator[str]:
 
 def describe_snapshots(app: App, volume: Any) -> Iterator[str]:
     spec, now_ms = volume.spec, app.clock.now_ms()
-    policy, to = spec.snapshots, spec.snapshots.destination
+    policy = volume.status.snapshots if volume.status.schedule else spec.snapshots
+    to, check = policy.destination, volume.status.check
     try:
         taken = snapshots.snapshots_of(app, Query(volume.metadata.namespace), volume.metadata.name)
     except CloudlessError:
         return  # an older coordinator has no snapshots
     kept_for = f", for at most {format_duration(policy.keep_for_ms)}" if policy.keep_for_ms else ""
     schedule = f"{policy.schedule} ({policy.time_zone or 'UTC'}); keeps {policy.keep or KEEP}{kept_for}"
+    schedule += f"; of snapshotschedule {volume.status.schedule}" if volume.status.schedule else ""
     yield pair("Schedule", schedule if policy.schedule else "none")
+    if check.finished_at_ms:
+        passed = f"restored {rough_bytes(check.size_bytes)}, and compared {counted(check.files, 'unchanged file')}"
+        yield pair("Check", f"{check.failure or passed} ({age(check.finished_at_ms, now_ms)} ago)")
     if to.endpoint:
         yield pair("Destination", f"{to.endpoint.rstrip('/')}/{to.bucket}/{to.prefix}")
     source = "its standby" if spec.HasField("standby") else "the latest snapshot"

@@ -87,7 +87,9 @@ def _status(volume: Any) -> dict[str, Any]:
         **({"thin": True} if status.thin else {}),
         "message": status.message,
         "attachments": list(status.attachments),
-        **{key: value for key, value in plain(status).items() if key in _OF_TRANSFERS and value},
+        **{
+            key: value for key, value in plain(status).items() if key in (*_OF_TRANSFERS, "schedule", "check") and value
+        },
     }
 
 

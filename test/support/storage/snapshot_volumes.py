@@ -6,12 +6,14 @@ import asyncio
 import contextlib
 import hashlib
 import os
+import random
 import stat
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent.snapshots.capture import capture
+from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.restore import restore
 from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
@@ -69,6 +71,11 @@ class Snapshots:
     def restore(self, snapshot: Reference, data: Path) -> None:
         with self._opened(data) as top:
             restore(self.repository, top, data.parent.parent, snapshot=snapshot, progress=self.progress)
+
+    def check(self, snapshot: Reference, data: Path) -> None:
+        with self._opened(data) as top:
+            rng = random.Random(0)
+            check(self.repository, top, data.parent.parent, snapshot=snapshot, rng=rng, progress=self.progress)
 
     @contextlib.contextmanager
     def _opened(self, data: Path) -> Iterator[int]:

@@ -16,6 +16,7 @@ export function subjectOf({ kind, namespace, name }: Problem): string {
 export function hrefOf({ kind, namespace, name, reason }: Problem): string | undefined {
   if (reason === "Incidents") return "/incidents";
   const pages: Record<string, string> = {
+    backup: "/backups",
     nodes: "/nodes",
     node: path`/nodes/${name}`,
     storage: name ? path`/nodes/${name}` : "/buckets",

@@ -1,6 +1,7 @@
 import "./storage.css";
 import { Route, Switch } from "wouter";
 import { NotFound } from "@/ui";
+import { BackupsPage } from "./backups";
 import { BucketPage, BucketsPage } from "./buckets";
 import { SnapshotsPage } from "./snapshots";
 import { VolumePage, VolumesPage } from "./volumes";
@@ -13,6 +14,7 @@ export default function Routes() {
       <Route path="/snapshots" component={SnapshotsPage} />
       <Route path="/buckets" component={BucketsPage} />
       <Route path="/buckets/:namespace/:name">{(params) => <BucketPage {...params} />}</Route>
+      <Route path="/backups" component={BackupsPage} />
       <Route component={NotFound} />
     </Switch>
   );

@@ -120,7 +120,7 @@ function VolumeView({ volume }: { volume: Volume }) {
   const { spec, status } = volume;
   const { data, error } = useLive("WatchVolumeSnapshots", { namespace });
   const snapshots = useMemo(() => data?.filter((snapshot) => snapshot.spec?.volume === name), [data, name]);
-  const policy = spec?.snapshots;
+  const policy = status?.snapshots ?? spec?.snapshots;
   const keeps = [
     policy?.keep && `the newest ${policy.keep}`,
     Number(policy?.keepForMs) && `for ${formatDuration(policy?.keepForMs)}`,

@@ -137,6 +137,11 @@ class TransferChecks(VolumeChecks):
             raise FailedPrecondition("the snapshot is gone", reason="SnapshotCorrupt")
         self._files[task.volume_uid] = self._stored[task.restore.snapshot.root][2]
 
+    def check(self, task: VolumeTask) -> None:
+        assert task.check is not None
+        if task.check.snapshot.root not in self._stored:  # as in `restore`
+            raise FailedPrecondition("the snapshot is gone", reason="SnapshotCorrupt")
+
     def prune(self, task: VolumeTask) -> None:
         assert task.prune is not None
         kept = {each.id for each in task.prune.keep}

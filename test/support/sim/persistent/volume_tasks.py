@@ -59,6 +59,8 @@ class SimTasks:
             raise FailedPrecondition("the repository is out of reach", reason="Simulated")
         if task.restore is not None:
             self._checks.restore(task)
+        elif task.check is not None:
+            self._checks.check(task)
         elif task.prune is not None:
             self._checks.prune(task)
         return root

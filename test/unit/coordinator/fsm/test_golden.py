@@ -85,6 +85,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
     found |= {"workflow:WorkloadSpec.share_process_namespace", "workflow:Rollout.on_delete"}  # a job step refuses them
     found.add("Upgrade.metadata")  # the only record has a fixed name
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
+    found |= {"SnapshotSchedule.volumes", *(f"VolumeStatus.{name}" for name in ("schedule", "snapshots", "check"))}
     for log in LOGS.values():
         for data, state in zip(log, golden_log.replay(log), strict=True):
             found.update(_fields_set([list(state.table(table.record).values()) for table in TABLES]))

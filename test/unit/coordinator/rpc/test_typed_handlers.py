@@ -9,12 +9,18 @@ from google.protobuf.descriptor import Descriptor
 from google.protobuf.message_factory import GetMessageClass
 
 from cloudless.coordinator.rpc import registry
+from cloudless.coordinator.rpc.services.backup_status import BackupStatus
 from cloudless.coordinator.rpc.services.can_i import Access
 from cloudless.coordinator.rpc.services.problems import Problems
 from cloudless.coordinator.storage.objects.service import ObjectStore
 
 # The classes with the handlers, for the servicers whose `create` is not that class.
-WRAPPED = {"AccessService": Access, "ProblemService": Problems, "ObjectService": ObjectStore}
+WRAPPED = {
+    "AccessService": Access,
+    "ProblemService": Problems,
+    "ObjectService": ObjectStore,
+    "BackupStatusService": BackupStatus,
+}
 
 
 def accepts(hint: Any, message: Descriptor) -> bool:

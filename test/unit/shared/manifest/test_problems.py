@@ -537,13 +537,15 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     # The header.
     "kind of a later version": (
         "kind: Workload", "kind: CronJob", 2, "kind", "the kind CronJob is not supported by this version",
-        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, NetworkPolicy, "
-        "DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, HostGrant, App, Node and Namespace",
+        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, SnapshotSchedule, "
+        "NetworkPolicy, DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, HostGrant, App, Node "
+        "and Namespace",
     ),
     "kind of Kubernetes": (
         "kind: Workload", "kind: Deployment", 2, "kind", "the kind Deployment is not supported by this version",
-        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, NetworkPolicy, "
-        "DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, HostGrant, App, Node and Namespace",
+        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, SnapshotSchedule, "
+        "NetworkPolicy, DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Workflow, Ingress, HostGrant, App, Node "
+        "and Namespace",
     ),
     "unknown kind": (
         "kind: Workload", "kind: Workloads", 2, "kind", "unknown kind 'Workloads'", "did you mean 'Workload'?",

@@ -1,0 +1,1 @@
+"""The model and the manifest of the SnapshotSchedule kind."""

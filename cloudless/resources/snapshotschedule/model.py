@@ -1,0 +1,43 @@
+"""Snapshot schedules and their validation. Each class has the fields of its message in snapshotschedule.proto."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import validate_metadata, validate_name
+from cloudless.core.spec import Metadata
+from cloudless.core.violations import Violation
+from cloudless.resources.volume.policy import SnapshotPolicy, policy_violations
+
+TAKEN_BY: Final = "cloudless.dev/snapshot-schedule"  # label of a snapshot: the schedule that took it
+EXEMPT: Final = "cloudless.dev/skip-snapshots"  # label of a volume: with `true`, no SnapshotSchedule applies to it
+
+
+@quick_frozen
+class SnapshotScheduleSpec:
+    app: str = ""
+    snapshots: SnapshotPolicy | None = None
+
+
+@quick_frozen
+class SnapshotSchedule:
+    metadata: Metadata = Metadata()
+    spec: SnapshotScheduleSpec = SnapshotScheduleSpec()
+    revision: int = 0
+    created_at_ms: int = 0
+    updated_at_ms: int = 0
+    volumes: tuple[str, ...] = ()  # that follow it; computed when read
+
+
+def validate_schedule(metadata: Metadata, spec: SnapshotScheduleSpec) -> Iterator[Violation]:
+    yield from validate_metadata(metadata)
+    if spec.app:
+        yield from validate_name(spec.app, "spec.app")
+    if spec.snapshots is None or not spec.snapshots.schedule:
+        yield Violation("spec.snapshots.schedule", "a schedule is required", "write snapshots: {schedule: '@daily'}")
+    elif spec.snapshots.hook is not None:
+        yield Violation("spec.snapshots.hook", "a hook belongs to one volume", "set it in the spec of that Volume")
+    else:
+        yield from policy_violations(spec.snapshots, None, None)

@@ -1,0 +1,41 @@
+"""BackupStatusService: serves `cloudless.protection`, from the same facts as the problems."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from cloudless.api.v1 import backup_status_pb2 as pb
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
+from cloudless.coordinator.rpc.access import view_visible
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.services.problems import FactReader
+from cloudless.core.model import Role
+from cloudless.problems.model import SOURCES
+from cloudless.protection.report import backup_status
+
+_SOURCES: Final = [each for each in SOURCES if each.field in ("nodes", "volumes", "snapshots", "buckets", "storage")]
+
+
+class BackupStatus(FactReader):
+    async def GetBackupStatus(self, request: pb.GetBackupStatusRequest, context: Any) -> pb.GetBackupStatusResponse:
+        caller = current().caller
+        # The fate of a namespace's data depends on the coordinators, even for a caller who may not see them.
+        response: pb.GetBackupStatusResponse = await self.judge(
+            lambda facts: backup_status(facts, lambda namespace: caller.may(Role.VIEWER, namespace or EVERYWHERE)),
+            _SOURCES,
+            None,
+            await self.statuses(context),
+            context,
+        )
+        return response
+
+
+def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:
+    """`servicers` returns all servicers, including this one."""
+    return Servicer(
+        pb.DESCRIPTOR.services_by_name["BackupStatusService"],
+        lambda backend: BackupStatus(backend, servicers()),
+        (Method("GetBackupStatus", view_visible(lambda request: None), READ, "GET /v1/backup-status"),),
+    )

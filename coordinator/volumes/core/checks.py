@@ -1,0 +1,60 @@
+"""Looks up the restore checks of volumes. Each repository records its latest one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.volumes.core.inventory import grouped
+from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
+from cloudless.core.remembered import remembered
+from cloudless.core.storage.volume_tasks import RestoreTask, SnapshotCheck, SnapshotRef, VolumeTask
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
+
+CHECK_SCHEMA: Final = 17
+
+
+@remembered
+def _by_checker(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
+    return grouped((r.check.node_id, r) for _, r in sorted(repositories.items()) if r.check and r.check.node_id)
+
+
+def checks_on(state: State, node_id: str) -> Iterator[tuple[VolumeTask, Key]]:
+    """Each check that the node must run, with the key of its repository."""
+    for repository in _by_checker(state.table(VolumeRepository)).get(node_id, ()):
+        if (task := running_check(state, repository)) is not None:
+            yield task, (repository.metadata.namespace, repository.metadata.name)
+
+
+def running_check(state: State, repository: VolumeRepository) -> VolumeTask | None:
+    """A check ends without a result if its snapshot is deleted, or if its volume leaves the node."""
+    namespace, check = repository.metadata.namespace, repository.check
+    if check is None or not check.node_id:
+        return None
+    snapshot = state.table(VolumeSnapshot).get((namespace, check.snapshot))
+    if snapshot is None or snapshot.status.repository != repository.metadata.name or not snapshot.status.root:
+        return None
+    volume = state.table(PersistentVolume).get((namespace, snapshot.spec.volume))
+    if volume is None or volume.deleting or volume.status.phase is not VolumePhase.READY:
+        return None
+    if volume.status.uid != check.volume_uid:
+        return None
+    sampled = RestoreTask(SnapshotRef(snapshot.status.id, snapshot.status.root))
+    task_id = f"check-{check.volume_uid}-{check.id}-{snapshot.status.id}"
+    return VolumeTask(task_id, repository.metadata.name, check.volume_uid, check=sampled)
+
+
+def check_of(state: State, volume: PersistentVolume) -> SnapshotCheck | None:
+    """That of the repository with the volume's latest snapshot."""
+    latest = latest_snapshot(state, volume)
+    key = (volume.metadata.namespace, latest.status.repository if latest else "")
+    repository = state.table(VolumeRepository).get(key)
+    return repository.check if repository else None
+
+
+def is_damaged(repository: VolumeRepository) -> bool:
+    return repository.check is not None and repository.check.damaged

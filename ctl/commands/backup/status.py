@@ -1,0 +1,94 @@
+"""`backup status`: prints the coordinator's report on copies and losses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import zip_longest
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import backup_status_pb2 as pb
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.wording import counted, listed
+
+
+@command("status")
+def status(
+    app: App,
+    *,
+    check: Annotated[bool, typer.Option("--check", help="Exit with status 1 if any data is Unprotected.")] = False,
+    format: options.DataOutput = "table",
+) -> int:
+    """Show the copies of all data, and what the loss of each machine would cost.
+
+    It lists the control plane, and the volumes and buckets of every namespace that you may see. External data has a
+    copy outside the fabric. InFabric data survives the loss of any one machine. Unprotected data does not. CHECKED is
+    the time since a sample of the snapshots was last restored and compared.
+
+    Host paths and ephemeral volumes have no copies, and are not listed.
+
+    \b
+    cloudlessctl backup status
+    cloudlessctl backup status --check -o json
+    """
+    answer = app.client.call("BackupStatus", "GetBackupStatus", pb.GetBackupStatusRequest())
+    if format != "table":
+        formats.print_data(app, format, formats.plain(answer))
+    elif not answer.data:
+        app.print("Your namespaces have no volumes or buckets.")
+    else:
+        _show(app, answer)
+    return int(check and any(each.protection == "Unprotected" for each in answer.data))
+
+
+def _show(app: App, answer: Any) -> None:
+    header = ("DATA", "PROTECTION", "ON", "SIZE", "SCHEDULE", "CHECKED", "COPY", "AGE")
+    table.show(app, header, [row for each in answer.data for row in _data_rows(each, app.clock.now_ms())])
+    if answer.omitted_data:
+        app.print(f"and {answer.omitted_data:,} more, which are no less protected")
+    if answer.HasField("all_machines"):
+        app.print()
+        table.show(app, ("LOSS OF", "AFFECTS", "AND COSTS"), list(_machine_rows(answer)))
+    notes = [f"{_title(each)}: {each.warning}" for each in answer.data if each.warning]
+    steps: dict[str, list[str]] = {}
+    for each in answer.data:
+        if each.next_step:
+            steps.setdefault(each.next_step, []).append(_title(each))
+    notes += [f"To protect {listed(titles, 3)}: {step}" for step, titles in steps.items()]
+    if notes:
+        app.print_lines(("", *map(table.safe, notes)))
+
+
+def _title(data: Any) -> str:
+    return f"{data.kind} {data.namespace}/{data.name}" if data.name else str(data.kind)
+
+
+def _data_rows(data: Any, now_ms: int) -> Iterator[tuple[str, ...]]:
+    size = rough_bytes(data.size_bytes) if data.name else "-"
+    checked = age(data.checked_at_ms, now_ms) if data.checked_at_ms else "-"
+    first = (_title(data), data.protection, data.location, size, data.schedule or "-", checked)
+    copies = [(f"{each.kind}: {each.place}", age(each.current_at_ms, now_ms)) for each in data.copies]
+    for cells, copy in zip_longest([first], copies or [("-", "-")], fillvalue=(" ",) * len(first)):
+        yield *cells, *copy
+
+
+def _machine_rows(answer: Any) -> Iterator[tuple[str, str, str]]:
+    for machine in answer.machines:
+        yield from _loss_rows(machine)
+    if answer.omitted_machines:
+        yield counted(answer.omitted_machines, "more machine"), "-", "no more than the last"
+    yield from _loss_rows(answer.all_machines)
+
+
+def _loss_rows(machine: Any) -> Iterator[tuple[str, str, str]]:
+    lines = [(_title(each), each.description) for each in machine.losses] or [("-", "no data")]
+    if machine.omitted_losses:
+        lines.append((f"and {machine.omitted_losses:,} more", " "))
+    for number, line in enumerate(lines):
+        yield " " if number else machine.name, *line

@@ -1,0 +1,1 @@
+"""The SnapshotSchedule kind."""
