@@ -50,7 +50,8 @@ def schedule(
         raise usage("--to is not an S3 URL", "write s3://BUCKET or s3://BUCKET/PREFIX")
     request = pb.PutSnapshotScheduleRequest(expected_revision=0)
     request.metadata.name, request.metadata.namespace = app_name or _OF_NAMESPACE, app.namespace
-    existing = next((each for each in STUB.items(app, Query(app.namespace)) if each.spec.app == app_name), None)
+    schedules, _ = STUB.items(app, Query(app.namespace))
+    existing = next((each for each in schedules if each.spec.app == app_name), None)
     if existing is not None:
         request.metadata.CopyFrom(existing.metadata)
         request.spec.CopyFrom(existing.spec)
