@@ -12,6 +12,7 @@ from cloudless.ctl.arguments import duration_ms, positive, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import external
+from cloudless.ctl.output import formats
 
 _TIMEOUT = "48h"  # a large volume on a home link
 
@@ -30,6 +31,10 @@ def restore(
         str, typer.Option("--size", metavar="SIZE", help="Size of a new volume.  [default: grows as it fills]")
     ] = "",
     yes: Annotated[bool, typer.Option("-y", "--yes", help="Replace the contents of an existing volume.")] = False,
+    gateway: Annotated[
+        str,
+        typer.Option("--gateway", metavar="URL", help="S3 gateway for a bucket.  [default: the first that answers]"),
+    ] = "",
     region: external.Region = "us-east-1",
     ca_file: external.CaFile = None,
     include_deleted: external.IncludeDeleted = False,
@@ -40,7 +45,9 @@ def restore(
 
     SNAPSHOT is an ID or a name from `backup list`, or volume/NAME for the latest. The volume is created in the current
     namespace; apply its workloads afterwards. Its node downloads the data, with the credentials in a temporary secret.
-    The bucket is not changed. After an interruption, run the command again.
+    The external bucket is not changed. After an interruption, run the command again.
+
+    With bucket/NAME, it fills a new or empty bucket with all objects and versions, from this machine through a gateway.
 
     \b
     cloudlessctl backup restore s3://backups volume/pgdata --endpoint https://s3.example --credentials-file s3.env
@@ -55,6 +62,15 @@ def restore(
             raise usage(f"snapshot {stored.id} does not name its volume", "add --as NAME")
         if stored.about.namespace not in ("", app.namespace):
             app.note(f"note: it is restored into namespace {app.namespace}, not {stored.about.namespace}; see -n")
+        if stored.about.kind == "bucket":
+            if node or size:
+                raise usage("--node and --size are only for the snapshot of a volume")
+            from cloudless.ctl.commands.backup import bucket_restore
+
+            count = bucket_restore.restore(app, stored, name, gateway=gateway)
+            text = f"bucket/{name} restored: {count} objects and versions of snapshot {stored.id}"
+            formats.print_result(app, format, external.data(stored) | {"bucket": name}, text)
+            return
         VolumeRestore(app, at, stored, name, include_deleted=include_deleted).run(
             node=node, size_bytes=size_bytes, confirmed=yes, timeout_ms=timeout_ms, format=format
         )
