@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import json
+import os
 from pathlib import Path
 
 import pytest
@@ -52,8 +54,12 @@ def test_nodes_and_the_bucket_hold_the_copy_unless_the_owner_refuses(tmp_path: P
                 assert marker.encode() in b"".join(b"".join(unseal([data], key, name)) for name, data in files.items())
 
         check(RecoveryKey.parse((fabric.coordinator_data() / FILE).read_text()), "first-marker")
+        for number in range(4):  # the next base needs many frames
+            large = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"large-{number}"}}
+            fabric.ctl("apply", "-f", "-", stdin=json.dumps(large | {"data": {"x": os.urandom(450_000).hex()}}))
         key = RecoveryKey.parse(fabric.ctl("backup", "key", "--replace").stdout)
         check(key, "second-marker")
+        assert max(lends.sizes().values()) > 2**20
         fabric.kill_coordinator()
         fabric.start_coordinator()
         check(key, "third-marker")

@@ -6,21 +6,29 @@ import asyncio
 import contextlib
 from pathlib import Path
 
+import structlog
+
 from cloudless.backups.recovery_key import FILE, RecoveryKey
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.recovery.keys.state import SetRecoveryKey, recovery_key_of
 from cloudless.coordinator.store.store import Store
-from cloudless.errors import InvalidArgument
+from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.host.files import write_private
+
+log = structlog.get_logger(__name__)
 
 
 async def create(store: Store[State], data_dir: Path) -> RecoveryKey | None:
-    """None if the fabric has a key. Raises OSError, and as `Store.propose` does."""
+    """None if the fabric has a key, or cannot get one now; `doctor` then asks for it."""
     if recovery_key_of(store.snapshot.state) is not None:
         return None
     key = RecoveryKey.generate()
-    await asyncio.to_thread(write_private, data_dir / FILE, f"{key.text}\n".encode())
-    await store.propose(SetRecoveryKey(key.sealing), actor="system/bootstrap")
+    try:
+        await asyncio.to_thread(write_private, data_dir / FILE, f"{key.text}\n".encode())
+        await store.propose(SetRecoveryKey(key.sealing), actor="system/bootstrap")
+    except (CloudlessError, OSError) as error:
+        log.warning("recovery_key.not_created", cause=str(error), remedy="cloudlessctl backup key")
+        return None
     return key
 
 
