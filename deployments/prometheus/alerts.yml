@@ -99,6 +99,14 @@ groups:
           summary: "Scheduled backups are failing on {{ $labels.instance }}"
           description: "Several backups failed in the last three hours, or the newest has been out of date for three days."
           runbook_url: docs/alerts.md#cloudlessbackupfailing
+      - alert: CloudlessRecoveryCopyBehind
+        expr: cloudless_recovery_copy_lag_seconds > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The recovery copies of {{ $labels.instance }} are behind"
+          description: "No node or bucket has the changes of the last minute. The loss of every coordinator would lose them."
+          runbook_url: docs/alerts.md#cloudlessrecoverycopybehind
       - alert: CloudlessMasterKeyUnavailable
         expr: cloudless_master_key_available == 0
         for: 5m

@@ -65,6 +65,7 @@ tests:
       - {series: 'cloudless_master_key_available{instance="c1"}', values: 0x60}
       - {series: 'cloudless_raft_snapshot_total{instance="c1", result="failed"}', values: 0x50 1x10}
       - {series: 'cloudless_backup_scheduled_total{instance="c1", result="failed"}', values: 0x20 5x40}
+      - {series: 'cloudless_recovery_copy_lag_seconds{instance="c1"}', values: 0+60x60}
       - {series: 'cloudless_grpc_requests_total{instance="c1", code="OK", method="m"}', values: 0+90x60}
       - {series: 'cloudless_grpc_requests_total{instance="c1", code="UNAVAILABLE", method="m"}', values: 0+10x60}
       - {series: 'cloudless_certificate_expiry_timestamp_seconds{instance="c1"}', values: 10000x60}
@@ -105,6 +106,7 @@ tests:
           - {labels: '{alertname="CloudlessSnapshotFailing"}', value: 1}
           - {labels: '{alertname="CloudlessEtcdFull"}', value: 1}
           - {labels: '{alertname="CloudlessBackupFailing"}', value: 1}
+          - {labels: '{alertname="CloudlessRecoveryCopyBehind"}', value: 1}
           - {labels: '{alertname="CloudlessMasterKeyUnavailable"}', value: 1}
           - {labels: '{alertname="CloudlessCallsFailing"}', value: 1}
           - {labels: '{alertname="CloudlessCertificateExpiring"}', value: 1}

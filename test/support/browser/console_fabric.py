@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
+from cloudless.backups import recovery_key
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import FailedPrecondition
@@ -134,6 +135,7 @@ def console_fabric(directory: Path, *, tag: str, subnet_prefix: str, coordinator
         coordinator_settings=_settings(subnet_prefix),
         in_process_ctl=True,
     ) as fabric:
+        (fabric.coordinator_data() / recovery_key.FILE).unlink()  # as its user would
         _seed(fabric)
         yield fabric
 

@@ -217,6 +217,25 @@ def test_a_good_backup_is_recent_complete_and_on_another_machine(coordinators: l
     assert (good_backup(coordinators) is None) == bool(reason)
 
 
+@pytest.mark.parametrize(
+    ("machine", "age_s", "fields", "reasons"),
+    [
+        ("b", 5, {}, set()),
+        ("a", 5, {}, {"NoRemoteCopy"}),
+        ("b", 61, {}, {"RecoveryCopyBehind", "Outdated"}),
+        ("b", 5, {"recovery_failures": ["node c: full"]}, {"RecoveryCopyFailing"}),
+        ("b", 5, {"recovery_key_file": "/key"}, {"RecoveryKeyNotSaved", "NoRemoteCopy"}),
+    ],
+)
+def test_a_recovery_copy_counts_on_another_machine_once_its_key_is_saved(
+    machine: str, age_s: int, fields: dict[str, Any], reasons: set[str]
+) -> None:
+    status = coordinator("a", LOCAL)
+    status.MergeFrom(control_pb2.GetStatusResponse(recovery_key_id="id", **fields))
+    status.backup_copies.add(place="node", continuous=True, machine_id=machine, current_at_ms=NOW_MS - 1000 * age_s)
+    assert {name.rpartition("/")[2] for name in found(coordinators=[status])} == reasons
+
+
 @pytest.mark.parametrize(("machines", "losses"), [("a", 0), ("aaa", 0), ("aab", 1), ("abc", 2)])
 def test_metadata_survives_one_loss_fewer_than_it_has_machines(machines: str, losses: int) -> None:
     assert metadata_survives([coordinator(machine) for machine in machines]) == losses
