@@ -45,9 +45,10 @@ class RecoveryStore:
     def card(self) -> pb.RecoveryCard:
         """Empty if the node has none."""
         try:
-            return pb.RecoveryCard.FromString((self.directory / _CARD).read_bytes())
+            card: pb.RecoveryCard = pb.RecoveryCard.FromString((self.directory / _CARD).read_bytes())
         except (FileNotFoundError, DecodeError):
             return pb.RecoveryCard()
+        return card
 
     def put_card(self, card: pb.RecoveryCard) -> None:
         """Keeps the verify key of a former recovery key as long as the node has files for it."""
