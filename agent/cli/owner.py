@@ -273,7 +273,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
         ("volumes", _volumes(terms)),
         ("objects", _objects(terms)),
-        ("recovery copy", f"at most {quantity.format_bytes(terms.recovery_disk_bytes)}, if it holds objects"),
+        ("recovery", f"a copy of at most {quantity.format_bytes(terms.recovery_disk_bytes)}, if it holds objects"),
         ("host paths", ", ".join(terms.host_paths) or "none"),
         ("devices", ", ".join(terms.devices) or "none"),
         ("upgrades", "allowed, if signed by the pinned key" if terms.allow_upgrades else "not allowed"),
