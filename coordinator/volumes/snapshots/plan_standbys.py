@@ -168,10 +168,11 @@ def _rounds(state: State, volume: PersistentVolume, copy: PersistentVolume, dead
 
 def _due_ms(state: State, volume: PersistentVolume, copy: PersistentVolume, deadlines: Deadlines) -> int:
     sync, last = sync_of(copy), round_of(copy)
-    if not last.failure:
+    if last.snapshot_id:
         return deadlines.since(sync.synced_at_ms) + _interval_ms(volume)
-    if any(state.nodes[each.status.node_id].state_since_ms > last.finished_at_ms for each in (volume, copy)):
-        return 0  # a node has returned since
+    has_returned = any(state.nodes[each.status.node_id].state_since_ms > last.finished_at_ms for each in (volume, copy))
+    if has_returned or not last.failure:
+        return 0
     return deadlines.since(last.finished_at_ms) + exponential_delay(sync.failures, first=_RETRY_MS, limit=_RETRY_MS_MAX)
 
 

@@ -79,3 +79,4 @@ def commands() -> Iterator[Entry]:
     yield _step(27, TransferPhase.WAITING, v.TransferStep.BEGIN, "a")
     yield _task("a", f"receive-{_THIRD}-28")
     yield _step(27, TransferPhase.SENDING, v.TransferStep.SWITCH)
+    yield "user/alice", v.StartVolumeTransfer("team", ("data",), TransferKind.MOVE, False, "a", "b", direct=True)

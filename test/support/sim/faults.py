@@ -155,7 +155,14 @@ class Nemesis:
 
     async def lose_holder(self) -> None:
         """A device with volumes vanishes for about as long as a failover waits."""
-        await self.vanish(self._holder(), longer_s=16.0)
+        if not self._world.profile.standbys:
+            return await self.vanish(self._holder(), longer_s=16.0)
+        used = [
+            a
+            for a in self._world.agents
+            if any(v.name == "a" and v.epoch for v in a.device.volume_disk.volumes.values())
+        ]
+        return await self.vanish(self._rng.choice(used or self._world.agents), longer_s=22.0)
 
     async def wipe_disk(self) -> None:
         """The device returns with its identity but without its volumes."""

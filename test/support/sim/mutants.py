@@ -56,6 +56,7 @@ _VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_
 _VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("vanish", 1.0),), pause_s=3.0, safety_s=14.0, node_lease_ms=4_000)
 MOVES: Final = replace(_VOLUMES, transfers=True, faults=(("drain_holder", 1.0),), safety_s=12.0)
 FAILOVERS: Final = replace(MOVES, faults=(("lose_holder", 1.0),), pause_s=12.0, safety_s=40.0, think_s=3.0)
+STANDBYS: Final = replace(FAILOVERS, standbys=True, think_s=1.5, safety_s=60.0, pause_s=15.0)
 UPDATES: Final = replace(MOVES, apps=True, faults=(("crash", 1.0),), pause_s=15.0, safety_s=30.0, think_s=1.5)
 RESTORES: Final = replace(MOVES, restores=True)
 
@@ -300,6 +301,44 @@ MUTANTS: Final = (
         (("status=status)", "status=status, deleting=keep)"),),
         profile=FAILOVERS,
         first=1,
+    ),
+    Mutant(
+        "a standby's lag counts from the end of its round",
+        "lost more than was reported",
+        "coordinator.volumes.snapshots.rounds:complete",
+        (("synced_at_ms=fill.started_at_ms", "synced_at_ms=t.now_ms"),),
+        profile=STANDBYS,
+    ),
+    Mutant(
+        "a failover prefers any snapshot to the standby",
+        "older than its standby",
+        "coordinator.volumes.snapshots.starts:failover_source",
+        (
+            ("if not taken or taken.id <", "if not taken or False and taken.id <"),
+            (" or taken.started", " and taken.started"),
+        ),
+        profile=STANDBYS,
+    ),
+    Mutant(
+        "a standby from before a restore is usable",
+        "a restore has undone",
+        "coordinator.volumes.core.standbys:is_usable",
+        (("sync_of(standby).history == history_of(volume)", "sync_of(standby).synced_round > 0"),),
+        profile=STANDBYS,
+    ),
+    Mutant(
+        "a failover to a standby does not wait for the lease",
+        "fails over while",
+        "coordinator.volumes.snapshots.starts:failover",
+        (("wait_ms=max(0, wait_ms)", "wait_ms=0 if nodes else max(0, wait_ms)"),),
+        profile=STANDBYS,
+    ),
+    Mutant(
+        "a move to a standby sends no last round",
+        "has lost writes",
+        "coordinator.volumes.snapshots.transfers:_capture",
+        (("        rounds.begin(", "        (stopped and is_standby(copy)) or rounds.begin("),),
+        profile=replace(MOVES, standbys=True),
     ),
     Mutant(
         "a restore seals no repository",

@@ -98,6 +98,7 @@ class Profile:
     volumes: bool = False  # devices lend disk space, and `volume_users` act
     transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
     restores: bool = False  # with `transfers`: snapshots are external, and at the end an older backup is restored
+    standbys: bool = False  # with `transfers`: most agents copy from node to node, and volumes ask for standbys
     apps: bool = False  # with `transfers`: `app_users` act instead of `transfer_users`
     start_order: bool = False  # the simulated users in `start_order` act
     stops: bool = False  # they also stop and start their workloads
@@ -174,7 +175,7 @@ def widened(profile: Profile, seed: int) -> Profile:
 def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     """A seed's profile for the runs with persistent volumes: a small fabric in which disks are lost, too. A third
     of them also have dependencies between workloads. Three fifths have snapshots, moves and failovers, and half of
-    those end with the restore of an older backup."""
+    those end with the restore of an older backup. Two thirds of them have standbys and direct moves."""
     drawn = widened(draw(random.Random(seed), coordinators=coordinators), seed)
     profile = replace(
         drawn,
@@ -192,7 +193,7 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     )
     if seed % 5 in (1, 4):
         return profile
-    profile = replace(profile, restores=seed % 2 == 0)
+    profile = replace(profile, restores=seed % 2 == 0, standbys=seed % 3 != 0)
     if seed % 5 == 2:  # a failover needs a long absence with few other faults
         faults = (*profile.faults, ("drain_holder", 5.0), ("lose_holder", 40.0))
         return replace(profile, transfers=True, faults=faults, safety_s=60.0, pause_s=9.0, think_s=2.0)

@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
 from cloudless.coordinator.volumes.snapshots import commands as c
@@ -18,12 +19,14 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
+from cloudless.resources.volume.standby import StandbyPolicy
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnapshotSpec
 from cloudless.testing.sim.persistent.volume_users import NAMESPACE, VolumeUsers
 
 FAILOVER_MS: Final = 20_000  # less than a manifest may ask for, so that runs stay short
 _SCHEDULE: Final = SnapshotPolicy("* * * * *", keep=1)
+_BUSY, _RESTING = StandbyPolicy(interval_ms=3_000), StandbyPolicy(interval_ms=86_400_000)
 _EXTERNAL: Final = SnapshotDestination("https://s3.example", bucket="backups", secret="s3")  # noqa: S106 (its name)
 
 
@@ -36,11 +39,13 @@ class TransferUsers(VolumeUsers):
         snapshots = _SCHEDULE if name != "c" else None
         if self._world.profile.restores:
             snapshots = replace(snapshots or SnapshotPolicy(), destination=_EXTERNAL)
-        return replace(put, spec=replace(put.spec, snapshots=snapshots, failover=failover))
+        standby = _BUSY if self._world.profile.standbys and (name == "a" or self._rng.random() < 0.6) else None
+        return replace(put, spec=replace(put.spec, snapshots=snapshots, failover=failover, standby=standby))
 
     def _wish(self) -> commands.Command:
         state = self._state
         volumes = [each for _, each in sorted(state.table(PersistentVolume).items()) if each.status.node_id]
+        volumes = [each for each in volumes if not is_standby(each)]
         if (NAMESPACE, "db") not in state.workloads:
             return self._workload("db", "lingers")
         if volumes and self._rng.random() < 0.7:
@@ -76,6 +81,8 @@ class TransferUsers(VolumeUsers):
         for key, volume in sorted(state.table(PersistentVolume).items()):
             if key[1] == "clone" and volume.status.phase is not VolumePhase.READY:
                 yield DeleteVolume(*key)
+            elif volume.spec.standby == _BUSY:  # the run ends when the log is quiet
+                yield PutVolume(volume.metadata, replace(volume.spec, node="", standby=_RESTING))
         one, other = (state.table(PersistentVolume).get((NAMESPACE, name)) for name in ("b", "c"))
         if one and other and one.status.node_id != other.status.node_id:  # one moved while `backup` did not exist
             with contextlib.suppress(CloudlessError):

@@ -8,11 +8,13 @@ replicas, and the old copy is never used or erased unless a user says so. *No ne
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask, StartVolumeTransfer
 from cloudless.coordinator.volumes.snapshots.key_holders import pruners
 from cloudless.core.storage.volume_tasks import VolumeTask
@@ -20,6 +22,8 @@ from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
+from cloudless.testing.sim.persistent import standbys
+from cloudless.testing.sim.persistent.standbys import Writes
 from cloudless.testing.sim.persistent.volumes import VolumeChecks
 
 if TYPE_CHECKING:
@@ -27,7 +31,6 @@ if TYPE_CHECKING:
     from cloudless.testing.sim.world import World
 
 _AWAKE_S: Final = 4.0  # an agent needs to notice that a lease has ended, and for the grace period
-Writes = tuple[int, ...]
 
 
 class TransferChecks(VolumeChecks):
@@ -40,6 +43,9 @@ class TransferChecks(VolumeChecks):
         self._moved: set[str] = set()  # uids of the old copies of moves
         self._spare: set[str] = set()  # uids that may be erased: new copies before a switch, and replaced ones
         self._asleep_at_s: dict[str, float] = {}  # by device: when its agent was last seen not to run
+        self._sent: dict[tuple[str, int], Writes] = {}  # by the receiving uid and the round
+        self._sending = asyncio.Event()
+        self._standbys = standbys.StandbyChecks(self._files, self._counts)
 
     # The log
 
@@ -48,6 +54,7 @@ class TransferChecks(VolumeChecks):
         for key in sorted(volumes) if volumes is not earlier else ():
             volume, old = volumes[key], earlier.get(key)
             status = volume.status
+            self._standbys.changed(state, volume)
             if old is None and status.copy_of and status.fill is not None:
                 self._spare.add(status.uid)
             elif old is not None and status.transfer and old.status.transfer and status.uid != old.status.uid:
@@ -80,7 +87,10 @@ class TransferChecks(VolumeChecks):
         if transfer.kind is TransferKind.MOVE:
             self._counts["drains that moved"] += transfer.automatic
             assert self._files[now] == self._files[was], f"the move of volume {name} has lost writes"
+            self._counts["direct moves"] += transfer.direct
             self._moved.add(was)
+        elif transfer.direct:
+            self._standbys.failed_over(old, new)
         else:
             self._has_snapshot(state, new)
         if transfer.kind is not TransferKind.FAILOVER:
@@ -119,8 +129,13 @@ class TransferChecks(VolumeChecks):
         """Of the snapshots whose writes the volume has, by the files and not by the records' own account."""
         snapshots = state.table(VolumeSnapshot)
         for name, chosen in zip(command.volumes, command.snapshots, strict=False):
-            files = self._files[state.table(PersistentVolume)[command.namespace, name].status.uid]
-            taken = self._stored[snapshots[command.namespace, chosen].status.root][2]
+            volume = state.table(PersistentVolume)[command.namespace, name]
+            files, standby = self._files[volume.status.uid], None if chosen else latest_standby(state, volume)
+            if standby is not None:
+                taken = self._files[standby.status.uid]
+            else:
+                taken = self._stored[snapshots[command.namespace, chosen].status.root][2]
+            self._standbys.chosen(state, volume, taken)
             assert files[: len(taken)] == taken, f"volume {name} fails over to writes that a restore has undone"
 
     # The devices
@@ -141,6 +156,25 @@ class TransferChecks(VolumeChecks):
         assert task.check is not None
         if task.check.snapshot.root not in self._stored:  # as in `restore`
             raise FailedPrecondition("the snapshot is gone", reason="SnapshotCorrupt")
+
+    def send(self, task: VolumeTask) -> None:
+        """A round that need not be consistent lacks some write in the middle."""
+        assert task.send is not None
+        files = self._files[task.volume_uid]
+        self._sent[task.send.to_uid, task.send.round] = files[1:] if task.send.ahead else files
+        self._sending.set()
+
+    async def next_send(self) -> None:
+        self._sending.clear()
+        await self._sending.wait()
+
+    def sent(self, task: VolumeTask) -> Writes | None:
+        assert task.receive is not None
+        return self._sent.get((task.volume_uid, task.receive.round))
+
+    def receive(self, task: VolumeTask, files: Writes) -> None:
+        self._counts["rounds"] += 1
+        self._files[task.volume_uid] = files
 
     def prune(self, task: VolumeTask) -> None:
         assert task.prune is not None
@@ -185,7 +219,10 @@ class TransferChecks(VolumeChecks):
                 return f"snapshot {key[1]} is left: {status}"
         for key, volume in sorted(state.table(PersistentVolume).items()):
             transfer = volume.status.transfer
-            if volume.status.copy_of or (transfer and transfer.phase not in (TransferPhase.DONE, TransferPhase.FAILED)):
+            if why := standbys.missing(state, volume, self._files):
+                return why
+            is_leftover = volume.status.copy_of and not is_standby(volume)
+            if is_leftover or (transfer and transfer.phase not in (TransferPhase.DONE, TransferPhase.FAILED)):
                 return f"volume {key[1]} is still in a transfer: {transfer}"
         due = (each for each in state.table(VolumeRepository).values() if each.horizon and not each.failures)
         unpruned = sorted(each.metadata.name for each in due if pruners(state, each))

@@ -1,5 +1,5 @@
-"""A simulated agent's captures, restores and prunes. The agent's own rules decide when each may run; the files are
-the lists of writes that `transfers.TransferChecks` keeps."""
+"""A simulated agent's captures, restores, prunes and rounds. The agent's own rules decide when each may run; the files
+are the lists of writes that `transfers.TransferChecks` keeps."""
 
 from __future__ import annotations
 
@@ -41,6 +41,8 @@ class SimTasks:
     async def _serve(self, task: VolumeTask) -> None:
         try:
             status = VolumeTaskStatus(task.id, VolumeTaskState.DONE, root=await self._work(task))
+            if task.send is not None:  # only the receiver reports success
+                return
         except FailedPrecondition as error:
             status = VolumeTaskStatus(task.id, VolumeTaskState.FAILED, reason=error.reason, message=error.message)
         while True:
@@ -53,7 +55,12 @@ class SimTasks:
         while self._volumes.task_obstacle(task):
             await self._volumes.changed()
         root = self._checks.capture(task) if task.capture is not None else ""
-        await asyncio.sleep(self._rng.choice((0.05, 0.2, 0.2, 1.5)))
+        if task.send is not None:
+            self._checks.send(task)
+        files = None
+        while task.receive is not None and task.receive.from_node and (files := self._checks.sent(task)) is None:
+            await self._checks.next_send()
+        await asyncio.sleep(self._rng.choice((0.05, 0.2, 0.2, 1.5) if files is None else (0.05, 0.2, 1.5, 6.0)))
         await self._report(task, VolumeTaskStatus(task.id, VolumeTaskState.RUNNING, "copying", 1, 2))
         if self._rng.random() < _FAILURES:
             raise FailedPrecondition("the repository is out of reach", reason="Simulated")
@@ -61,6 +68,8 @@ class SimTasks:
             self._checks.restore(task)
         elif task.check is not None:
             self._checks.check(task)
+        elif files is not None:
+            self._checks.receive(task, files)
         elif task.prune is not None:
             self._checks.prune(task)
         return root

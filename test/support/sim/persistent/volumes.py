@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.core.model import AssignedVolume, Replica, ReplicaPhase
 from cloudless.core.replacing import replace
@@ -206,7 +207,8 @@ class VolumeChecks:
                 return f"volume {name} has no {'data' if uid in records else 'record'}"
         for uid, volume in sorted(records.items()):
             name, status = volume.metadata.name, volume.status
-            if volume.deleting or status.phase is not VolumePhase.READY or uid not in stored:
+            phase = VolumePhase.RESTORING if is_standby(volume) else VolumePhase.READY
+            if volume.deleting or status.phase is not phase or uid not in stored:
                 return f"volume {name} is {'being deleted' if volume.deleting else status.phase}"
             agent, on_disk = stored[uid]
             if on_disk.thin and status.thin and agent.identity == status.node_id:
