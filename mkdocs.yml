@@ -60,6 +60,7 @@ nav:
       - Store data:
           - Keep data in volumes: volumes.md
           - Snapshot, restore and move volumes: volume-snapshots.md
+          - Keep a standby of a volume: standby.md
           - Copy buckets off-site: bucket-snapshots.md
           - Recover from off-site snapshots: offsite.md
           - The snapshot format: snapshot-format.md

@@ -16,7 +16,6 @@ import signal
 import statistics
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -24,7 +23,7 @@ import pytest
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
-from cloudless.dev.processes import ProcessId, with_arguments
+from cloudless.testing.containers.killing import kill_containers, shims
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.soak import chaos_seed
@@ -112,42 +111,10 @@ class Devices:
         """A device that runs a replica of `hasty`."""
         return self.rng.choice(sorted({replica.node_id for replica in self.ready("hasty")}))
 
-    def shims(self, name: str) -> list[ProcessId]:
-        """The processes that hold the device's containers. containerd runs the same program with `delete` to clean
-        up after a dead shim."""
-        return with_arguments(
-            lambda words: "containerd-shim" in words[0] and f"{TAG}-{name}" in words and "delete" not in words
-        )
-
-    def kill_containers(self, name: str) -> None:
-        """Kills all containers of the device, but lets those that are starting finish first. The devices share one
-        containerd, which a simulated power cut does not restart, so it would keep a half-created container forever."""
-        self._kill_once(name, starting=False)
-        quiet = 0  # consecutive polls that found nothing; containerd may still be starting a container
-        while quiet < 3:
-            time.sleep(0.3)
-            quiet = 0 if self.shims(name) else quiet + 1
-            self._kill_once(name, starting=True)
-
-    def _kill_once(self, name: str, *, starting: bool) -> None:
-        shims = {process.pid for process in self.shims(name)}
-        holding: set[int] = set()
-        for entry in Path("/proc").iterdir():
-            if not entry.name.isdigit():
-                continue
-            with contextlib.suppress(OSError):
-                parent = int((entry / "stat").read_bytes().rpartition(b")")[2].split()[1])
-                if parent in shims:
-                    holding.add(parent)
-                    os.kill(int(entry.name), signal.SIGKILL)
-        for pid in shims if starting else holding:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-
     def kill(self, name: str) -> None:
         """Kills the agent and its containers with SIGKILL."""
         self.fabric.kill(f"agent-{name}")
-        self.kill_containers(name)
+        kill_containers(self.fabric, name)
 
     def power_off(self, name: str) -> None:
         """Cuts the power without notifying any peer."""
@@ -246,10 +213,12 @@ def test_disconnected_node_keeps_running_and_one_copy_remains_after_reconnect(de
     for _ in range(ROUNDS):
         victim = devices.victim()
         patient = identities(devices.ready("patient"))
-        running = {process.pid for process in devices.shims(victim)}
+        running = {process.pid for process in shims(devices.fabric, victim)}
         devices.net.unplug(victim)
         devices.until(lambda victim=victim: len(devices.ready("hasty", without=victim)) == REPLICAS, "replacements")
-        assert {process.pid for process in devices.shims(victim)} >= running, "the device's replicas keep running"
+        assert {process.pid for process in shims(devices.fabric, victim)} >= running, (
+            "the device's replicas keep running"
+        )
         devices.net.plug(victim)
         devices.settled()
         assert identities(devices.ready("patient")) == patient
@@ -273,9 +242,9 @@ def test_node_rebooted_offline_restarts_permitted_replicas(devices: Devices) -> 
         victim = devices.rng.choice(sorted({replica.node_id for replica in devices.ready("patient")}))
         patient = identities(devices.ready("patient"))
         devices.power_off(victim)
-        assert not devices.shims(victim)
+        assert not shims(devices.fabric, victim)
         devices.fabric.start_agent(next(plan for plan in PLANS if plan.name == victim))
-        took = devices.until(lambda victim=victim: devices.shims(victim), "containers without a coordinator")
+        took = devices.until(lambda victim=victim: shims(devices.fabric, victim), "containers without a coordinator")
         print(f"\ncontainers of a rebooted device without a coordinator: after {took:.1f} s")
         devices.net.plug(victim)
         devices.restarted("patient", patient, victim)

@@ -1,4 +1,4 @@
-"""PostgreSQL under pgbench is cloned from a snapshot, failed over, and drained to another node."""
+"""PostgreSQL under pgbench is cloned from a snapshot, failed over to a snapshot and to a standby, and drained to another node."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from cloudless.agent.volumes import filesystems
 from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
+from cloudless.testing.containers.killing import kill_containers
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fakes import s3
 from cloudless.testing.images.postgres_image import DATA, build_postgres_image, program
@@ -94,13 +95,13 @@ def status(fabric: LocalFabric, name: str = "db") -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def pgbench(fabric: LocalFabric) -> Iterator[subprocess.Popen[str]]:
+def pgbench(fabric: LocalFabric, *flags: str) -> Iterator[subprocess.Popen[str]]:
     """Outside the fabric, so that it outlives the server. It runs until it loses its connections."""
     before = transactions(fabric)
     (address,) = (each["status"]["address"] for each in fabric.get("replicas") if each["workload"] == "db")
     command = [program("pgbench"), "--no-vacuum", f"--client={CLIENTS}", "--rate=50", "--time=900", f"--host={address}"]
     environment = {"PGUSER": "postgres", "PGPASSWORD": "example"}
-    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen([*command, *flags], env=environment, stdout=subprocess.PIPE, text=True) as process:
         try:
             fabric.wait_for(lambda: transactions(fabric) > before + 20, what="transactions", timeout_s=180)
             yield process
@@ -253,6 +254,38 @@ def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric:
         assert "of snapshotschedule all-volumes" in ctl("describe", "volume", "files")
         ctl("delete", "snapshotschedule", "all-volumes")
         ctl("delete", "volume", "files", "--wait", *TIMEOUT)
+
+
+def test_after_a_power_cut_the_standby_has_all_that_is_older_than_its_lag(fabric: LocalFabric, tmp_path: Path) -> None:
+    lost, before = status(fabric)["node"], transactions(fabric)
+    with pgbench(fabric, "--log", f"--log-prefix={tmp_path}/log") as load:
+        apply(fabric, "Volume", "db", {"snapshots": {"maxPause": "60s"}, "standby": {"interval": "5s"}})
+        rounds = {0}
+
+        def second_round() -> bool:
+            rounds.add(int(status(fabric).get("standby", {}).get("syncedAtMs", 0)))
+            return len(rounds) > 2
+
+        fabric.wait_for(second_round, what="two rounds", timeout_s=300)
+        assert re.search(r"Standby: +on n\d, lag \d", fabric.ctl("describe", "volume", "db").stdout)
+        fabric.kill(f"agent-{lost}")
+        kill_containers(fabric, lost)
+        load.communicate(timeout=120)
+    fabric.wait_for(lambda: lost not in fabric.ready_nodes(), what="the node's absence", timeout_s=180)
+    assert "after the last update of its standby" in fabric.ctl("volume", "failover", "db", check=False).stderr
+    assert "from its standby" in fabric.ctl("volume", "failover", "db", "--yes", *TIMEOUT).stdout
+
+    # pgbench logs when each commit was acknowledged, in seconds and microseconds.
+    logged = (line.split() for log in tmp_path.glob("log.*") for line in log.read_text().splitlines())
+    commits_ms = [int(each[4]) * 1000 + int(each[5]) / 1000 for each in logged]
+    transfer = status(fabric)["transfer"]
+    promised = sum(each < int(transfer["snapshotAtMs"]) for each in commits_ms)
+    assert (status(fabric)["node"] != lost, promised > 20) == (True, True)
+    assert before + promised <= transactions(fabric) <= before + len(commits_ms) + CLIENTS
+    assert status(fabric, transfer["copy"])["keptFrom"] == "db"
+    fabric.start_agent(NODES[lost])
+    fabric.ctl("delete", "volume", transfer["copy"], "--wait", *TIMEOUT)
+    fabric.wait_for(lambda: status(fabric)["standby"].get("syncedAtMs"), what="a new standby", timeout_s=300)
 
 
 def test_a_drain_moves_the_database_and_loses_no_committed_row(fabric: LocalFabric) -> None:

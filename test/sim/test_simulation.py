@@ -13,7 +13,7 @@ from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.sessions import failure_detector
 from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
-from cloudless.testing.sim.mutants import FAILOVERS, RESTORES
+from cloudless.testing.sim.mutants import FAILOVERS, RESTORES, STANDBYS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 
@@ -46,6 +46,11 @@ def test_moves_lose_no_data_and_failovers_lose_only_writes_after_the_snapshot():
     counts = Counter(dict(run_seed(3, volumes=True).counts)) + Counter(dict(run_seed(1, profile=FAILOVERS).counts))
     happened = ("moves", "automatic failovers", "writes lost by failovers", "snapshots pruned", "transfers failed")
     assert not [name for name in happened if not counts[name]], counts
+
+
+def test_a_failover_to_a_standby_loses_no_more_than_was_reported():
+    counts = dict(run_seed(1, profile=STANDBYS).counts)
+    assert (counts["failovers to a standby"] > 0, counts["direct moves"] > 0) == (True, True)
 
 
 def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_copies():

@@ -327,10 +327,10 @@ MUTANTS: Final = (
         profile=STANDBYS,
     ),
     Mutant(
-        "a failover to a standby does not wait for the lease",
+        "a failover to a standby does not wait for the end of the lease",
         "fails over while",
         "coordinator.volumes.snapshots.starts:failover",
-        (("wait_ms=max(0, wait_ms)", "wait_ms=0 if nodes else max(0, wait_ms)"),),
+        (("wait_ms=max(0, wait_ms)", "wait_ms=max(0, wait_ms) // (3 if nodes else 1)"),),
         profile=STANDBYS,
     ),
     Mutant(

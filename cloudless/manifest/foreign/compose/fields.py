@@ -33,7 +33,14 @@ OWN_SERVICE: Final = Table(
         "settings": honoured("mount paths whose local directory is mirrored at each apply"),
     },
 )
-OWN_VOLUME: Final = Table("volume x-cloudless", {"size": honoured("a fixed size, such as 10Gi"), "node": honoured()})
+OWN_VOLUME: Final = Table(
+    "volume x-cloudless",
+    {
+        "size": honoured("a fixed size, such as 10Gi"),
+        "node": honoured(),
+        **dict.fromkeys(("standby", "failover"), honoured("as in a Volume manifest")),
+    },
+)
 OWN_PROJECT: Final = Table("x-cloudless", {"updates": honoured("the app's update settings, as in an App manifest")})
 OWN_NETWORK: Final = Table(
     "network x-cloudless", {"namespaces": honoured("other namespaces whose apps may join, if they list this one")}

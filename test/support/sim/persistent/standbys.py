@@ -42,10 +42,11 @@ class StandbyChecks:
         reported = self._at[new.status.uid, new.status.transfer.snapshot_at_ms]
         assert begins_with(files, reported), f"volume {name} has lost more than was reported"
 
-    def chosen(self, state: State, volume: PersistentVolume, files: Writes) -> None:
-        """An automatic failover will continue from these files."""
+    def chosen(self, state: State, volume: PersistentVolume, files: Writes, *, uid: str) -> None:
+        """An automatic failover will continue from these files: those of a snapshot, or of the standby `uid`."""
         for _, copy in sorted(state.table(PersistentVolume).items()):
             own = (copy.status.copy_of, sync_of(copy).standby_for) == (volume.metadata.name, volume.created_at_ms)
+            own = own and copy.status.uid != uid
             if own and copy.status.phase is VolumePhase.RESTORING and not copy.deleting and sync_of(copy).synced_round:
                 held = self._at[copy.status.uid, sync_of(copy).synced_at_ms]
                 is_newer = len(held) > len(files) and begins_with(self._files[volume.status.uid], held)

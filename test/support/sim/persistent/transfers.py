@@ -135,7 +135,7 @@ class TransferChecks(VolumeChecks):
                 taken = self._files[standby.status.uid]
             else:
                 taken = self._stored[snapshots[command.namespace, chosen].status.root][2]
-            self._standbys.chosen(state, volume, taken)
+            self._standbys.chosen(state, volume, taken, uid=standby.status.uid if standby else "")
             assert files[: len(taken)] == taken, f"volume {name} fails over to writes that a restore has undone"
 
     # The devices

@@ -267,6 +267,13 @@ def test_named_volumes():
     assert [each.persistent.name for each in parsed.manifests[0].spec.volumes] == [*sizes, "there"]
 
 
+def test_a_volume_asks_for_a_standby():
+    volumes = {"db": {"x-cloudless": {"standby": {}, "failover": {"after": "10m"}}}}
+    parsed = accepted({"name": "shop", "volumes": volumes, **service(volumes=["db:/a"])})
+    (spec,) = (each.spec for each in parsed.others if each.kind.name == "Volume")
+    assert (spec.standby.interval_ms, spec.failover.after_ms) == (0, 600_000)
+
+
 def test_an_anonymous_volume_keeps_its_name_and_can_be_borrowed():
     parsed = accepted(several(db={"volumes": ["/data"], "tmpfs": "/run"}, backup={"volumes_from": ["db:ro"]}))
     db, backup = (each.spec for each in parsed.manifests)
