@@ -1,4 +1,4 @@
-"""PostgreSQL under pgbench is cloned from a snapshot, failed over to a snapshot and to a standby, and drained to another node."""
+"""PostgreSQL under pgbench is cloned, failed over to a snapshot and to a standby, and drained."""
 
 from __future__ import annotations
 
@@ -256,6 +256,7 @@ def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric:
         ctl("delete", "volume", "files", "--wait", *TIMEOUT)
 
 
+@pytest.mark.soak
 def test_after_a_power_cut_the_standby_has_all_that_is_older_than_its_lag(fabric: LocalFabric, tmp_path: Path) -> None:
     lost, before = status(fabric)["node"], transactions(fabric)
     with pgbench(fabric, "--log", f"--log-prefix={tmp_path}/log") as load:
@@ -296,12 +297,15 @@ def test_a_drain_moves_the_database_and_loses_no_committed_row(fabric: LocalFabr
         "db",
         "select count(pg_terminate_backend(pid, 60000)) from pg_stat_activity where application_name = 'pgbench'",
     )
-    before = transactions(fabric)
+    apply(fabric, "Volume", "db", {"snapshots": {"maxPause": "60s"}, "standby": {}})
+    fabric.ctl("apply", "-f", "-", stdin=fabric.ctl("get", "volume", "db", "-o", "yaml").stdout)
+    fabric.wait_for(lambda: status(fabric)["standby"].get("syncedAtMs"), what="its standby", timeout_s=300)
+    before, standby_uid = transactions(fabric), status(fabric, status(fabric)["standby"]["copy"])["uid"]
     with pgbench(fabric) as load:
         drained = fabric.ctl("drain", source, *TIMEOUT)
         summary = load.communicate(timeout=120)[0]
     committed = int(re.search(r"actually processed: (\d+)", summary)[1])
-    assert status(fabric)["node"] != source
+    assert (status(fabric)["node"] != source, status(fabric)["uid"]) == (True, standby_uid)
     # A client whose connection broke during its commit does not know the outcome.
     assert before + committed <= transactions(fabric) <= before + committed + CLIENTS
     assert status(fabric)["transfer"]["pauseMs"] > 0
