@@ -150,14 +150,17 @@ class Retrieval:
                 self.failures.append(f"{source.label}: {error.message}")
         return found
 
-    def doubts(self, copy: Verified) -> list[str]:
-        """The reasons not to continue the fabric from this copy without the user's consent."""
-        found = [
+    def connected(self) -> list[str]:
+        """The signs that the fabric still has a coordinator."""
+        return [
             f"{source.label} is still connected to a coordinator at {source.offer.coordinator[:300]}"
             for source in self.sources
             if source.offer.coordinator
         ]
-        found += [
+
+    def doubts(self, copy: Verified) -> list[str]:
+        """The signs that a newer copy exists."""
+        found = [
             f"{source.label} knows a later recovery key"
             for source in self.sources
             if source.offer.card.verify_keys and key_id(source.offer.card.verify_keys[0]) != self.key.id

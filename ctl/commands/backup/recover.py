@@ -116,7 +116,7 @@ def recover(
             )
             copy = retrieval.newest()
         now_ms = app.clock.now_ms()
-        _judge(app, retrieval, copy, accepted=force or check)
+        _judge(app, retrieval, copy, force=force, check=check)
         if directory is not None and copy.directory is not None:
             record = recovered.Recovered(
                 index=copy.index,
@@ -166,10 +166,11 @@ def read_key(file: str) -> RecoveryKey:
     return RecoveryKey.parse(sys.stdin.readline(_KEY_FILE_BYTES_MAX))
 
 
-def _judge(app: App, retrieval: Retrieval, copy: Verified, *, accepted: bool) -> None:
+def _judge(app: App, retrieval: Retrieval, copy: Verified, *, force: bool, check: bool) -> None:
     for failure in retrieval.failures:
         _warn(app, failure)
-    if (doubts := retrieval.doubts(copy)) and not accepted:
+    doubts = ([] if check else retrieval.connected()) + retrieval.doubts(copy)
+    if doubts and not (force or check):
         raise FailedPrecondition(
             table.safe(f"nothing was recovered: {'; '.join(doubts[:8])}"),
             reason="RecoveryInDoubt",

@@ -17,7 +17,7 @@ from cloudless.coordinator.backup.copy_replay import Position
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.tables import offline
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, NotFound
 from cloudless.testing.recovery_copies import ChainWriter, MemorySource, card_of
 from cloudless.testing.sim.world import World
 from cloudless.testing.sim_recovery.machines import Coordinator, Histories
@@ -93,7 +93,10 @@ class Copies:
             self._nodes[agent.name].revision = agent.supervisor.revision if agent.supervisor else 0
         named = self._nodes[self._rng.choice(sorted(reached))]
         finding = Retrieval(_KEY, [named], lambda asked: [self._nodes[n] for n in asked if n in reached], scratch)
-        copy = finding.newest()
+        try:
+            copy = finding.newest()
+        except NotFound:
+            raise AssertionError("no copy was chosen, but a node has one") from None
         assert copy.directory is not None
         intact = ([n for n, data in self._nodes[each].files.items() if self._intact.get(n) == data] for each in reached)
         best = max(each.index for names in intact for each in parts.copies(names))

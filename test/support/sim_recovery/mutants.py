@@ -34,6 +34,7 @@ MUTANTS: Final = (
         "not after 60 s",
         "backups.histories:first_index",
         (("(seen + _LAG_MAX) // REVISION_GAP", "0"),),
+        first=3,
     ),
     Mutant(
         "a superseded coordinator admits nodes",
@@ -46,18 +47,21 @@ MUTANTS: Final = (
         "a node has stopped each former history",
         _FENCE + "Fence._signed_revision",
         (("return lease.revision", "return 0"),),
+        first=1,
     ),
     Mutant(
         "the successor calls only once",
         "its successor has stopped each coordinator",
         _FENCE + "fence_former",
         (("await asyncio.sleep(_CALL_INTERVAL_S if", "return await asyncio.sleep(_CALL_INTERVAL_S if"),),
+        first=1,
     ),
     Mutant(
         "a node does not journal unchanged assignments of a recovery",
         "obeys an earlier history again",
         "agent.supervisor.supervisor:Supervisor.assign",
         ((" and not recovered:", ":"),),
+        first=6,
     ),
 )
 

@@ -83,7 +83,7 @@ def test_the_copy_of_another_key_is_not_found():
 )
 def test_doubts(sources, doubt):
     finding = retrieval(*sources)
-    (found,) = finding.doubts(finding.newest())
+    (found,) = finding.doubts(finding.newest()) + finding.connected()
     assert doubt in found
 
 
