@@ -57,7 +57,7 @@ def _of_volume(volume: Any, policy: Any, snapshots: list[Any], now_ms: int) -> I
         skipped = not any(not each.id or each.started_at_ms >= due_ms - OVERDUE_MS for each in snapshots)
         ready = [each.started_at_ms for each in snapshots if each.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY]
         if skipped:
-            cause = f"no scheduled snapshot was taken; {_latest(max(ready, default=0), now_ms)}"
+            cause = f"its latest scheduled snapshot was skipped or deleted; {_latest(max(ready, default=0), now_ms)}"
             step = f"look for a quota or a limit in `cloudlessctl events -n {volume.metadata.namespace}`"
             yield Severity.WARNING, "SnapshotSkipped", cause, step
     standby, allowed_ms = status.standby, (volume.spec.standby.interval_ms or INTERVAL_MS) + STANDBY_LAG_MS

@@ -12,6 +12,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.resources.snapshotschedule.resource import STUB
 from cloudless.ctl.resources.stub import Query
+from cloudless.resources.volume.policy import KEEP_MAX
 from cloudless.wording import counted, listed
 
 _OF_NAMESPACE: Final = "all-volumes"
@@ -23,7 +24,9 @@ def schedule(
     *,
     cron: Annotated[str, typer.Argument(metavar="SCHEDULE")],
     app_name: Annotated[str, typer.Option("--app", metavar="NAME", help="Only the volumes of this app.")] = "",
-    keep: Annotated[int, typer.Option("--keep", metavar="N", min=0, help="Snapshots to keep.  [default: 7]")] = 0,
+    keep: Annotated[
+        int, typer.Option("--keep", metavar="N", min=0, max=KEEP_MAX, help="Snapshots to keep.  [default: 7]")
+    ] = 0,
     time_zone: Annotated[str, typer.Option("--time-zone", metavar="ZONE", help="Of SCHEDULE.  [default: UTC]")] = "",
     to: Annotated[str, typer.Option("--to", metavar="s3://BUCKET[/PREFIX]", help="An external bucket.")] = "",
     endpoint: Annotated[str, typer.Option("--endpoint", metavar="URL", help="Its S3 service.")] = "",
