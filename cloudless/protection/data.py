@@ -125,7 +125,7 @@ class Volume(Data):
         if self._is_lost:
             step = f"see `cloudlessctl describe volume {volume.metadata.name} -n {namespace}`"
         elif self._snapshots:
-            step = "protect the control plane, add a node on another machine, or take snapshots off-site"
+            step = "take its snapshots off-site, or give it a standby on another machine"
         elif schedule:
             step = f"see `cloudlessctl volume snapshots {volume.metadata.name} -n {namespace}`"
         else:
@@ -200,7 +200,7 @@ class Bucket(Data):
             schedule=policy.schedule or (SCHEDULE if bucket.spec.HasField("snapshots") else ""),
             checked_at_ms=taken.taken_at_ms,  # each snapshot ends with a check
             warning=taken.message,
-            next_step="protect the control plane, add a node on another machine, or set the bucket's spec.snapshots",
+            next_step="set its spec.snapshots, or keep its objects and the control plane on several machines",
         )
 
     def loss(self, lost: Machines) -> Loss | None:

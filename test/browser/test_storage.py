@@ -89,7 +89,7 @@ def test_an_object_is_uploaded_replaced_downloaded_and_deleted(
 
 def test_the_backups_page_shows_what_a_machine_would_cost(visit: Visit) -> None:
     page = visit("/backups")
-    expect(page.get_by_role("row").filter(has_text="Control plane")).to_contain_text("Unprotected")
+    expect(page.get_by_role("row", name=re.compile("^Control plane"))).to_contain_text("Unprotected")
     expect(page.get_by_role("row").filter(has_text="Volume default/db-data")).to_contain_text("To protect it")
     page.get_by_role("tab", name="Machines").click()
     expect(page.get_by_role("row").filter(has_text="all machines")).to_contain_text("db-data: all of its files")

@@ -272,6 +272,7 @@ PAGES = {
     "/services/default/web": "web.default.svc",
     "/deploy": "No plan yet",
     "/volumes/default/db-data": "before-upgrade",
+    "/backups": "Control plane",
     "/buckets": "photos",
     "/buckets/default/photos": "README.txt",
 }
