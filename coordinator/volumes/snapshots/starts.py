@@ -133,6 +133,8 @@ def failover_target(
     if direct := len(restored) < len(members):
         node = state.nodes.get(to_node)
         why = "it was removed" if node is None else "" if node.state is NodeState.READY else f"it is {node.state}"
+        if node is not None and not takes_sync(node):
+            why = why or "its agent cannot use a standby; upgrade it"
         if node is not None and restored:
             why = why or TargetRequirements(state, restored).space_obstacle(node)
         if node is not None and automatic:

@@ -318,6 +318,7 @@ MUTANTS: Final = (
             (" or taken.started", " and taken.started"),
         ),
         profile=STANDBYS,
+        first=2,
     ),
     Mutant(
         "a standby from before a restore is usable",
@@ -325,6 +326,7 @@ MUTANTS: Final = (
         "coordinator.volumes.core.standbys:is_usable",
         (("sync_of(standby).history == history_of(volume)", "sync_of(standby).synced_round > 0"),),
         profile=STANDBYS,
+        first=10,
     ),
     Mutant(
         "a failover to a standby does not wait for the end of the lease",
@@ -332,6 +334,7 @@ MUTANTS: Final = (
         "coordinator.volumes.snapshots.starts:failover",
         (("wait_ms=max(0, wait_ms)", "wait_ms=max(0, wait_ms) // (3 if nodes else 1)"),),
         profile=STANDBYS,
+        first=1,
     ),
     Mutant(
         "a move to a standby sends no last round",
@@ -339,6 +342,7 @@ MUTANTS: Final = (
         "coordinator.volumes.snapshots.transfers:_capture",
         (("        rounds.begin(", "        (stopped and is_standby(copy)) or rounds.begin("),),
         profile=replace(MOVES, standbys=True),
+        first=2,
     ),
     Mutant(
         "a restore seals no repository",

@@ -48,6 +48,7 @@ const TONES: Record<string, Tone> = {
 
 function volumeStatus({ status, deleting }: Volume): Status {
   const phase = deleting ? "Deleting" : enumLabel(status?.phase, "VOLUME_PHASE_");
+  if (phase === "Restoring" && Number(status?.sync?.standbyFor)) return ["neutral", "Standby"];
   return [TONES[phase] ?? "neutral", phase];
 }
 
@@ -125,6 +126,7 @@ function VolumeView({ volume }: { volume: Volume }) {
     policy?.keep && `the newest ${policy.keep}`,
     Number(policy?.keepForMs) && `for ${formatDuration(policy?.keepForMs)}`,
   ];
+  const standby = status?.standby;
   const failoverMs = Number(spec?.failover?.afterMs);
   return (
     <>
@@ -158,9 +160,13 @@ function VolumeView({ volume }: { volume: Volume }) {
                   : "The fabric's object store",
               ],
               [
+                "Standby",
+                [standby?.nodeId ? `On ${standby.nodeId}` : "None", standby?.message].filter(Boolean).join(": "),
+              ],
+              [
                 "Failover",
                 failoverMs
-                  ? `From the latest snapshot, after ${formatDuration(failoverMs)}`
+                  ? `From ${spec?.standby ? "its standby" : "the latest snapshot"}, after ${formatDuration(failoverMs)}`
                   : "None; replicas wait for the node",
               ],
               spec?.source?.snapshot && ["Cloned from", spec.source.snapshot],
