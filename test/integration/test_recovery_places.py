@@ -14,6 +14,7 @@ from cloudless.backups import parts
 from cloudless.backups.recovery_key import FILE, RecoveryKey
 from cloudless.backups.sealing import unseal
 from cloudless.dev.fabric import AgentPlan
+from cloudless.errors import Unavailable
 from cloudless.s3.endpoint import S3Directory
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.seaweedfs import external_s3
@@ -47,9 +48,20 @@ def test_nodes_and_the_bucket_hold_the_copy_unless_the_owner_refuses(tmp_path: P
                 places = [parts.copies(place.sizes()) for place in (lends, bucket)]
                 return all(len(at) == 1 and at[0].index >= index and at[0].base.key_id == key.id for at in places)
 
-            fabric.wait_for(current, what="one current copy in each place", timeout_s=60)
-            for place, read in ((lends, lambda name: [lends.path(name).read_bytes()]), (bucket, bucket.download)):
-                files = {part.name: b"".join(read(part.name)) for part in parts.copies(place.sizes())[0].parts}
+            def download() -> list[dict[str, bytes]]:
+                readers = ((lends, lambda name: [lends.path(name).read_bytes()]), (bucket, bucket.download))
+                return [
+                    {part.name: b"".join(read(part.name)) for part in parts.copies(place.sizes())[0].parts}
+                    for place, read in readers
+                ]
+
+            # SeaweedFS drops requests on a busy machine.
+            for files in fabric.wait_for(
+                lambda: current() and download(),
+                what="one current copy in each place",
+                retry=(Unavailable,),
+                timeout_s=60,
+            ):
                 assert marker.encode() not in b"".join(files.values())
                 assert marker.encode() in b"".join(b"".join(unseal([data], key, name)) for name, data in files.items())
 
@@ -70,6 +82,7 @@ def test_nodes_and_the_bucket_hold_the_copy_unless_the_owner_refuses(tmp_path: P
         fabric.stop("agent-lends")
         fabric.start_agent(AgentPlan("lends", 1, runtimes=("process",), settings=agents[1].settings))
         fabric.wait_for(lambda: not lends.sizes(), what="the owner's space is free again", timeout_s=60)
+        assert lends.card().holders == ["lends"], "a card without holders replaces none"
         logs = "".join(path.read_text() for path in fabric.log_file("agent-lends").parent.glob("*.log"))
         assert "CLRK1" not in logs
         assert "recovery_copy.holders" in logs

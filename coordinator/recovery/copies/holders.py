@@ -110,7 +110,8 @@ class Holders:
             place = NodePlace(self._hub, node_id)
             try:
                 async with slots, asyncio.timeout(_VISIT_S):
-                    held = await place.sizes(card)
+                    # Without holders, as after a restart, the previous card is the best hint.
+                    held = await place.sizes(card if card.holders else None)
                     names = plan.surplus(held, writer, now_ms=self._clock.now_ms(), shared=False, released=released)
                     for start in range(0, len(names), _DELETED_AT_ONCE):
                         if node_id not in self.chosen:  # a holder's mirror deletes for it
