@@ -71,6 +71,10 @@ def query(fabric: LocalFabric, text: str) -> str:
     return str(fabric.wait_for(answer, what="an answer of PostgreSQL", timeout_s=180, retry=(CloudlessError,)))
 
 
+def names(s3: ExternalS3) -> list[str]:
+    return [each["Key"] for each in s3.client.list_objects_v2(Bucket="backups")["Contents"]]
+
+
 def versions(s3: ExternalS3) -> set[tuple[str, str]]:
     listed = s3.client.list_object_versions(Bucket="backups")
     return {(each["Key"], each["VersionId"]) for each in (*listed["Versions"], *listed.get("DeleteMarkers", ()))}
@@ -92,6 +96,9 @@ def test_postgres_returns_on_a_new_fabric_from_a_locked_bucket_and_the_password(
             query(fabric, "insert into orders values ('the last one')")
             latest = query(fabric, ROWS)
             fabric.ctl("volume", "snapshot", "db", "--name", "second", *TIMEOUT)
+            fabric.ctl("volume", "snapshot", "db", "--name", "pruned", *TIMEOUT)
+            fabric.ctl("delete", "volumesnapshot", "pruned")
+            fabric.wait_for(lambda: sum("/roots/" in name for name in names(s3)) == 2, what="the prune", timeout_s=180)
 
         with new_fabric(image) as fabric:
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import re
 import shutil
@@ -19,6 +20,8 @@ from cloudless.agent.volumes import filesystems
 from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
+from cloudless.repository import catalog
+from cloudless.s3.endpoint import S3Directory
 from cloudless.testing.containers.killing import kill_containers
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fakes import s3
@@ -187,6 +190,9 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         note(one)
         fabric.ctl("volume", "snapshot", "notes", "--name", "first", *TIMEOUT)
         assert {name.partition("/")[0] for name in objects.sizes()} == {"fabric"}
+        with contextlib.closing(S3Directory(location)) as bucket:
+            (found,) = catalog.find(bucket, keys["PASSWORD"])
+        assert (found.source, found.about.name, found.about.files) == ("volume/default/notes", "first", 1)
         assert not [name for name, data in objects.stored.copy().items() if one.encode() in data]
         note("two")
         apply(fabric, "Volume", "twin", {"size": "32Mi", "node": "n2", "source": {"snapshot": "first"}})
@@ -287,6 +293,37 @@ def test_after_a_power_cut_the_standby_has_all_that_is_older_than_its_lag(fabric
     fabric.start_agent(NODES[lost])
     fabric.ctl("delete", "volume", transfer["copy"], "--wait", *TIMEOUT)
     fabric.wait_for(lambda: status(fabric)["standby"].get("syncedAtMs"), what="a new standby", timeout_s=300)
+
+
+def test_a_released_snapshot_is_restored_from_only_its_bucket(fabric: LocalFabric, tmp_path: Path) -> None:
+    golden, objects = Path(__file__).parents[1] / "golden/snapshots/external", s3.MemoryObjects()
+    objects.stored = {str(path.relative_to(golden)): path.read_bytes() for path in golden.glob("*/*/*/*")}
+    released, before = min(golden.glob("*/*/roots/*")).name[20:32], dict(objects.stored)
+    keys = f"AWS_ACCESS_KEY_ID={s3.KEY_ID}\nAWS_SECRET_ACCESS_KEY=x\nPASSWORD='correct horse battery staple'"
+    (tmp_path / "s3.env").write_text(keys)
+
+    def restore(snapshot: str, *flags: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        bucket = ("s3://backups", "--endpoint", location.endpoint, "--credentials-file", str(tmp_path / "s3.env"))
+        return fabric.ctl("backup", "restore", *bucket, snapshot, "--as", "found", *flags, check=check)
+
+    def stall_the_node(verb: str, name: str) -> None:
+        if verb == "get" and "/packs/" in name and next(pack_reads):  # the first is the command's own
+            raise OSError
+
+    with s3.served(objects) as location:
+        assert "does not exist" in restore(released, "--node", "absent", check=False).stderr
+        assert "import-" not in fabric.ctl("get", "secrets").stdout
+        pack_reads, objects.before = itertools.count(), stall_the_node
+        assert "is not finished" in restore(released, "--size", "32Mi", "--timeout", "1ms", check=False).stderr
+        objects.before = lambda verb, name: None
+        fabric.wait_for(lambda: status(fabric, "found")["phase"] == "Ready", what="the restore", timeout_s=180)
+        assert "volume/found restored" in restore(released, *TIMEOUT).stdout
+        assert "add --yes" in restore(released, check=False).stderr
+        fabric.ctl("cp", "volume/found:/note", str(tmp_path / "note"))
+        assert (tmp_path / "note").read_text() == "released"
+        assert "import-" not in fabric.ctl("get", "secrets").stdout + fabric.ctl("get", "volumesnapshots").stdout
+        fabric.ctl("delete", "volume", "found", "--wait", *TIMEOUT)
+    assert objects.stored == before
 
 
 def test_a_drain_moves_the_database_and_loses_no_committed_row(fabric: LocalFabric) -> None:

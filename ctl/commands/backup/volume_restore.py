@@ -54,10 +54,8 @@ class VolumeRestore:
         app, name = self.app, self.name
         volume = Target(app, app.namespace, name, timeout_ms).get()
         is_bound = volume is not None and bool(volume.status.node_id)
-        is_filling = is_bound and volume.status.fill.snapshot == self.record and not volume.status.fill.snapshot_id
-        is_replacing = (
-            is_bound and volume.status.transfer.snapshot == self.record and is_running(volume.status.transfer)
-        )
+        is_replacing = volume is not None and self._is_replaced(volume)
+        is_filling = volume is not None and not is_replacing and self._is_filled(volume, confirmed=confirmed)
         if is_bound and not (is_filling or is_replacing or confirmed):
             raise usage(
                 f"nothing was changed: volume/{name} exists, and would lose all its contents",
@@ -87,8 +85,22 @@ class VolumeRestore:
         self._forget()
         text = f"volume/{name} restored on {volume.status.node_id} from snapshot {self.stored.id}"
         formats.print_result(app, format, VOLUME.data(volume), text)
-        if not volume.spec.snapshots.schedule:
-            app.note("note: apply its manifest with spec.snapshots, so that it gets new snapshots")
+        if not volume.spec.snapshots.HasField("destination"):
+            app.note("note: the bucket does not store the volume's snapshot settings; apply its manifest again")
+
+    def _is_replaced(self, volume: Any) -> bool:
+        """Whether an interrupted run of this command began a restore in place that is still running."""
+        return bool(volume.status.transfer.snapshot == self.record and is_running(volume.status.transfer))
+
+    def _is_filled(self, volume: Any, *, confirmed: bool) -> bool:
+        """Whether such a run began to fill it. If that has ended, `--yes` asks for another restore."""
+        fill = volume.status.fill
+        if fill.snapshot != self.record or (fill.snapshot_id and confirmed):
+            return False
+        try:
+            return bool(fill.id > SNAPSHOTS.get(self.app, self.app.namespace, self.record).revision)
+        except NotFound:
+            return False
 
     def _external(self, size_bytes: int) -> Any:
         stored, location = self.stored, self.at.location
