@@ -1,0 +1,199 @@
+"""PostgreSQL with a standby: what the rounds cost pgbench, and the time of a failover, with 50 MiB and with 5 GiB.
+
+Both nodes share this machine's cores and disk, so pgbench pays for the target's work too. A turn lasts for the default
+interval. One with a standby has one round, which carries the changes of the turn before it.
+
+For a failover, the node's agent and containers are killed under a fixed load, some seconds after a round. The time
+runs from `volume failover --now` until the replica is ready. It needs 16 GiB of disk space.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from cloudless.dev import containerd
+from cloudless.dev.bench import Report, cpu_s, sample
+from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.errors import CloudlessError
+from cloudless.testing.fabric import running_fabric
+from cloudless.testing.images.postgres_image import DATA, build_postgres_image, program
+
+IMAGE, TAG = "cloudless.local/postgres:bench", "benchsb"
+SETTINGS = {"owner-disk": "16Gi", "device-class": "server"}
+NODES = {f"n{index}": AgentPlan(f"n{index}", index, runtimes=("containerd",), settings=SETTINGS) for index in (1, 2)}
+SCALES = {"50 MiB": 3, "5 GiB": 342}
+INTERVAL_S, CLIENTS, RATE = 60, 8, 200
+COST_MAX, FAILOVER_RATIO_MAX = 0.15, 1.5
+WAIT = ("--timeout", "900s")
+
+
+class Database:
+    def __init__(self, fabric: LocalFabric, scale: int) -> None:
+        self.fabric, self._size = fabric, f"{scale * 16 + 2300}Mi"
+        self.set_interval(None)
+        container = {
+            "name": "db",
+            "image": IMAGE,
+            "env": [{"name": "POSTGRES_PASSWORD", "value": "bench"}],
+            "resources": {"unlimited": True},
+            "readinessProbe": {
+                "exec": {"command": ["pg_isready", "-h", "127.0.0.1"]},
+                "period": "1s",
+                "timeout": "60s",
+            },
+            "volumeMounts": [{"name": "data", "mountPath": DATA}],
+        }
+        spec = {"volumes": [{"name": "data", "persistent": {"name": "db"}}], "containers": [container]}
+        self._apply("Workload", spec, "--wait", *WAIT)
+        with self.pgbench("--initialize", "--init-steps=dtGvp", f"--scale={scale}") as filling:
+            assert filling.wait() == 0
+
+    def _apply(self, kind: str, spec: dict[str, Any], *flags: str) -> None:
+        document = {"apiVersion": "cloudless.dev/v1", "kind": kind, "metadata": {"name": "db"}, "spec": spec}
+        self.fabric.ctl("apply", "-f", "-", *flags, stdin=json.dumps(document))
+
+    def set_interval(self, interval: str | None) -> None:
+        self._apply("Volume", {"size": self._size} | ({"standby": {"interval": interval}} if interval else {}))
+
+    def status(self) -> dict[str, Any]:
+        return dict(self.fabric.get("volume", "db")[0]["status"])
+
+    def sync(self) -> dict[str, Any]:
+        """Has one round, and then none until the next call."""
+        before = self.status().get("standby", {}).get("syncedAt")
+
+        def begun() -> bool:
+            standby = self.status().get("standby", {})
+            return "progress" in standby or standby.get("syncedAt") != before
+
+        self.set_interval("5s")
+        self.fabric.wait_for(begun, what="a round", timeout_s=300, poll_s=0.5)
+        self.set_interval("24h")
+        self.fabric.wait_for(
+            lambda: self.status()["standby"].get("syncedAt") != before, what="its end", timeout_s=900, poll_s=2
+        )
+        return dict(self.status()["standby"])
+
+    def checkpoint(self) -> None:
+        self.fabric.ctl("exec", "workload/db", "--", "psql", "-U", "postgres", "-c", "CHECKPOINT")
+
+    @contextlib.contextmanager
+    def pgbench(self, *flags: str) -> Iterator[subprocess.Popen[str]]:
+        (address,) = (each["status"]["address"] for each in self.fabric.get("replicas"))
+        environment = {"PGUSER": "postgres", "PGPASSWORD": "bench", "PGHOST": address}
+        with subprocess.Popen(
+            [program("pgbench"), *flags], env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
+        ) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def turn(self, rounds: list[dict[str, Any]] | None = None) -> float:
+        """Transactions per second; with `rounds`, beside a round, which it adds."""
+        with self.pgbench("--no-vacuum", f"--client={CLIENTS}", f"--time={INTERVAL_S}") as load:
+            if rounds is not None:
+                began_s, used_s = time.monotonic(), self._cpu_s()
+                rounds.append(self.sync() | {"s": time.monotonic() - began_s, "cpu": self._cpu_s() - used_s})
+            return float(re.findall(r"^tps = ([\d.]+)", load.communicate()[0], re.MULTILINE)[0])
+
+    def _cpu_s(self) -> float:
+        return sum(cpu_s(self.fabric.pid(f"agent-{name}"), children=True) for name in NODES)
+
+    def fail_over(self) -> tuple[float, float]:
+        """The seconds until the volume is on the other node, and until the replica is ready."""
+        fabric, lost = self.fabric, self.status()["node"]
+        self.sync()
+        self.checkpoint()
+        with self.pgbench("--no-vacuum", "--client=2", f"--rate={RATE}", "--time=900"):
+            time.sleep(20)
+            self.sync()
+            power_off(fabric, lost)
+        fabric.wait_for(lambda: lost not in fabric.ready_nodes(), what="the node's absence", timeout_s=300, poll_s=1)
+        began_s = time.monotonic()
+        fabric.ctl("volume", "failover", "db", "--now", "--yes", "--no-wait")
+        fabric.wait_for(lambda: self.status()["node"] != lost, what="the switch", timeout_s=300, poll_s=0.05)
+        switched_s = time.monotonic()
+        fabric.wait_for(lambda: self.status()["transfer"]["phase"] == "Done", what="the replica", timeout_s=600)
+        ready_s, kept = time.monotonic(), self.status()["transfer"]["copy"]
+        self.set_interval(None)
+        fabric.start_agent(NODES[lost])
+        fabric.wait_for(lambda: len(fabric.get("replicas")) == 1, what="the old replica's end", timeout_s=300, poll_s=1)
+        fabric.wait_for(
+            lambda: fabric.ctl("delete", "volume", kept, "--wait", *WAIT), what="its deletion", retry=(CloudlessError,)
+        )
+        return switched_s - began_s, ready_s - began_s
+
+
+def power_off(fabric: LocalFabric, node: str) -> None:
+    fabric.kill(f"agent-{node}")
+    for listed in Path("/proc").glob("[0-9]*/cgroup"):
+        with contextlib.suppress(OSError):
+            if f"/{TAG}-{node}/" in listed.read_text():
+                os.kill(int(listed.parent.name), signal.SIGKILL)
+
+
+def measure_cost(report: Report, name: str, database: Database, turns: int) -> None:
+    without, beside, rounds = [], [], []
+    for _ in range(turns):
+        database.sync()
+        database.checkpoint()
+        without.append(database.turn())
+        database.checkpoint()
+        beside.append(database.turn(rounds))
+        print(name, without[-1], beside[-1], rounds[-1], file=sys.stderr)
+    base, met = sample(without, "/s"), statistics.median(beside) >= (1 - COST_MAX) * statistics.median(without)
+    report.row(f"{name}: pgbench without rounds", base)
+    report.row(f"{name}: pgbench with rounds", sample(beside, "/s"), base=base, bar="at least 0.85", met=met)
+    report.row(f"{name}: time of a round", sample([each["s"] for each in rounds], "s"))
+    report.row(f"{name}: its CPU time on both nodes", sample([each["cpu"] for each in rounds], "s"))
+    report.row(f"{name}: its pause", sample([each["pauseMs"] for each in rounds]))
+    report.row(f"{name}: its traffic", sample([each["transferredBytes"] / 2**20 for each in rounds], "MiB"))
+
+
+def measure(directory: Path, asked: argparse.Namespace) -> Report:
+    report, small = Report("standby", f"pgbench with {CLIENTS} clients beside a standby, and failovers to it"), None
+    plans = list(NODES.values())
+    with running_fabric(directory, tag=TAG, agents=plans, subnet_prefix="10.234", in_process_ctl=True) as fabric:
+        fabric.ctl("image", "import", str(build_postgres_image(directory / "postgres.tar", IMAGE)))
+        for name in asked.size or SCALES:
+            database = Database(fabric, SCALES[name])
+            if asked.turns:
+                measure_cost(report, name, database, asked.turns)
+            if times := [database.fail_over() for _ in range(asked.failovers)]:
+                switched, ready = (sample(each, "s") for each in zip(*times, strict=True))
+                bar, met = ("at most 1.5", ready.median <= FAILOVER_RATIO_MAX * small.median) if small else ("", True)
+                report.row(f"{name}: failover until the switch", switched)
+                report.row(f"{name}: failover until ready", ready, base=small, bar=bar, met=met)
+                small = small or ready
+            fabric.ctl("delete", "workload", "db", "--volumes", "--wait", *WAIT)
+    return report
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--size", action="append", choices=SCALES)
+    parser.add_argument("--turns", type=int, default=3)
+    parser.add_argument("--failovers", type=int, default=3)
+    asked = parser.parse_args()
+    if reason := containerd.missing():
+        sys.exit(f"this benchmark needs containers: {reason}")
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:  # /tmp may be in memory
+        measure(Path(scratch), asked).write()
+
+
+if __name__ == "__main__":
+    main()
