@@ -73,18 +73,17 @@ class Database:
 
     def sync(self) -> dict[str, Any]:
         """Has one round, and then none until the next call."""
-        before = self.status().get("standby", {}).get("syncedAt")
 
-        def begun() -> bool:
-            standby = self.status().get("standby", {})
-            return "progress" in standby or standby.get("syncedAt") != before
+        def latest() -> dict[str, Any]:
+            copies = (each["status"] for each in self.fabric.get("volumes") if "sync" in each["status"])
+            return next((each.get("fill", {}) for each in copies), {})
 
+        before = latest().get("id", 0)
         self.set_interval("5s")
-        self.fabric.wait_for(begun, what="a round", timeout_s=300, poll_s=0.5)
+        self.fabric.wait_for(lambda: latest().get("id", 0) != before, what="a round", timeout_s=120, poll_s=0.5)
         self.set_interval("24h")
-        self.fabric.wait_for(
-            lambda: self.status()["standby"].get("syncedAt") != before, what="its end", timeout_s=900, poll_s=2
-        )
+        self.fabric.wait_for(lambda: latest()["finishedAtMs"], what="its end", timeout_s=900, poll_s=1)
+        assert not self.status()["standby"]["message"], self.status()["standby"]["message"]
         return dict(self.status()["standby"])
 
     def checkpoint(self) -> None:
