@@ -115,11 +115,12 @@ class VolumeTasks:
             progress.reason, progress.message = "VolumeUnavailable", f"cannot use the volume: {error.strerror or error}"
         finally:
             reporting.cancel()
+            # Here, because the end of a round can cancel its source's task before that has ended.
+            TRANSFERRED.labels(kind).inc(progress.transferred_bytes)
+            if progress.pause_ms and task.receive is None:
+                PAUSE_SECONDS.observe(progress.pause_ms / 1000)
         state = VolumeTaskState.FAILED if progress.reason else VolumeTaskState.DONE
         TASKS.labels(kind, state.lower()).inc()
-        TRANSFERRED.labels(kind).inc(progress.transferred_bytes)
-        if progress.pause_ms:
-            PAUSE_SECONDS.observe(progress.pause_ms / 1000)
         log_result = log.warning if progress.reason else log.info
         log_result("volume_task.ended", task=task.id, kind=kind, uid=task.volume_uid, **dataclasses.asdict(progress))
         if task.send is not None and not progress.reason:
@@ -206,7 +207,7 @@ class VolumeTasks:
         return location, response.repository_key, response.about
 
     async def _keep_reporting(self, task: VolumeTask, progress: Progress) -> None:
-        while task.receive is None:  # the source reports a round's progress
+        while task.receive is None or not task.receive.from_node:  # otherwise the source reports
             await asyncio.sleep(REPORT_INTERVAL_S)
             await self._report(task, VolumeTaskState.RUNNING, progress)
 

@@ -4,7 +4,7 @@ Both nodes share this machine's cores and disk, so pgbench pays for the target's
 interval. One with a standby has one round, which carries the changes of the turn before it.
 
 For a failover, the node's agent and containers are killed under a fixed load, some seconds after a round. The time
-runs from `volume failover --now` until the replica is ready. It needs 16 GiB of disk space.
+runs from `volume failover --now` until a transaction commits. It needs 16 GiB of disk space.
 """
 
 from __future__ import annotations
@@ -90,8 +90,8 @@ class Database:
         self.fabric.ctl("exec", "workload/db", "--", "psql", "-U", "postgres", "-c", "CHECKPOINT")
 
     @contextlib.contextmanager
-    def pgbench(self, *flags: str) -> Iterator[subprocess.Popen[str]]:
-        (address,) = (each["status"]["address"] for each in self.fabric.get("replicas"))
+    def pgbench(self, *flags: str, address: str = "") -> Iterator[subprocess.Popen[str]]:
+        address = address or self._address()
         environment = {"PGUSER": "postgres", "PGPASSWORD": "bench", "PGHOST": address}
         with subprocess.Popen(
             [program("pgbench"), *flags], env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
@@ -100,6 +100,16 @@ class Database:
                 yield process
             finally:
                 process.kill()
+
+    def _address(self, away_from: str = "") -> str:
+        replicas = (each for each in self.fabric.get("replicas") if each["nodeId"] != away_from)
+        return next((each["status"].get("address", "") for each in replicas), "")
+
+    def _commits(self, *, away_from: str) -> bool:
+        if not (address := self._address(away_from)):
+            return False
+        with self.pgbench("--no-vacuum", "--transactions=1", address=address) as probe:
+            return probe.wait() == 0
 
     def turn(self, rounds: list[dict[str, Any]] | None = None) -> float:
         """Transactions per second; with `rounds`, beside a round, which it adds."""
@@ -113,7 +123,7 @@ class Database:
         return sum(cpu_s(self.fabric.pid(f"agent-{name}"), children=True) for name in NODES)
 
     def fail_over(self) -> tuple[float, float]:
-        """The seconds until the volume is on the other node, and until the replica is ready."""
+        """The seconds until the volume is on the other node, and until a transaction commits."""
         fabric, lost = self.fabric, self.status()["node"]
         self.sync()
         self.checkpoint()
@@ -126,7 +136,7 @@ class Database:
         fabric.ctl("volume", "failover", "db", "--now", "--yes", "--no-wait")
         fabric.wait_for(lambda: self.status()["node"] != lost, what="the switch", timeout_s=300, poll_s=0.05)
         switched_s = time.monotonic()
-        fabric.wait_for(lambda: self.status()["transfer"]["phase"] == "Done", what="the replica", timeout_s=600)
+        fabric.wait_for(lambda: self._commits(away_from=lost), what="a transaction", timeout_s=600, poll_s=0.1)
         ready_s, kept = time.monotonic(), self.status()["transfer"]["copy"]
         self.set_interval(None)
         fabric.start_agent(NODES[lost])
@@ -134,6 +144,7 @@ class Database:
         fabric.wait_for(
             lambda: fabric.ctl("delete", "volume", kept, "--wait", *WAIT), what="its deletion", retry=(CloudlessError,)
         )
+        print(switched_s - began_s, ready_s - began_s, file=sys.stderr)
         return switched_s - began_s, ready_s - began_s
 
 
@@ -176,7 +187,7 @@ def measure(directory: Path, asked: argparse.Namespace) -> Report:
                 switched, ready = (sample(each, "s") for each in zip(*times, strict=True))
                 bar, met = ("at most 1.5", ready.median <= FAILOVER_RATIO_MAX * small.median) if small else ("", True)
                 report.row(f"{name}: failover until the switch", switched)
-                report.row(f"{name}: failover until ready", ready, base=small, bar=bar, met=met)
+                report.row(f"{name}: failover until a commit", ready, base=small, bar=bar, met=met)
                 small = small or ready
             fabric.ctl("delete", "workload", "db", "--volumes", "--wait", *WAIT)
     return report

@@ -1,4 +1,4 @@
-"""The target's side of a round. The source leads, with these steps:
+"""The target's side of a round. It first applies a round that was interrupted after its commit. Then the source leads:
 
 describe   the source has no index of the copy: send its entries and digests
 adopt      the source has built an index from that, under this token
@@ -51,7 +51,8 @@ class Receiver:
         self._next = Frame(0, b"")  # the frame after those that `_frames` has yielded
 
     def run(self) -> None:
-        """The journal must be settled. Blocks. Raises CloudlessError, OSError."""
+        """Blocks. Raises CloudlessError, OSError."""
+        self._settle()
         held = state.read(self.volume)
         if self.journal.size_bytes > 2 * held.size_bytes + 2**30:  # rounds keep failing, and rewrite the same blocks
             self.journal.discard()
@@ -125,6 +126,9 @@ class Receiver:
                 remedy="free disk space on its node, or ask the owner to lend more",
             )
         self.journal.commit(after, planned)
+        self._settle()
+
+    def _settle(self) -> None:
         self._mention(total_bytes=self.journal.size_bytes)
         self.journal.settle(lambda size_bytes: self._mention(done_bytes=size_bytes))
         self.link.say(done_bytes=-1)

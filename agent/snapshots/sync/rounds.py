@@ -89,10 +89,10 @@ class Rounds:
         store, mark = self.store, f"round {task.round}"
         volume = store.directory(uid)
         if mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, mark, receiving=True)):
-            if await asyncio.to_thread(state.is_unapplied, volume):
-                await launcher.run_process(_WORKER, {}, mount, progress)
             if task.from_node:
                 await self._await_round(uid, task.round, mount, progress)
+            elif await asyncio.to_thread(state.is_unapplied, volume):
+                await launcher.run_process(_WORKER, {}, mount, progress)
         held = await asyncio.to_thread(state.read, volume)
         if not held.whole and not task.from_node:
             raise FailedPrecondition("the copy has not received a complete round", reason="NoCompleteRound")

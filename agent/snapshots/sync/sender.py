@@ -57,6 +57,7 @@ class Sender:
 
     def run(self) -> None:
         """Returns when the target has applied the round. Blocks. Raises CloudlessError, OSError."""
+        self._follow_target(self.link.hear(total_bytes=int))
         copy = self.link.hear(format=int, token=str, whole=bool)
         if copy["format"] != wire.FORMAT:
             raise FailedPrecondition(
@@ -107,8 +108,13 @@ class Sender:
         self.index.truncate(_sizes(planned))
         self._send_plan(planned)
         token = self._send_state(statuses, round=self.task.round, whole=True)
-        self.progress.begin("applying", self.link.hear(total_bytes=int)["total_bytes"] % 2**63)
+        committed = self.link.hear(total_bytes=int)
         self.index.commit(token, listing)
+        self._follow_target(committed)
+
+    def _follow_target(self, journal: Mapping[str, int]) -> None:
+        """Returns when the target has applied its journal."""
+        self.progress.begin("applying", journal["total_bytes"] % 2**63)
         while (done_bytes := self.link.hear(done_bytes=int)["done_bytes"]) >= 0:
             self.progress.done_bytes = min(self.progress.total_bytes, self.progress.done_bytes + done_bytes)
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from cloudless.agent.snapshots import process
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX, Freezer
-from cloudless.agent.snapshots.sync import index, link, state
+from cloudless.agent.snapshots.sync import index, link
 from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.receiver import Receiver
 from cloudless.agent.snapshots.sync.sender import Sender
@@ -30,14 +30,16 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         return
     fcntl.flock(top, fcntl.LOCK_EX)  # an earlier agent's worker may still be exiting
     journal = Journal(top, mount.parent, spare_bytes=job.get("spare_bytes", 0))
-    journal.settle()
-    if "relay" in job and state.read(mount.parent).round != job["round"]:
-        relay = socket.socket(fileno=job["relay"])
-        with contextlib.closing(link.accept(relay, host=job["host"], names=job["names"])) as connection:
-            try:
-                Receiver(connection, journal, top, mount.parent, round=job["round"], growth_bytes=job["growth"]).run()
-            finally:
-                progress.transferred_bytes = connection.received_bytes
+    if "relay" not in job:
+        progress.begin("applying", journal.size_bytes)
+        journal.settle(lambda size_bytes: setattr(progress, "done_bytes", progress.done_bytes + size_bytes))
+        return
+    relay = socket.socket(fileno=job["relay"])
+    with contextlib.closing(link.accept(relay, host=job["host"], names=job["names"])) as connection:
+        try:
+            Receiver(connection, journal, top, mount.parent, round=job["round"], growth_bytes=job["growth"]).run()
+        finally:
+            progress.transferred_bytes = connection.received_bytes
 
 
 def send(connection: link.Link, top: int, volume: Path, task: SendTask, progress: Progress) -> None:

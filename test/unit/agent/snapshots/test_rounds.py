@@ -91,12 +91,11 @@ class Pair:
     @contextlib.contextmanager
     def _journal(self) -> Iterator[tuple[Journal, int]]:
         with opened(self.target.parent, os.O_DIRECTORY) as top:
-            journal = Journal(top, self.target.parent.parent, spare_bytes=self.spare_bytes)
-            journal.settle()
-            yield journal, top
+            yield Journal(top, self.target.parent.parent, spare_bytes=self.spare_bytes), top
 
     def promote(self) -> state.CopyState:
-        with self._journal():
+        with self._journal() as (journal, _):
+            journal.settle()
             return state.read(self.target.parent.parent)
 
     def cut_power(self) -> None:
@@ -250,6 +249,8 @@ def test_after_a_power_cut_at_any_call_the_copy_is_that_of_a_round(
         with contextlib.suppress(PowerCut):
             pair.round(watch=count)
         pair.cut_power()
+        if rng.random() < 0.3:
+            continue  # the next round finds what this one left
         held = pair.promote()
         assert described(pair.target) == moments[held.round]
         assert sorted(set(os.listdir(pair.target.parent)) - {"lost+found"}) == ["data"]
