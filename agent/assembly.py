@@ -53,7 +53,7 @@ from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import AssignmentVerifier
 from cloudless.agent.steps.reporter import StepReporter
-from cloudless.agent.storage import listeners
+from cloudless.agent.storage import sockets
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.agent.supervisor.config_watch import follow_config, follow_logs
@@ -333,8 +333,8 @@ class Agent:
         rounds = Rounds(
             runtimes.volume_store,
             dial=lambda task_id: volume_rounds.dial(lambda: calls.connection().reach_volume_copy(), task_id),
-            host=listeners.split(config.storage.listen)[0] if config.storage.listen else None,
-            names=lambda: [listeners.split(each)[0] for each in config.storage.advertise] or device.known.addresses,
+            host=sockets.split(config.storage.listen)[0] if config.storage.listen else None,
+            names=lambda: [sockets.split(each)[0] for each in config.storage.advertise] or device.known.addresses,
         )
         volume_tasks = VolumeTasks(
             supervisor.volumes,

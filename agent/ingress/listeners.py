@@ -6,7 +6,7 @@ import socket
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from cloudless.agent.storage.listeners import split
+from cloudless.agent.storage.sockets import split
 from cloudless.core.overlay.subnets import endpoint
 from cloudless.errors import FailedPrecondition
 

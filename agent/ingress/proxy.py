@@ -25,7 +25,7 @@ from cloudless.agent.ingress.processes import Generation, Predecessor, Program
 from cloudless.agent.ingress.routes import Certificate, Route, Routing
 from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.process import memory, users
-from cloudless.agent.storage.listeners import split
+from cloudless.agent.storage.sockets import split
 from cloudless.config.agent import IngressConfig
 from cloudless.errors import FailedPrecondition
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import freeze_guard
-from cloudless.agent.volumes import images, pool
+from cloudless.agent.volumes import images
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.files import opened
@@ -35,7 +35,7 @@ def thaw(mount: Path) -> bool:
 @contextlib.contextmanager
 def turn(top: int, directory: Path) -> Iterator[None]:
     """One task at a time may freeze or thaw a file system, and thin volumes share theirs. `directory`: the volume's."""
-    shared, locked = directory.parent / pool.DIRECTORY / images.MOUNT, directory
+    shared, locked = directory.parent / images.POOL / images.MOUNT, directory
     with contextlib.suppress(FileNotFoundError):
         if shared.stat().st_dev == os.fstat(top).st_dev:
             locked = shared

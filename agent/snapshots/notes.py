@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.agent.snapshots.tree import Tree
-from cloudless.agent.volumes.store import IMPORTING, INCOMPLETE
+from cloudless.agent.volumes.images import IMPORTING
+from cloudless.repository.about import INCOMPLETE
 from cloudless.repository.manifest import damaged
 
 _SEEDED, _LEDGER = "seeded", "copied.json"

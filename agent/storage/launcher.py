@@ -25,7 +25,7 @@ from prometheus_client import REGISTRY, Counter, Gauge, Metric
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.state.descriptors import Descriptors
-from cloudless.agent.storage import listeners, support
+from cloudless.agent.storage import listeners, sockets, support
 from cloudless.agent.storage.child import Child
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.holder import layout
@@ -250,17 +250,17 @@ class StorageLauncher:
         config, bound = self._config.storage, self._bound
         addresses: tuple[str, ...] = ()
         if CHUNKS in bound:
-            addresses = listeners.advertised(bound[CHUNKS], config.advertise, facts.addresses)
+            addresses = sockets.advertised(bound[CHUNKS], config.advertise, facts.addresses)
             host, port = bound[CHUNKS]
             if facts.meshed and self.subnets is not None and self.subnets.own and host in ("::", "0.0.0.0"):  # noqa: S104
                 addresses += (endpoint(str(gateway(self.subnets.own[0]).ip), port),)
         endpoints = []
         if HTTPS in bound:
-            names = listeners.advertised(bound[HTTPS], config.s3_advertise, facts.addresses)
+            names = sockets.advertised(bound[HTTPS], config.s3_advertise, facts.addresses)
             endpoints += [f"https://{name}" for name in names]
         if PLAIN in bound:
-            hosts = [listeners.split(name)[0] for name in config.s3_advertise]
-            endpoints += [f"http://{name}" for name in listeners.advertised(bound[PLAIN], hosts, facts.addresses)]
+            hosts = [sockets.split(name)[0] for name in config.s3_advertise]
+            endpoints += [f"http://{name}" for name in sockets.advertised(bound[PLAIN], hosts, facts.addresses)]
         credentials = facts.credentials
         return Orders(
             key_pem=credentials.key_pem,

@@ -28,7 +28,7 @@ from cloudless.host.files import sync_directory
 
 log = structlog.get_logger(__name__)
 
-DIRECTORY: Final = ".pool"  # beside those of the volumes
+DIRECTORY: Final = images.POOL
 _MIB: Final = 2**20
 HEADROOM_BYTES: Final = 2048 * _MIB  # at least; a second of the fastest writer
 OVERHEAD_BYTES: Final = 256 * _MIB  # the log, and the blocks that XFS keeps for itself

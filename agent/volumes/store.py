@@ -56,9 +56,8 @@ _AT_RESTART: Final = "it gets its size when all its replicas have stopped or res
 _COPY_TIMEOUT_S: Final = 48 * 3600
 _RESTORING, _RESTORED = "restoring", "restored"
 INCOMPLETE: Final = about.INCOMPLETE  # marker beside the data: the volume is only the advance copy of a move
-IMPORTING: Final = "importing"  # marker beside the data: an import has not ended; see `imports`
+IMPORTING: Final = images.IMPORTING
 _FORMAT: Final = 1  # of the record and the directory's layout; also of a record that states none
-RECEIVED: Final = "received"
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
@@ -529,8 +528,8 @@ class VolumeStore:
 
 def _forget_rounds(directory: Path) -> None:
     """Durable before the files change, because a source would otherwise send only what differs from that round."""
-    if (directory / RECEIVED).exists():
-        shutil.rmtree(directory / RECEIVED)
+    if (directory / images.RECEIVED).exists():
+        shutil.rmtree(directory / images.RECEIVED)
         sync_directory(directory)
 
 

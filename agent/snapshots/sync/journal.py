@@ -17,7 +17,7 @@ from pathlib import Path
 from cloudless.agent.snapshots.sync import apply, plan, state, wire
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.sync.wire import Frame, Record
-from cloudless.agent.volumes.store import RECEIVED
+from cloudless.agent.volumes.images import RECEIVED
 from cloudless.errors import Corrupt, FailedPrecondition
 from cloudless.host.files import make_private_directory, sync_directory, write_private
 

@@ -22,7 +22,7 @@ from typing import Any, Final
 from cloudless.agent.snapshots.sync import wire
 from cloudless.agent.snapshots.sync.state import PEER_UNREACHABLE
 from cloudless.agent.snapshots.sync.wire import Frame
-from cloudless.agent.storage import listeners
+from cloudless.agent.storage import sockets
 from cloudless.errors import CloudlessError, Unavailable
 
 _CONNECT_S: Final = 1.0
@@ -124,9 +124,9 @@ def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> L
         addresses: Sequence[str] = ()
         with contextlib.suppress(OSError):  # the stream remains
             if host is not None:
-                listener = stack.enter_context(listeners.open_listener(host, 0))
+                listener = stack.enter_context(sockets.open_listener(host, 0))
                 stack.callback(listener.shutdown, socket.SHUT_RDWR)  # wakes the thread
-                addresses = listeners.advertised(listener.getsockname()[:2], (), names)
+                addresses = sockets.advertised(listener.getsockname()[:2], (), names)
                 threading.Thread(target=keep_accepting, args=(listener,), daemon=True).start()
         Link(relay).say(addresses=addresses, certificate=certificate, token=token)
         direct = Link(relay).hear(direct=bool)["direct"]
@@ -141,7 +141,7 @@ def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> L
 def _connections(addresses: Sequence[str]) -> Generator[socket.socket]:
     """Yields a connection to each address that answers, the fastest first."""
     pool = futures.ThreadPoolExecutor(_ADDRESSES_MAX)
-    attempts = [pool.submit(socket.create_connection, listeners.split(each), _CONNECT_S) for each in addresses]
+    attempts = [pool.submit(socket.create_connection, sockets.split(each), _CONNECT_S) for each in addresses]
     pool.shutdown(wait=False)
     try:
         for attempt in futures.as_completed(attempts):

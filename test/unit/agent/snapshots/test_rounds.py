@@ -357,7 +357,7 @@ def test_the_link_is_direct_if_possible_and_the_relay_sees_no_data(
             ours, theirs = map(stack.enter_context, socket.socketpair())
             pool.submit(link.accept, theirs, host=host, names=())
             offered = Link(ours).hear()["addresses"]
-            monkeypatch.setattr(link.listeners, "advertised", lambda *_: offered)
+            monkeypatch.setattr(link.sockets, "advertised", lambda *_: offered)
         pool.submit(forward, left, right), pool.submit(forward, right, left)
         accepting = pool.submit(link.accept, target, host=host, names=names)
         with contextlib.closing(link.dial(source)) as near, contextlib.closing(accepting.result()) as far:

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from cloudless.agent.cli.doctor_storage import storage_findings
 from cloudless.agent.core.owner import Terms
-from cloudless.agent.storage import listeners, support
+from cloudless.agent.storage import listeners, sockets, support
 from cloudless.agent.storage.child import Child
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
@@ -46,7 +46,7 @@ def test_a_second_agent_gets_another_port_and_the_doctor_says_so(tmp_path):
     ],
 )
 def test_advertised_addresses(host, configured, own, expected):
-    assert listeners.advertised((host, 7), configured, own) == expected
+    assert sockets.advertised((host, 7), configured, own) == expected
 
 
 @pytest.mark.parametrize(
