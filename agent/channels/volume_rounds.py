@@ -17,6 +17,7 @@ from cloudless.errors import CloudlessError, Unavailable
 
 Relay: TypeAlias = Callable[[], MessageStream[pb.ReachVolumeCopyRequest, pb.ReachVolumeCopyResponse]]
 Admit: TypeAlias = Callable[[str, int, socket.socket], Awaitable[None]]
+_End: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 _CONNECT_S: Final = 25.0
 _LAST_BYTES_S: Final = 2.0
@@ -35,7 +36,8 @@ async def dial(relay: Relay, task_id: str) -> AsyncIterator[socket.socket]:
                 answer = await stream.receive()
         if answer is None or not answer.connected:
             raise Unavailable("the coordinator did not connect the nodes", reason="Unreachable")
-        ours, theirs = map(stack.enter_context, socket.socketpair())
+        theirs, ours = await stack.enter_async_context(_pair())
+        stack.enter_context(theirs)
         joining = asyncio.ensure_future(_join(stream, ours, pb.ReachVolumeCopyRequest))
         stack.push_async_callback(cancel_all, [joining])
         yield theirs
@@ -45,8 +47,7 @@ async def dial(relay: Relay, task_id: str) -> AsyncIterator[socket.socket]:
 
 async def serve(admit: Admit, asked: pb.VolumeRoundOpen, stream: Stream) -> None:
     """The target's end. Raises CloudlessError, and the channel's errors."""
-    ours, theirs = socket.socketpair()
-    with ours:
+    async with _pair() as (theirs, ours):
         try:
             await admit(asked.volume_uid, asked.round, theirs)
         except BaseException:
@@ -56,8 +57,17 @@ async def serve(admit: Admit, asked: pb.VolumeRoundOpen, stream: Stream) -> None
         await _join(stream, ours, pb.ChannelRequest)
 
 
-async def _join(stream: MessageStream[Any, Any], ours: socket.socket, frame: Callable[..., Any]) -> None:
-    """A failure only closes the socket: the worker knows whether it still needs the stream."""
+@contextlib.asynccontextmanager
+async def _pair() -> AsyncIterator[tuple[socket.socket, _End]]:
+    """The worker's socket, which the caller closes, and the agent's end. Only its transport may close that: the event
+    loop would otherwise go on watching a descriptor whose number is used again."""
+    ours, theirs = socket.socketpair()
     reader, writer = await asyncio.open_unix_connection(sock=ours, limit=2**18)
-    with contextlib.closing(writer), contextlib.suppress(OSError, CloudlessError, PeerDisconnected, StreamBroken):
-        await port_forward.join(stream, reader, writer, frame=frame)
+    with contextlib.closing(writer):
+        yield theirs, (reader, writer)
+
+
+async def _join(stream: MessageStream[Any, Any], ours: _End, frame: Callable[..., Any]) -> None:
+    """A failure only closes the socket: the worker knows whether it still needs the stream."""
+    with contextlib.closing(ours[1]), contextlib.suppress(OSError, CloudlessError, PeerDisconnected, StreamBroken):
+        await port_forward.join(stream, *ours, frame=frame)

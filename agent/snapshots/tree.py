@@ -139,7 +139,7 @@ def without(ranges: list[Range], removed: list[Range]) -> list[Range]:
     return left
 
 
-def write_all(descriptor: int, data: bytes, offset: int) -> None:
+def write_all(descriptor: int, data: bytes | memoryview, offset: int) -> None:
     view = memoryview(data)
     while view:
         written = os.pwrite(descriptor, view, offset)

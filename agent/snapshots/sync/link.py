@@ -150,7 +150,7 @@ def _connections(addresses: Sequence[str]) -> Generator[socket.socket]:
                 yield attempt.result()
     finally:
         for attempt in attempts:
-            attempt.add_done_callback(lambda done: done.exception() or done.result().close())
+            attempt.add_done_callback(lambda done: None if done.exception() else done.result().close())
 
 
 def _established(connection: socket.socket, relay: socket.socket) -> Link:

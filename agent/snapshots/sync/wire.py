@@ -27,7 +27,10 @@ FRAME: Final = struct.Struct("!BI")
 FRAME_BYTES_MAX: Final = 64 * 2**20  # a frame ends with the record that takes it beyond `_BATCH_BYTES`
 _BATCH_BYTES: Final = 2**20
 _RECORD: Final = struct.Struct("!BqqI")
-_OPTIONS: Final = {zstd.CompressionParameter.compression_level: 1, zstd.CompressionParameter.checksum_flag: 1}
+_OPTIONS: Final[dict[int, int]] = {
+    zstd.CompressionParameter.compression_level: 1,
+    zstd.CompressionParameter.checksum_flag: 1,
+}
 
 
 class FrameKind(IntEnum):

@@ -154,7 +154,7 @@ def test_a_round_resumes_on_a_new_stream_and_only_a_whole_copy_is_promoted(tmp_p
     async def run(data: Path) -> None:
         async with (node := Node(store, None)).agent():
             node.volumes.assign([SOURCE, replace(TARGET, create=True)])
-            await until(lambda: "target" in store.uids())
+            await until(lambda: len(node.volumes.reports()) == 2)
             node.volumes.assign([SOURCE, TARGET])
             assert (await node.result(promotion("early"))).reason == "NoCompleteRound"
             (data / "table").write_bytes(contents := os.urandom(8 * MIB))
