@@ -95,7 +95,7 @@ class Fence:
             self._verifier().verify(
                 ASSIGNMENT_LEASE, signed.lease, signature, kind=COORDINATOR, at_ms=lease.issued_at_ms
             )
-            return lease.revision
+            return int(lease.revision)
         return 0
 
     async def _record_lost(self, node_id: str, known: int) -> None:

@@ -46,7 +46,7 @@ MUTANTS: Final = (
         "a node's lease stops no coordinator",
         "a node has stopped each former history",
         _FENCE + "Fence._signed_revision",
-        (("return lease.revision", "return 0"),),
+        (("return int(lease.revision)", "return 0"),),
         first=1,
     ),
     Mutant(
