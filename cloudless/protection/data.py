@@ -121,6 +121,7 @@ class Volume(Data):
         )
         newest = {_snapshot(each).place: _snapshot(each) for each in reversed(self._snapshots)}
         copies = [each for each in (self._standby, *newest.values()) if each.current_at_ms]
+        copies.sort(key=lambda each: -each.current_at_ms)
         namespace, schedule = volume.metadata.namespace, status.snapshots.schedule or volume.spec.snapshots.schedule
         if self._is_lost:
             step = f"see `cloudlessctl describe volume {volume.metadata.name} -n {namespace}`"
@@ -139,7 +140,7 @@ class Volume(Data):
             name=volume.metadata.name,
             location="lost" if self._is_lost else status.node_id,
             size_bytes=status.used_bytes,
-            copies=sorted(copies, key=lambda each: -each.current_at_ms),
+            copies=copies,
             schedule=schedule,
             checked_at_ms=0 if status.check.failure else status.check.finished_at_ms,
             warning="; ".join(filter(None, (failure, status.check.failure, status.standby.message))),

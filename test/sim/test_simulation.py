@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -13,7 +14,7 @@ from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.sessions import failure_detector
 from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
-from cloudless.testing.sim.mutants import FAILOVERS, RESTORES, STANDBYS
+from cloudless.testing.sim.mutants import FAILOVERS, MOVES, RESTORES, STANDBYS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 
@@ -51,6 +52,11 @@ def test_moves_lose_no_data_and_failovers_lose_only_writes_after_the_snapshot():
 def test_a_failover_to_a_standby_loses_no_more_than_was_reported():
     counts = dict(run_seed(1, profile=STANDBYS).counts)
     assert (counts["failovers to a standby"] > 0, counts["direct moves"] > 0) == (True, True)
+
+
+def test_restore_checks_run_beside_moves_and_prunes_without_a_false_alarm():
+    counts = dict(run_seed(1, profile=replace(MOVES, checks=True)).counts)
+    assert (counts["snapshots checked"] > 0, counts["snapshots pruned"] > 0) == (True, True)
 
 
 def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_copies():

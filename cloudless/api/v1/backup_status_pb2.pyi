@@ -7,8 +7,12 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class GetBackupStatusRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("namespace", "all_namespaces")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    all_namespaces: bool
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ...) -> None: ...
 
 class GetBackupStatusResponse(_message.Message):
     __slots__ = ("data", "omitted_data", "machines", "omitted_machines", "all_machines")

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import backup_status_pb2 as pb
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.rpc.access import view_visible
+from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.services.problems import FactReader
@@ -25,7 +25,7 @@ class BackupStatus(FactReader):
         response: pb.GetBackupStatusResponse = await self.judge(
             lambda facts: backup_status(facts, lambda namespace: caller.may(Role.VIEWER, namespace or EVERYWHERE)),
             _SOURCES,
-            None,
+            None if request.all_namespaces else namespace_or_default(request.namespace),
             await self.statuses(context),
             context,
         )
@@ -37,5 +37,5 @@ def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:
     return Servicer(
         pb.DESCRIPTOR.services_by_name["BackupStatusService"],
         lambda backend: BackupStatus(backend, servicers()),
-        (Method("GetBackupStatus", view_visible(lambda request: None), READ, "GET /v1/backup-status"),),
+        (Method("GetBackupStatus", view_visible(in_filter), READ, "GET /v1/backup-status"),),
     )

@@ -63,4 +63,5 @@ def followers(state: State, schedule: SnapshotSchedule) -> tuple[str, ...]:
 def _apps_of(state: State, volume: PersistentVolume) -> set[str | None]:
     """Those that own or mount it: a volume from a template, or an external one of Compose, has no label."""
     users = mounting(state, volume.metadata.namespace, volume.metadata.name)
-    return {each.metadata.labels.get(APP) or each.metadata.labels.get(COMPOSE_PROJECT) for each in (volume, *users)}
+    labels = (volume.metadata.labels, *(each.metadata.labels for each in users))
+    return {each.get(APP) or each.get(COMPOSE_PROJECT) for each in labels}

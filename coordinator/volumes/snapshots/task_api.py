@@ -49,12 +49,10 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         message=status.message[: results.MESSAGE_MAX],
     )
     if status.state is VolumeTaskState.RUNNING:
+        if assigned.task.prune or assigned.task.check:  # their records have no progress
+            return None
         last = results.progress_of(state, assigned)
-        if (
-            assigned.task.prune
-            or assigned.task.check
-            or (last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS)
-        ):
+        if last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS:
             return None
         copy = state.table(PersistentVolume)[assigned.key] if assigned.task.send or assigned.task.receive else None
         if copy is not None and is_standby(copy) and 0 <= now_ms - round_of(copy).started_at_ms < _QUIET_MS:

@@ -27,9 +27,9 @@ def status(
 ) -> int:
     """Show the copies of all data, and what the loss of each machine would cost.
 
-    It lists the control plane, and the volumes and buckets of every namespace that you may see. External data has a
-    copy outside the fabric. InFabric data survives the loss of any one machine. Unprotected data does not. CHECKED is
-    the time since a sample of the snapshots was last restored and compared.
+    It lists the control plane, and the volumes and buckets of every namespace that you may see, or of the one given
+    with -n. External data has a copy outside the fabric. InFabric data survives the loss of any one machine.
+    Unprotected data does not. CHECKED is the time since a sample of the snapshots was last restored and compared.
 
     Host paths and ephemeral volumes have no copies, and are not listed.
 
@@ -37,11 +37,12 @@ def status(
     cloudlessctl backup status
     cloudlessctl backup status --check -o json
     """
-    answer = app.client.call("BackupStatus", "GetBackupStatus", pb.GetBackupStatusRequest())
+    request = pb.GetBackupStatusRequest(namespace=app.explicit_namespace, all_namespaces=not app.explicit_namespace)
+    answer = app.client.call("BackupStatus", "GetBackupStatus", request)
     if format != "table":
         formats.print_data(app, format, formats.plain(answer))
     elif not answer.data:
-        app.print("Your namespaces have no volumes or buckets.")
+        app.print("No volumes or buckets found.")
     else:
         _show(app, answer)
     return int(check and any(each.protection == "Unprotected" for each in answer.data))
@@ -52,6 +53,8 @@ def _show(app: App, answer: Any) -> None:
     table.show(app, header, [row for each in answer.data for row in _data_rows(each, app.clock.now_ms())])
     if answer.omitted_data:
         app.print(f"and {answer.omitted_data:,} more, which are no less protected")
+    if app.explicit_namespace:
+        app.note(f"only the volumes and buckets of namespace {app.explicit_namespace} are counted")
     if answer.HasField("all_machines"):
         app.print()
         table.show(app, ("LOSS OF", "AFFECTS", "AND COSTS"), list(_machine_rows(answer)))

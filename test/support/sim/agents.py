@@ -22,8 +22,8 @@ from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, Feature, N
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
+from cloudless.core.storage.volume_tasks import CHECK_FEATURE, SYNC_FEATURE
 from cloudless.core.storage.volume_tasks import FEATURE as SNAPSHOTS
-from cloudless.core.storage.volume_tasks import SYNC_FEATURE
 from cloudless.resources.volume.thin import FEATURE as THIN
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
@@ -244,6 +244,8 @@ class SimAgent(Host):
         names = ("containerd.volumes", *([SNAPSHOTS] if self.world.profile.transfers else []))
         if self.capacity is ROOMY or self.identity[-1:] in "13579":  # the other devices simulate older agents
             names += (THIN,)
+        if self.world.profile.checks:
+            names += (CHECK_FEATURE,)
         if self.world.profile.standbys and (self.capacity is ROOMY or self.identity[-1:] != "3"):
             names += (SYNC_FEATURE,)
         return replace(info, owner=lent, features=tuple(Feature(name, True) for name in names))

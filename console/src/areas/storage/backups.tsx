@@ -137,9 +137,10 @@ function Report({ status }: { status: Schema<"GetBackupStatusResponse"> }) {
 }
 
 export function BackupsPage() {
+  const report = useApi("GetBackupStatus", { allNamespaces: true }, { everyMs: 15_000 });
   return (
     <Page title="Backups" description="The copies of all data, and what the loss of each machine would cost.">
-      <Async of={useApi("GetBackupStatus", {}, { everyMs: 15_000 })}>{(status) => <Report status={status} />}</Async>
+      <Async of={report}>{(status) => <Report status={status} />}</Async>
     </Page>
   );
 }

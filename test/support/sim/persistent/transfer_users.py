@@ -11,12 +11,14 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
+from cloudless.coordinator.volumes.schedules.state import DeleteSnapshotSchedule, PutSnapshotSchedule
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError
+from cloudless.resources.snapshotschedule.model import SnapshotSchedule, SnapshotScheduleSpec
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
 from cloudless.resources.volume.standby import StandbyPolicy
@@ -48,6 +50,10 @@ class TransferUsers(VolumeUsers):
         volumes = [each for each in volumes if not is_standby(each)]
         if (NAMESPACE, "db") not in state.workloads:
             return self._workload("db", "lingers")
+        if self._world.profile.checks and self._rng.random() < 0.15:
+            if state.table(SnapshotSchedule):
+                return DeleteSnapshotSchedule(NAMESPACE, "all")
+            return PutSnapshotSchedule(Metadata("all", NAMESPACE), SnapshotScheduleSpec("", _SCHEDULE))
         if volumes and self._rng.random() < 0.7:
             with contextlib.suppress(CloudlessError):
                 return self._about(state, volumes)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.checks import is_damaged
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask, StartVolumeTransfer
 from cloudless.coordinator.volumes.snapshots.key_holders import pruners
@@ -69,6 +70,11 @@ class TransferChecks(VolumeChecks):
             if key not in volumes and (status.copy_of or status.kept_from) and status.node_id not in state.nodes:
                 self._unrecorded.add(status.uid)  # given up with its node
         self._snapshots(command, before, state)
+        if isinstance(command, RecordVolumeTask) and command.status.task_id.startswith("check-"):
+            self._counts["snapshots checked"] += state.table(VolumeRepository) is not before.table(VolumeRepository)
+            damaged = any(map(is_damaged, state.table(VolumeRepository).values()))
+            # A restored backup may list snapshots that were pruned since.
+            assert self._world.profile.restores or not damaged, "a check has taken a pruned snapshot for damage"
         if isinstance(command, StartVolumeTransfer) and command.kind is TransferKind.FAILOVER and command.automatic:
             self._takes_latest(state, command)
         super().entry(index, command, before, state)

@@ -11,6 +11,7 @@ from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.schedules.state import DeleteSnapshotSchedule, PutSnapshotSchedule
 from cloudless.coordinator.volumes.snapshots.checks import INTERVAL_MS, RETRY_MS
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.task_api import report_entry
 from cloudless.core.model import Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -131,6 +132,8 @@ def test_the_first_scheduled_snapshot_is_checked_and_then_one_a_week(fabric):
     fabric.holds = lambda task: task.check
     schedule(fabric, cron="@daily")
     assert len(checks_on(fabric, "a")) == 1
+    running = VolumeTaskStatus(checks_on(fabric, "a")[0].id, VolumeTaskState.RUNNING, "restoring")
+    assert report_entry(fabric.state, "a", running, now_ms=fabric.now_ms) is None
     assert list(bucket_grants(fabric.state, "a").values()) == [False], "a check only reads"
     fabric.holds = lambda task: False
     fabric.settle()
