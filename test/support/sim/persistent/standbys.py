@@ -59,7 +59,8 @@ def missing(state: State, volume: PersistentVolume, files: Mapping[str, Writes])
     """Empty when the volume has one usable standby if it wants one, or states why it has none."""
     volumes, name = state.table(PersistentVolume), volume.metadata.name
     copies = [each for _, each in sorted(volumes.items()) if each.status.copy_of == name and is_standby(each)]
-    if volume.spec.standby is None or (not copies and volume.status.standby is not None):
+    is_excused = volume.status.standby is not None or volume.status.phase is VolumePhase.PENDING
+    if volume.spec.standby is None or (is_excused and not copies):
         return f"volume {name} still has a standby" if copies else ""
     if len(copies) != 1 or not sync_of(copies[0]).synced_round or not round_of(copies[0]).snapshot_id:
         return f"volume {name} has the standbys {[each.status for each in copies]}"
