@@ -17,7 +17,7 @@ import sys
 from pathlib import Path
 
 from cloudless.backups import file_format as backup
-from cloudless.backups import recovery, recovery_key
+from cloudless.backups import recovery
 from cloudless.config import CoordinatorConfig, IdentityConfig
 from cloudless.coordinator.backup import quorum_recovery, restore
 from cloudless.coordinator.fsm import snapshot as states
@@ -27,7 +27,6 @@ from cloudless.coordinator.wal.snapshots import Snapshots
 DOMAIN = "fabric.example"
 KILLED = 9
 _FILES = frozenset({"os.rename", "os.remove", "os.rmdir", "os.mkdir", "os.truncate", "shutil.rmtree"})
-_KEPT = (quorum_recovery.LEFT, recovery_key.FILE)
 FOUND = ["ca", "log", "restored-at", "restored.json", "tokens.key"]
 
 
@@ -61,7 +60,7 @@ def check(config: CoordinatorConfig) -> None:
     """Starts after the crash, and checks that the data is complete and has no leftovers."""
     info = restore.restore_if_asked(config)
     assert info is not None
-    found = sorted(path.name for path in config.data_dir.iterdir() if not path.name.startswith(_KEPT))
+    found = sorted(path.name for path in config.data_dir.iterdir() if not path.name.startswith(quorum_recovery.LEFT))
     assert found == FOUND, found
     (stored,) = Snapshots(OsFilesystem(), config.data_dir / "log" / "snapshots").good()
     state, index, term = states.decode(stored.body)
