@@ -528,9 +528,12 @@ class VolumeStore:
 
 def _forget_rounds(directory: Path) -> None:
     """Durable before the files change, because a source would otherwise send only what differs from that round."""
+    doomed = directory / f"{_UNFINISHED}{images.RECEIVED}"
+    shutil.rmtree(doomed, ignore_errors=True)
     if (directory / images.RECEIVED).exists():
-        shutil.rmtree(directory / images.RECEIVED)
+        (directory / images.RECEIVED).rename(doomed)
         sync_directory(directory)
+        shutil.rmtree(doomed)
 
 
 def _cause(error: OSError) -> str:

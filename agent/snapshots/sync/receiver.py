@@ -53,9 +53,9 @@ class Receiver:
     def run(self) -> None:
         """Blocks. Raises CloudlessError, OSError."""
         self._settle()
-        held = state.read(self.volume)
-        if self.journal.size_bytes > 2 * held.size_bytes + 2**30:  # rounds keep failing, and rewrite the same blocks
-            self.journal.discard()
+        held, disk = state.read(self.volume), os.fstatvfs(self.top)
+        if self.journal.size_bytes > 2 * (disk.f_blocks * disk.f_frsize + self.growth_bytes):
+            self.journal.discard()  # rounds keep failing, and send the same blocks again
         self.link.say(format=wire.FORMAT, token=held.token, whole=held.whole)
         while (asked := self.link.receive()).message(step=str)["step"] != "end":
             held = state.read(self.volume)
