@@ -40,6 +40,7 @@ from cloudless.testing.storage.volume_contents import WRITER, change_something, 
 pytestmark = pytest.mark.timeout(300)
 
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004_587D, struct.pack("I", 2)
+HARMLESS = ("close", "fspath", "fstat")  # an error in these would leak a descriptor, which a power cut does not
 
 
 class PowerCut(BaseException):
@@ -227,7 +228,7 @@ def test_a_round_that_does_not_fit_leaves_the_copy_as_it_was(store: VolumeStore)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(repetitions(2)))
+@pytest.mark.parametrize("seed", range(max(2, repetitions(10))))
 def test_after_a_power_cut_at_any_call_the_copy_is_that_of_a_round(
     store: VolumeStore, seed: int, tmp_path: Path
 ) -> None:
@@ -237,7 +238,7 @@ def test_after_a_power_cut_at_any_call_the_copy_is_that_of_a_round(
     moments, calls = {1: described(pair.source)}, [0]
 
     def count(frame: object, event: str, function: Any) -> None:
-        if event == "c_call" and function.__module__ == "posix" and function.__name__ not in ("close", "fspath"):
+        if event == "c_call" and function.__module__ == "posix" and function.__name__ not in HARMLESS:
             calls[0] -= 1
             if not calls[0]:
                 raise PowerCut
