@@ -44,6 +44,8 @@ owner:
   allow_objects: true
   # Disk space lent for the object store; 0: a quarter of the configured share of the space that was free in data_dir at the first start, and none on phones or if namespaces is set.
   object_disk: 0
+  # Most disk space for an encrypted copy of the coordinators' state; 0: none. A device that lends nothing to the object store holds none either.
+  recovery_disk: 4Gi
   # Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only.
   host_paths: []
   # Device files and CDI devices that workloads may use: /dev/ttyUSB*, /dev/dri, nvidia.com/gpu=*.
@@ -100,7 +102,7 @@ runtime:
   seccomp_dir: /etc/cloudless/seccomp
 
 mesh:
-  # UDP listen address of the overlay network; another port is used if this one is taken; empty: overlay off.
+  # Listen address of the overlay network (UDP) and for a recovery (TCP); another port is used if this one is taken; empty: both off.
   listen: "[::]:8445"
   # MTU of the overlay network in bytes; must be at least 70 below the path MTU between nodes. IPv6 needs 1280.
   mtu: 1280

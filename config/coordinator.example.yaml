@@ -105,6 +105,12 @@ backup:
     # Number of this coordinator's backups to keep in the bucket.
     keep: 14
 
+  recovery:
+    # Number of nodes that keep a recovery copy; 0: none.
+    nodes: 3
+    # Least time between two updates of the recovery copies.
+    interval: 5s
+
 session:
   # Interval between an agent's heartbeats, unless the next two settings make it longer.
   heartbeat_interval: 1s

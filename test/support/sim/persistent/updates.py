@@ -24,7 +24,8 @@ from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 from cloudless.testing.fakes.runtime import Behaviour
-from cloudless.testing.sim.persistent.transfers import TransferChecks, Writes
+from cloudless.testing.sim.persistent.standbys import Writes
+from cloudless.testing.sim.persistent.transfers import TransferChecks
 
 if TYPE_CHECKING:
     from cloudless.testing.sim.agents import SimAgent
