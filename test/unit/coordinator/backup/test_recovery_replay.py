@@ -136,7 +136,9 @@ async def test_an_incomplete_request_starts_no_fabric(ctl, lost):
         restore.restore_if_asked(config)
 
 
-@pytest.mark.parametrize("source", [KEY.text, "s3://bucket", "a b", "nas:0", "/no/such/directory"])
+@pytest.mark.parametrize(
+    "source", [pytest.param(KEY.text, id="the key"), "s3://bucket", "a b", "nas:0", "/no/such/directory"]
+)
 def test_a_bad_source_is_refused_without_showing_the_key(ctl, lost, source):
     done = ctl("backup", "recover", source, "--check", "--key-file", str(lost.parent / "key"))
     assert done.code
