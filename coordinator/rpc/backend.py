@@ -103,7 +103,7 @@ class Backend:
             state, suffix = self.state, f"#{attempt}" if attempt else ""
             # A retry gets the result of the first attempt, and must not be validated against the state that it
             # produced.
-            is_retry = write_id(current(), suffix) in state.results
+            is_retry = self.remembers(suffix)
             try:
                 return await self.write(NoOp() if is_retry else prepare(state), suffix=suffix)
             except Conflict as error:
@@ -126,9 +126,9 @@ class Backend:
         """The command's result, and a state that includes its effect."""
         return self.dry_run(command) if dry_run else (await self.write(command), self.state)
 
-    def remembers(self) -> bool:
+    def remembers(self, suffix: str = "") -> bool:
         """Whether the current call is a retry whose write already has a cached result."""
-        return write_id(current()) in self.state.results
+        return write_id(current(), suffix) in self.state.results
 
 
 class BaseHandlers:

@@ -7,6 +7,7 @@ from typing import Any, Final
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
@@ -18,9 +19,9 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.resources.volume.transfer import TransferKind
+from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 
 
 @quick_frozen
@@ -80,6 +81,22 @@ def _volume(state: State, namespace: str, name: str) -> PersistentVolume:
     return volume
 
 
+def _cancellation(volume: PersistentVolume) -> AdvanceVolumeTransfer:
+    transfer, name = undecided(volume), volume.metadata.name
+    if transfer is None:
+        raise FailedPrecondition(f"volume {name} has no transfer that can be cancelled", reason="NoTransfer")
+    if transfer.automatic:
+        remedy = f"cloudlessctl uncordon {transfer.from_node}, or set its spec.onDrain to stay"
+        raise FailedPrecondition(
+            f"the {str(transfer.kind).lower()} of volume {name} is automatic, and would start again",
+            reason="TransferAutomatic",
+            remedy=remedy if transfer.kind is rules.MOVE else "remove its spec.failover",
+        )
+    return AdvanceVolumeTransfer(
+        volume.metadata.namespace, name, transfer.id, transfer.phase, TransferStep.FAIL, "", "it was cancelled"
+    )
+
+
 class Transfers(BaseHandlers):
     async def TransferVolume(self, request: pb.TransferVolumeRequest, context: Any) -> pb.TransferVolumeResponse:
         backend, asked = self._backend, from_proto(request, TransferVolumeRequest)
@@ -100,26 +117,14 @@ class Transfers(BaseHandlers):
     ) -> pb.CancelVolumeTransferResponse:
         backend = self._backend
         await backend.store.read_barrier()
-        volume = _volume(backend.state, request.namespace, request.name)
-        if backend.remembers():
-            return pb.CancelVolumeTransferResponse()
-        transfer = undecided(volume)
-        if transfer is not None and transfer.automatic:
-            remedy = f"cloudlessctl uncordon {transfer.from_node}, or set its spec.onDrain to stay"
-            raise FailedPrecondition(
-                f"the {str(transfer.kind).lower()} of volume {request.name} is automatic, and would start again",
-                reason="TransferAutomatic",
-                remedy=remedy if transfer.kind is rules.MOVE else "remove its spec.failover",
-            )
-        if transfer is not None:
-            step, message = TransferStep.FAIL, "it was cancelled"
-            key = volume.metadata.namespace, volume.metadata.name
-            result = await backend.write(AdvanceVolumeTransfer(*key, transfer.id, transfer.phase, step, "", message))
-        if transfer is None or result.changed == "unchanged":
-            raise FailedPrecondition(
-                f"volume {request.name} has no transfer that can be cancelled", reason="NoTransfer"
-            )
-        return pb.CancelVolumeTransferResponse()
+        # The entry names the phase that it ends, so it does nothing if the transfer advances first.
+        for attempt in range(len(TransferPhase)):
+            suffix = f"#{attempt}" if attempt else ""
+            is_retry = backend.remembers(suffix)
+            command = NoOp() if is_retry else _cancellation(_volume(backend.state, request.namespace, request.name))
+            if (await backend.write(command, suffix=suffix)).changed != "unchanged":
+                return pb.CancelVolumeTransferResponse()
+        raise Conflict(f"the transfer of volume {request.name} keeps changing", remedy="run the command again")
 
 
 SERVICER: Final = Servicer(

@@ -1,13 +1,18 @@
 """Moves, restores in place and failovers."""
 
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
 import pytest
 
 from cloudless.agent.core.volumes import StoredVolume, next_action
+from cloudless.api.v1.volumesnapshot_pb2 import CancelVolumeTransferRequest
 from cloudless.coordinator.core.commands import RemoveNode, ReportNode, UpdateNode
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, RecordVolumeTask, TransferStep
+from cloudless.coordinator.volumes.snapshots.transfer_api import Transfers, TransferVolumeRequest, start_for
 from cloudless.coordinator.workloads.budgets.state import DeleteDisruptionBudget, PutDisruptionBudget
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import NodeState
@@ -21,7 +26,7 @@ from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric, snapshotter
-from cloudless.testing.fakes.volume_fabric import GIB, lender, numbered, using
+from cloudless.testing.fakes.volume_fabric import GIB, NAMESPACE, lender, numbered, using
 
 MOVE, RESTORE, FAILOVER = TransferKind
 PROTECTED = VolumeSpec(GIB, "a", SnapshotPolicy("@daily"), failover=FailoverPolicy(600_000))
@@ -342,3 +347,19 @@ def test_a_failover_keeps_the_old_copy_of_a_move_that_was_never_confirmed(fabric
     fabric.advance(600_000)
     assert _where(fabric) == ("a", "one")
     assert ("a", "two") in [_where(fabric, name) for name in fabric.volume_names()]
+
+
+async def test_a_cancellation_holds_when_the_transfer_advances_meanwhile(fabric):
+    async def write(command, suffix=""):
+        fabric.settle()
+        backend.state = (applied := fabric.apply(command)).state
+        return applied.result
+
+    fabric.holds = _final
+    fabric.apply(start_for(fabric.state, TransferVolumeRequest(NAMESPACE, "data", MOVE), now_ms=fabric.now_ms))
+    backend = SimpleNamespace(state=fabric.state, store=AsyncMock(), write=write, remembers=lambda suffix="": False)
+    request = CancelVolumeTransferRequest(namespace=NAMESPACE, name="data")
+    await Transfers(backend).CancelVolumeTransfer(request, None)
+    assert (fabric.transfer("data").phase, fabric.transfer("data").message) == ("Failed", "it was cancelled")
+    with pytest.raises(CloudlessError, match="no transfer that can be cancelled"):
+        await Transfers(backend).CancelVolumeTransfer(request, None)
