@@ -35,3 +35,9 @@ def test_systemd_understands_every_line(role: str, tmp_path: Path) -> None:
 def test_systemd_exposure_score(role: str, tenths: int) -> None:
     done = analyze("security", "--offline=true", f"--threshold={tenths}", UNITS / f"cloudless-{role}.service")
     assert done.returncode == 0, done.stdout.splitlines()[-1]
+
+
+@pytest.mark.parametrize("role", ["coordinator", "agent"])
+def test_the_boot_id_is_readable(role: str) -> None:
+    """Without it, a coordinator takes a node on its own machine for a safe place for its copy."""
+    assert not re.search(r"^ProcSubset=", (UNITS / f"cloudless-{role}.service").read_text(), flags=re.M)
