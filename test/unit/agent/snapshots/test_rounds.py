@@ -26,6 +26,7 @@ from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.receiver import Receiver
 from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.images import IMAGE
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.core.model import AssignedVolume
 from cloudless.core.storage.volume_tasks import SendTask
@@ -104,6 +105,11 @@ class Pair:
         with opened(self.target.parent, os.O_DIRECTORY) as top:
             fcntl.ioctl(top, SHUT_DOWN, WITHOUT_FLUSH)
         filesystems.unmount(self.target.parent)
+        # A mount namespace that another test has just made can keep the dead file system alive on its loop device.
+        image = self.target.parent.parent / IMAGE
+        if subprocess.check_output(["losetup", "--associated", image]):
+            subprocess.run(["cp", "--sparse=never", image, f"{image}.new"], check=True)
+            os.replace(f"{image}.new", image)
         asyncio.run(self.store.scan())
 
     def assert_equal(self) -> None:
