@@ -41,6 +41,7 @@ MORE_GOLDEN_LOGS = {
     "Secret": ("secret_versions", "master_keys"),
     "Service": ("node_ports",),
     "Volume": ("thin_volumes",),
+    "VolumeSnapshot": ("snapshot_imports", "standbys", "kinds.snapshotschedules"),
 }
 # Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
 WITHOUT_WATCH_RPC = {"Policy", "Secret"}

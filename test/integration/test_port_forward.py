@@ -9,6 +9,7 @@ import os
 import re
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tarfile
@@ -269,12 +270,23 @@ def listening(pid: int) -> list[str]:
     return found
 
 
-def test_node_accepts_no_inbound_connections(fabric: LocalFabric) -> None:
-    """The node listens only for local programs: metrics scrapers, and processes that use its proxy."""
+def test_node_listens_only_for_local_programs_and_a_recovery(fabric: LocalFabric) -> None:
+    """The local programs are metrics scrapers, and processes that use its proxy."""
     proxy = json.loads((fabric.directory / "agents/n1/proxy").read_text())["port"]
     (metrics,) = next(each["targets"] for each in fabric.scrape_targets() if each["labels"]["instance"] == "n1")
     ports = (proxy, int(metrics.rpartition(":")[2]))
-    assert sorted(listening(fabric.pid("agent-n1"))) == sorted(f"0100007F:{port:04X}" for port in ports)
+    sockets, local = set(listening(fabric.pid("agent-n1"))), {f"0100007F:{port:04X}" for port in ports}
+    assert local <= sockets
+    (recovery,) = sockets - local
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with (
+        socket.create_connection(("127.0.0.1", int(recovery.rpartition(":")[2], 16)), timeout=60) as plain,
+        context.wrap_socket(plain) as stranger,
+        contextlib.suppress(ssl.SSLError, ConnectionError),
+    ):
+        stranger.sendall(b"\0" * 16)
+        assert stranger.recv(1) == b""
 
 
 def test_interrupted_exec_and_copy_report_an_error(fabric: LocalFabric, work: Path) -> None:

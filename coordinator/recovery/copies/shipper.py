@@ -146,7 +146,7 @@ class _Shipment:
                 self._holders.choose(state.nodes)
             absent = [holder.mirror for holder in self._holders.chosen.values() if not holder.instance_id]
             for mirror in (mirrors := self._mirrors()):
-                if store.leading and mirror not in absent:
+                if mirror not in absent:
                     mirror.confirm(store.snapshot.index)
             now_ms = self._backend.clock.now_ms()
             self._unneeded_at_ms = self._unneeded_at_ms if mirrors else now_ms

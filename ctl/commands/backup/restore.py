@@ -41,7 +41,9 @@ def restore(
     timeout: options.Timeout = _TIMEOUT,
     format: options.DataOutput = "table",
 ) -> None:
-    """Restore a snapshot from an external S3 bucket into this fabric, which need not be the one that took it.
+    """Restore a snapshot from an external S3 bucket into this fabric.
+
+    Any fabric can have taken it.
 
     SNAPSHOT is an ID or a name from `backup list`, or volume/NAME for the latest. The volume is created in the current
     namespace; apply its workloads afterwards. Its node downloads the data, with the credentials in a temporary secret.

@@ -38,6 +38,7 @@ from cloudless.testing.identity import Fabric
 DAY_MS = 24 * 3_600_000
 STORAGE_SERVICES = {"StorageService", "S3GatewayService", "ObjectService", "VolumeTaskService"}
 HOLDER_CALLS = {"PollRepair", "FinishRepair", "GetChunkDigests", "CompareChunks", "ReportChunks"}
+HOLDER_CALLS |= {"BeginBucketSnapshot", "ReportBucketSnapshot"}
 
 
 def every_rpc() -> list[Any]:
