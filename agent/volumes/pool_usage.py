@@ -41,10 +41,15 @@ class Usage:
             with contextlib.suppress(OSError, ValueError):  # status 1: a file was deleted meanwhile
                 lines = run_command("du", "-sk", *paths, timeout_s=_TIMEOUT_S, accepted=(0, 1)).splitlines()
                 rows = (line.split("\t", 1) for line in lines)
-                self.used_bytes = {Path(path).name: int(kib) // 1024 * _MIB for kib, path in rows}
+                self.used_bytes = {Path(path).name: _whole_mib(int(kib)) for kib, path in rows}
         finally:
             now_s = time.monotonic()
             self._next_s = now_s + max(_PAUSE_S_MIN, _PAUSE_FACTOR * (now_s - started_s))
+
+
+def _whole_mib(kib: int) -> int:
+    """In bytes. A volume with any data must not look empty to a user who is about to delete it."""
+    return max(kib // 1024, 1) * _MIB if kib else 0
 
 
 def is_in_use(volume: Path) -> bool:

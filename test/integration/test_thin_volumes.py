@@ -83,6 +83,12 @@ async def test_100_empty_volumes_take_under_3_gib_and_their_deletion_returns_all
     assert mounts.mounted_below(store.root) == []
 
 
+async def test_a_volume_with_little_data_does_not_look_empty(disk: Disk) -> None:
+    store = disk.store()
+    write_durably(await create(store) / "note", b"x")
+    await until(store, lambda found: found.used_bytes == MIB)
+
+
 async def test_the_pool_grows_up_to_the_lent_space_and_returns_what_is_freed(
     disk: Disk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
