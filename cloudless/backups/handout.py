@@ -134,7 +134,7 @@ def _translated(address: str) -> Iterator[None]:
             raise PermissionDenied(
                 f"the node at {address} does not know this recovery key",
                 reason="WrongRecoveryKey",
-                remedy="use the latest recovery key of this node's fabric",
+                remedy="use the fabric's latest recovery key; if the node was away when it was created, name another",
             ) from None
         raise Unavailable(
             f"no recovery copy from {address}: {getattr(error, 'strerror', None) or error}",

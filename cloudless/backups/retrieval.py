@@ -54,6 +54,14 @@ class Verified:
     directory: Path | None
 
 
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """A reason not to recover."""
+
+    text: str
+    remedy: str
+
+
 @dataclass(eq=False)
 class Retrieval:
     """`ask` returns the nodes that answer at these addresses. The plaintext goes below `scratch`; None: it is
@@ -150,28 +158,36 @@ class Retrieval:
                 self.failures.append(f"{source.label}: {error.message}")
         return found
 
-    def connected(self) -> list[str]:
+    def connected(self) -> list[Doubt]:
         """The signs that the fabric still has a coordinator."""
         return [
-            f"{source.label} is still connected to a coordinator at {source.offer.coordinator[:300]}"
+            Doubt(
+                f"{source.label} is still connected to a coordinator at {source.offer.coordinator[:300]}",
+                "stop any coordinator that still runs, and wait a minute",
+            )
             for source in self.sources
             if source.offer.coordinator
         ]
 
-    def doubts(self, copy: Verified) -> list[str]:
+    def doubts(self, copy: Verified) -> list[Doubt]:
         """The signs that a newer copy exists."""
         found = [
-            f"{source.label} knows a later recovery key"
+            Doubt(f"{source.label} knows a later recovery key", "use the latest recovery key")
             for source in self.sources
             if source.offer.card.verify_keys and key_id(source.offer.card.verify_keys[0]) != self.key.id
         ]
         silent = self.silent_holders(copy)
+        # The node on the lost coordinator's machine is expected to be silent, so it counts only if it answers.
+        lost = {copy.card.leader_node}.intersection(silent)
+        missed = [name for name in silent if name not in lost]
         # A bucket is not lent by an owner, and is never left behind by a removal.
         bucket = any(source.offer.names and not source.offer.node_id for source in self.sources)
-        if 2 * len(silent) > len(copy.card.holders) and not bucket:
-            found.append(f"most nodes with a copy did not answer, and may have a newer one: {', '.join(silent)}")
+        if 2 * len(missed) > len(copy.card.holders) - len(lost) and not bucket:
+            text = f"most nodes with a copy did not answer, and may have a newer one: {', '.join(missed)}"
+            found.append(Doubt(text, "start them, or add an address at which this machine reaches one"))
         if not copy.card.trust_domain:
-            found.append(f"the copy from {copy.source.label} lacks its log, which names the other nodes with a copy")
+            text = f"the copy from {copy.source.label} lacks its log, which names the other nodes with a copy"
+            found.append(Doubt(text, "name more nodes"))
         return found
 
     def silent_holders(self, copy: Verified) -> list[str]:

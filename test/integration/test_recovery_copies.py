@@ -200,3 +200,14 @@ async def test_doctor_asks_an_existing_fabric_for_a_key(tmp_path, nodes, monkeyp
         key = RecoveryKey.parse((await in_thread(c.config.data_dir / "admin.yaml", "backup", "key")).out)
         await nodes.settled(c, "a", key)
         await doctor_until(c, "no recovery key", present=False)
+
+
+async def test_the_card_names_the_only_holder_on_the_leaders_machine(tmp_path, nodes, monkeypatch):
+    monkeypatch.setattr(holders, "machine_id", lambda: "here")
+    monkeypatch.setattr(holders, "machine_id_of", lambda boot_id: boot_id.partition("-")[0])
+    async with running_coordinator(tmp_path, backup__recovery__interval_ms=1) as c:
+        await nodes.add(c, "a", "here-1")
+        await eventually(lambda: nodes.stores["a"].card().leader_node == "here-1", what="its name")
+        await nodes.add(c, "here-2")
+        await eventually(lambda: "here-2" in nodes.stores["a"].card().holders, what="a third holder")
+        assert not nodes.stores["a"].card().leader_node

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/recovery_copy.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"P\n\nSealingKey\x12\x12\n\npublic_key\x18\x01 \x01(\x0c\x12\x12\n\nverify_key\x18\x02 \x01(\x0c\x12\x1a\n\x12\x61uthentication_key\x18\x03 \x01(\x0c\"T\n\x15PutRecoveryKeyRequest\x12)\n\x03key\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.SealingKey\x12\x10\n\x08replaces\x18\x02 \x01(\t\"(\n\x16PutRecoveryKeyResponse\x12\x0e\n\x06key_id\x18\x01 \x01(\t\"\x92\x01\n\x11RecoveryKeyRecord\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12)\n\x03key\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.SealingKey\x12\x12\n\nformer_ids\x18\x04 \x03(\t\"M\n\x0eSetRecoveryKey\x12)\n\x03key\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.SealingKey\x12\x10\n\x08replaces\x18\x02 \x01(\t\"\xe5\x01\n\x0fRecoverySegment\x12\x30\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.RecoveryEntry\x12\x41\n\x08identity\x18\x02 \x03(\x0b\x32/.cloudless.api.v1.RecoverySegment.IdentityEntry\x12,\n\x04\x63\x61rd\x18\x03 \x01(\x0b\x32\x1e.cloudless.api.v1.RecoveryCard\x1a/\n\rIdentityEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\":\n\rRecoveryEntry\x12\r\n\x05index\x18\x01 \x01(\x03\x12\x0c\n\x04term\x18\x02 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\xbb\x01\n\x0cRecoveryCard\x12\x14\n\x0ctrust_domain\x18\x01 \x01(\t\x12\x13\n\x0bverify_keys\x18\x02 \x03(\x0c\x12\x0f\n\x07holders\x18\x03 \x03(\t\x12>\n\x08\x63ontacts\x18\x04 \x03(\x0b\x32,.cloudless.api.v1.RecoveryCard.ContactsEntry\x1a/\n\rContactsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"@\n\x0cRecoveryFile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06sha256\x18\x03 \x01(\x0c\"\x8b\x01\n\x10RecoveryCopyOpen\x12,\n\x04\x63\x61rd\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.RecoveryCard\x12\x0e\n\x06\x64\x65lete\x18\x02 \x03(\t\x12+\n\x03put\x18\x03 \x03(\x0b\x32\x1e.cloudless.api.v1.RecoveryFile\x12\x0c\n\x04list\x18\x04 \x01(\x08\"@\n\x0fRecoveryListing\x12-\n\x05\x66iles\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.RecoveryFile2y\n\x12RecoveryKeyService\x12\x63\n\x0ePutRecoveryKey\x12\'.cloudless.api.v1.PutRecoveryKeyRequest\x1a(.cloudless.api.v1.PutRecoveryKeyResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/recovery_copy.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"P\n\nSealingKey\x12\x12\n\npublic_key\x18\x01 \x01(\x0c\x12\x12\n\nverify_key\x18\x02 \x01(\x0c\x12\x1a\n\x12\x61uthentication_key\x18\x03 \x01(\x0c\"T\n\x15PutRecoveryKeyRequest\x12)\n\x03key\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.SealingKey\x12\x10\n\x08replaces\x18\x02 \x01(\t\"(\n\x16PutRecoveryKeyResponse\x12\x0e\n\x06key_id\x18\x01 \x01(\t\"\x92\x01\n\x11RecoveryKeyRecord\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12)\n\x03key\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.SealingKey\x12\x12\n\nformer_ids\x18\x04 \x03(\t\"M\n\x0eSetRecoveryKey\x12)\n\x03key\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.SealingKey\x12\x10\n\x08replaces\x18\x02 \x01(\t\"\xe5\x01\n\x0fRecoverySegment\x12\x30\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.RecoveryEntry\x12\x41\n\x08identity\x18\x02 \x03(\x0b\x32/.cloudless.api.v1.RecoverySegment.IdentityEntry\x12,\n\x04\x63\x61rd\x18\x03 \x01(\x0b\x32\x1e.cloudless.api.v1.RecoveryCard\x1a/\n\rIdentityEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\":\n\rRecoveryEntry\x12\r\n\x05index\x18\x01 \x01(\x03\x12\x0c\n\x04term\x18\x02 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\xd0\x01\n\x0cRecoveryCard\x12\x14\n\x0ctrust_domain\x18\x01 \x01(\t\x12\x13\n\x0bverify_keys\x18\x02 \x03(\x0c\x12\x0f\n\x07holders\x18\x03 \x03(\t\x12>\n\x08\x63ontacts\x18\x04 \x03(\x0b\x32,.cloudless.api.v1.RecoveryCard.ContactsEntry\x12\x13\n\x0bleader_node\x18\x05 \x01(\t\x1a/\n\rContactsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"@\n\x0cRecoveryFile\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06sha256\x18\x03 \x01(\x0c\"\x8b\x01\n\x10RecoveryCopyOpen\x12,\n\x04\x63\x61rd\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.RecoveryCard\x12\x0e\n\x06\x64\x65lete\x18\x02 \x03(\t\x12+\n\x03put\x18\x03 \x03(\x0b\x32\x1e.cloudless.api.v1.RecoveryFile\x12\x0c\n\x04list\x18\x04 \x01(\x08\"@\n\x0fRecoveryListing\x12-\n\x05\x66iles\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.RecoveryFile2y\n\x12RecoveryKeyService\x12\x63\n\x0ePutRecoveryKey\x12\'.cloudless.api.v1.PutRecoveryKeyRequest\x1a(.cloudless.api.v1.PutRecoveryKeyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -53,15 +53,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RECOVERYENTRY']._serialized_start=757
   _globals['_RECOVERYENTRY']._serialized_end=815
   _globals['_RECOVERYCARD']._serialized_start=818
-  _globals['_RECOVERYCARD']._serialized_end=1005
-  _globals['_RECOVERYCARD_CONTACTSENTRY']._serialized_start=958
-  _globals['_RECOVERYCARD_CONTACTSENTRY']._serialized_end=1005
-  _globals['_RECOVERYFILE']._serialized_start=1007
-  _globals['_RECOVERYFILE']._serialized_end=1071
-  _globals['_RECOVERYCOPYOPEN']._serialized_start=1074
-  _globals['_RECOVERYCOPYOPEN']._serialized_end=1213
-  _globals['_RECOVERYLISTING']._serialized_start=1215
-  _globals['_RECOVERYLISTING']._serialized_end=1279
-  _globals['_RECOVERYKEYSERVICE']._serialized_start=1281
-  _globals['_RECOVERYKEYSERVICE']._serialized_end=1402
+  _globals['_RECOVERYCARD']._serialized_end=1026
+  _globals['_RECOVERYCARD_CONTACTSENTRY']._serialized_start=979
+  _globals['_RECOVERYCARD_CONTACTSENTRY']._serialized_end=1026
+  _globals['_RECOVERYFILE']._serialized_start=1028
+  _globals['_RECOVERYFILE']._serialized_end=1092
+  _globals['_RECOVERYCOPYOPEN']._serialized_start=1095
+  _globals['_RECOVERYCOPYOPEN']._serialized_end=1234
+  _globals['_RECOVERYLISTING']._serialized_start=1236
+  _globals['_RECOVERYLISTING']._serialized_end=1300
+  _globals['_RECOVERYKEYSERVICE']._serialized_start=1302
+  _globals['_RECOVERYKEYSERVICE']._serialized_end=1423
 # @@protoc_insertion_point(module_scope)

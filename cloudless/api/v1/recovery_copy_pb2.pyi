@@ -79,7 +79,7 @@ class RecoveryEntry(_message.Message):
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., data: _Optional[bytes] = ...) -> None: ...
 
 class RecoveryCard(_message.Message):
-    __slots__ = ("trust_domain", "verify_keys", "holders", "contacts")
+    __slots__ = ("trust_domain", "verify_keys", "holders", "contacts", "leader_node")
     class ContactsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -91,11 +91,13 @@ class RecoveryCard(_message.Message):
     VERIFY_KEYS_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
     CONTACTS_FIELD_NUMBER: _ClassVar[int]
+    LEADER_NODE_FIELD_NUMBER: _ClassVar[int]
     trust_domain: str
     verify_keys: _containers.RepeatedScalarFieldContainer[bytes]
     holders: _containers.RepeatedScalarFieldContainer[str]
     contacts: _containers.ScalarMap[str, str]
-    def __init__(self, trust_domain: _Optional[str] = ..., verify_keys: _Optional[_Iterable[bytes]] = ..., holders: _Optional[_Iterable[str]] = ..., contacts: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    leader_node: str
+    def __init__(self, trust_domain: _Optional[str] = ..., verify_keys: _Optional[_Iterable[bytes]] = ..., holders: _Optional[_Iterable[str]] = ..., contacts: _Optional[_Mapping[str, str]] = ..., leader_node: _Optional[str] = ...) -> None: ...
 
 class RecoveryFile(_message.Message):
     __slots__ = ("name", "size_bytes", "sha256")

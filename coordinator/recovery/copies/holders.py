@@ -56,6 +56,12 @@ class Holders:
         self._failed_at_ms: dict[str, int] = {}
         self._told: dict[str, object] = {}  # what each node's last visit was for
 
+    def leader_node(self) -> str:
+        """The holder that would be lost with this machine. Empty if there are several, as in a demo: a recovery must
+        not overlook the silence of all of them."""
+        here = [node_id for node_id, holder in self.chosen.items() if holder.machine == self._own_machine]
+        return here[0] if len(here) == 1 else ""
+
     def follow_sessions(self) -> None:
         for node_id, holder in self.chosen.items():
             if (live := self._hub.live(node_id)) is None:

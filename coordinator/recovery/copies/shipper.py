@@ -187,6 +187,7 @@ class _Shipment:
             verify_keys=[self._record.key.verify_key],
             holders=sorted(self._holders.chosen),
             contacts=contacts,
+            leader_node=self._holders.leader_node(),
         )
 
     def _writer(self) -> plan.Writer:

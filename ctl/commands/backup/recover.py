@@ -171,14 +171,15 @@ def _judge(app: App, retrieval: Retrieval, copy: Verified, *, force: bool, check
         _warn(app, failure)
     doubts = ([] if check else retrieval.connected()) + retrieval.doubts(copy)
     if doubts and not (force or check):
+        remedies = "; ".join(dict.fromkeys(doubt.remedy for doubt in doubts))
+        time = instant_and_age(copy.at_ms, app.clock.now_ms())
         raise FailedPrecondition(
-            table.safe(f"nothing was recovered: {'; '.join(doubts[:8])}"),
+            table.safe(f"nothing was recovered: {'; '.join(doubt.text for doubt in doubts[:8])}"),
             reason="RecoveryInDoubt",
-            remedy="stop any coordinator that still runs and wait a minute, name more nodes, and use the latest key; "
-            f"or, to continue from {instant_and_age(copy.at_ms, app.clock.now_ms())} anyway, add --force",
+            remedy=f"{remedies}; or, to continue from {time} anyway, add --force",
         )
     for doubt in doubts:
-        _warn(app, doubt)
+        _warn(app, doubt.text)
     for source in retrieval.sources:
         if source.offer.revision > copy.index:
             _warn(app, f"{source.label} has seen entry {source.offer.revision}, which no copy has")

@@ -20,12 +20,12 @@ CARD = card_of(KEY, ["a", "b", "c"])
 NOW_MS = 1_800_000_000_000
 
 
-def node(name: str, index: int, *, key: RecoveryKey = KEY, at_ms: int = 0, **more) -> MemorySource:
+def node(name: str, index: int, *, key: RecoveryKey = KEY, at_ms: int = 0, sealed=CARD, **more) -> MemorySource:
     """Has a base of entry 10, and a segment for each later entry, a second apart."""
     writer = ChainWriter(key)
     files = writer.base(b"base", index=10, at_ms=at_ms + 10_000)
     for each in range(11, index + 1):
-        files |= writer.segment([RecoveryEntry(index=each)], at_ms=at_ms + each * 1000, card=CARD)
+        files |= writer.segment([RecoveryEntry(index=each)], at_ms=at_ms + each * 1000, card=sealed)
     return MemorySource(name, files, **{"card": CARD} | more)
 
 
@@ -84,7 +84,17 @@ def test_the_copy_of_another_key_is_not_found():
 def test_doubts(sources, doubt):
     finding = retrieval(*sources)
     (found,) = finding.doubts(finding.newest()) + finding.connected()
-    assert doubt in found
+    assert doubt in found.text
+
+
+def test_a_node_that_was_lost_with_its_coordinator_is_not_missed():
+    """Node c is behind NAT."""
+    card = card_of(KEY, ["a", "b", "c"])
+    card.leader_node = "b"
+    finding = retrieval(node("a", 12, sealed=card))
+    assert (finding.doubts(copy := finding.newest()), finding.silent_holders(copy)) == ([], ["b", "c"])
+    for finding in (retrieval(node("b", 12, sealed=card)), retrieval(node("a", 12, card=card))):
+        assert "most nodes" in finding.doubts(finding.newest())[0].text
 
 
 def test_the_log_continues_above_what_any_node_has_seen_but_no_claim_exhausts_the_indexes():
