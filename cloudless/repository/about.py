@@ -22,6 +22,7 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     fabric: _Name = ""  # its trust domain
     namespace: _Name = ""
     source: _Name = ""  # the name of the volume or bucket
+    source_created_at_ms: _Amount = 0  # distinguishes it from another of that name; 0: unknown
     name: _Name = ""  # of the snapshot
     id: _Amount = 0  # as in the root's name; the writer sets it
     taken_at_ms: Annotated[int, msgspec.Meta(ge=0, le=2**47)] = 0  # it holds everything that was written before this

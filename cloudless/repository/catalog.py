@@ -46,6 +46,12 @@ class Stored:
         """Such as volume/default/pgdata; empty if it is unknown."""
         return f"{self.about.kind}/{self.about.namespace}/{self.about.source}" if self.about.source else ""
 
+    @property
+    def history(self) -> object:
+        """Equal for the snapshots of one volume or bucket, which may be in several repositories."""
+        created_at_ms = self.about.source_created_at_ms
+        return (self.about.fabric, self.source, created_at_ms) if created_at_ms else self.repository_id
+
     def root(self) -> Root:
         """Raises Corrupt."""
         return self.repository.root(self.reference)
@@ -123,7 +129,8 @@ def _snapshots(objects: S3Directory, directory: str, name: str, key: bytes) -> l
         found = [each for each in threads.map(read, repository.references()) if each]
     # A repository has one source, so any description names the source of the snapshots without one.
     known = next((each.about for each in reversed(found) if each.described), About())
-    source = {field: getattr(known, field) for field in ("kind", "fabric", "namespace", "source")}
+    fields = ("kind", "fabric", "namespace", "source", "source_created_at_ms")
+    source = {field: getattr(known, field) for field in fields}
     return [one if one.described else replace(one, about=msgspec.structs.replace(one.about, **source)) for one in found]
 
 
@@ -147,10 +154,10 @@ def matching(snapshots: Sequence[Stored], wanted: str) -> list[Stored]:
 def choose(snapshots: Sequence[Stored], wanted: str) -> Stored:
     """The latest that matches. Raises NotFound, FailedPrecondition (SnapshotAmbiguous), Corrupt.
 
-    It never chooses between repositories: the newer one may be of an empty volume that a new fabric has created under
+    It never chooses between histories: the newer one may be of an empty volume that a new fabric has created under
     the same name. Nor does it pass over a damaged snapshot for an older one."""
     found = matching(snapshots, wanted)
-    latest = {each.repository_id: each for each in sorted(found, key=lambda each: each.reference)}
+    latest = {each.history: each for each in sorted(found, key=lambda each: each.reference)}
     if len(latest) > 1:
         choices = ", ".join(
             f"{each.id} ({each.source or 'unknown source'})" for each in [*latest.values()][:_NAMED_MAX]

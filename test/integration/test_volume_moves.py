@@ -193,6 +193,7 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         with contextlib.closing(S3Directory(location)) as bucket:
             (found,) = catalog.find(bucket, keys["PASSWORD"])
         assert (found.source, found.about.name, found.about.files) == ("volume/default/notes", "first", 1)
+        assert found.about.source_created_at_ms
         assert not [name for name, data in objects.stored.copy().items() if one.encode() in data]
         note("two")
         apply(fabric, "Volume", "twin", {"size": "32Mi", "node": "n2", "source": {"snapshot": "first"}})

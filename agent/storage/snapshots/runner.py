@@ -170,6 +170,7 @@ def _job(begun: pb.BeginBucketSnapshotResponse, bucket: Any) -> Job:
         fabric=begun.fabric,
         namespace=bucket.metadata.namespace,
         source=name,
+        source_created_at_ms=bucket.created_at_ms,
         name=snapshot_name(name, run.started_at_ms),
         id=run.id,
         taken_at_ms=run.started_at_ms,

@@ -109,6 +109,7 @@ def _about(state: State, assigned: BoundTask) -> str:
         fabric=state.trust_domain,
         namespace=snapshot.metadata.namespace,
         source=snapshot.spec.volume,
+        source_created_at_ms=snapshot.status.volume_created_at_ms,
         name=snapshot.metadata.name,
         taken_at_ms=snapshot.status.started_at_ms,
         partial=assigned.task.capture.ahead,

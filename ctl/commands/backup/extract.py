@@ -22,6 +22,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.repository.catalog import Stored
@@ -87,7 +88,8 @@ def extract(
             remedy="run it as root on Linux, or write a tar archive with `-` as the directory",
         )
     value = external.data(stored) | {"directory": directory}
-    formats.print_result(app, format, value, f"wrote {report.files} files of snapshot {stored.id} to {directory}")
+    text = f"wrote {counted(report.files, 'file')} of snapshot {stored.id} to {directory}"
+    formats.print_result(app, format, value, text)
 
 
 def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:

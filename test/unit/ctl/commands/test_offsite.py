@@ -52,9 +52,9 @@ def backup(ctl, bucket, tmp_path):
         yield run
 
 
-def add_snapshot(bucket, content, *, password=PASSWORD, **about):
-    objects, name = s3.MemoryObjects(), "ab" * 16
-    with contextlib.closing(SnapshotWriter(Repository(objects, external_key(password.encode(), name)), 5)) as writer:
+def add_snapshot(bucket, content, *, password=PASSWORD, name="ab" * 16, id=5, **about):
+    objects = s3.MemoryObjects()
+    with contextlib.closing(SnapshotWriter(Repository(objects, external_key(password.encode(), name)), id)) as writer:
         file = Entry((b"data",), b"note", 0o100644, size=len(content), pieces=writer.add([content]))
         written = writer.finish([Entry((), b"data", 0o40755), file], {}, About(namespace="default", **about))
     bucket.stored |= {f"other/deep/{name}/{key}": data for key, data in objects.stored.items()}
@@ -115,6 +115,16 @@ def test_the_empty_volume_of_a_new_fabric_is_not_taken_for_the_latest(backup, bu
     outcome = backup("extract", "volume/notes", tmp_path / "out")
     assert outcome.code == 1
     assert f"the latest of each: {empty} (volume/default/notes), {NEW} (volume/default/notes)" in outcome.err
+
+
+def test_a_volume_keeps_its_history_in_a_new_repository(backup, bucket, tmp_path):
+    """As after a recovery of the coordinators, here with a clock that is behind."""
+    add_snapshot(bucket, b"before", source="db", source_created_at_ms=1, taken_at_ms=9000)
+    add_snapshot(bucket, b"after", source="db", source_created_at_ms=1, taken_at_ms=5000, name="cd" * 16, id=10**13)
+    assert backup("extract", "volume/db", tmp_path / "out").out.startswith("wrote 1 file of")
+    assert (tmp_path / "out/note").read_text() == "after"
+    add_snapshot(bucket, b"", source="db", source_created_at_ms=2, name="ef" * 16)
+    assert "different histories" in backup("extract", "volume/db", tmp_path / "other").err
 
 
 def test_a_damaged_latest_snapshot_is_not_passed_over(backup, bucket, tmp_path):
