@@ -77,7 +77,9 @@ class VolumeRestore:
             if is_bound and not is_filling:
                 volume = transfers.ended(app, volume, timeout_ms)
             else:
-                volume = snapshots.filled(app, name, timeout_ms)
+                # An earlier attempt may have had another endpoint or key.
+                earlier_id = volume.status.fill.id if volume is not None else 0
+                volume = snapshots.filled(app, name, timeout_ms, earlier_id=earlier_id)
         except CloudlessError:
             records = f"volumesnapshot/{self.record} and secret/{self.record}"
             app.note(f"note: {records} stay until you repeat this command successfully, or delete them")

@@ -177,11 +177,14 @@ def _taken(app: App, record: Any, timeout_ms: int) -> Any:
     return record
 
 
-def filled(app: App, name: str, timeout_ms: int) -> Any:
-    """Raises FailedPrecondition (RestoreFailed), DeadlineExceeded."""
+def filled(app: App, name: str, timeout_ms: int, *, earlier_id: int = 0) -> Any:
+    """If the attempt `earlier_id` fails, it waits for the next. Raises FailedPrecondition (RestoreFailed),
+    DeadlineExceeded."""
 
     def doing(volume: Any) -> str:
         fill, busy = volume.status.fill, volumes.phase(volume) in ("Creating", "Restoring")
+        if busy and fill.failure and fill.id == earlier_id:
+            return "its node tries again within a minute"
         return (volume.status.message or progress(fill.progress) or "restoring") if busy and not fill.failure else ""
 
     record = follow(

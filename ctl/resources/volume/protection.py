@@ -37,6 +37,14 @@ def origin(volume: Any) -> str:
     return ""
 
 
+def how_to_claim(volume: Any) -> str:
+    """Empty unless it is Unclaimed."""
+    if field_word(volume.status, "phase") != "Unclaimed":
+        return ""
+    name, namespace = volume.metadata.name, volume.metadata.namespace
+    return f"to use its files, set spec.node to {volume.status.node_id}: cloudlessctl edit volume {name} -n {namespace}"
+
+
 def describe_transfer(volume: Any, now_ms: int) -> Iterator[str]:
     transfer = volume.status.transfer
     if is_running(transfer):

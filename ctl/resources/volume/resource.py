@@ -18,7 +18,13 @@ from cloudless.ctl.resources.replica.calls import list_workloads, unready_nodes
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
-from cloudless.ctl.resources.volume.protection import describe_snapshots, describe_standby, describe_transfer, origin
+from cloudless.ctl.resources.volume.protection import (
+    describe_snapshots,
+    describe_standby,
+    describe_transfer,
+    how_to_claim,
+    origin,
+)
 from cloudless.ctl.resources.volume.transfer import is_running
 from cloudless.resources import registered
 
@@ -102,7 +108,7 @@ def _describe(app: App, volume: Any) -> Iterator[str]:
     namespace, name, status, now_ms = volume.metadata.namespace, volume.metadata.name, volume.status, app.clock.now_ms()
     yield from metadata_lines(volume)
     yield pair("Phase", phase(volume))
-    for message in filter(None, (status.message, origin(volume))):
+    for message in filter(None, (status.message, origin(volume), how_to_claim(volume))):
         yield pair("Message", message)
     yield from describe_transfer(volume, now_ms)
     yield pair("Node", _node(volume, _unreachable_nodes(app, [volume])) or "none: chosen with its first replica")
