@@ -63,16 +63,19 @@ class RecoveryKey:
 
     @classmethod
     def parse(cls, text: str) -> RecoveryKey:
-        """Ignores case, spaces and hyphens, and reads O as 0, and I and L as 1. Raises InvalidArgument
+        """Ignores case, punctuation and surrounding text, and reads O as 0, and I and L as 1. Raises InvalidArgument
         (BadRecoveryKey), which never quotes the text."""
-        plain = re.sub(r"[\s-]", "", text).upper().translate(_LOOKALIKES)
-        if (found := _TEXT.fullmatch(plain)) is None:
+        plain = re.sub("[^0-9A-Za-z]", "", text).upper().translate(_LOOKALIKES)
+        found = set(_TEXT.findall(plain))
+        if len(found) > 1:
+            raise InvalidArgument("these are several recovery keys", reason="BadRecoveryKey", remedy="use the latest")
+        if not found:
             raise InvalidArgument(
                 "this is not a recovery key",
                 reason="BadRecoveryKey",
                 remedy=f"a recovery key is {PREFIX} and eight groups of five letters and digits",
             )
-        data = base64.b32decode(found[1].translate(str.maketrans(_CROCKFORD, _RFC_4648)))
+        data = base64.b32decode(found.pop().translate(str.maketrans(_CROCKFORD, _RFC_4648)))
         key = cls(data[:_SECRET_BYTES])
         if key._derive("checksum")[:_CHECK_BYTES] != data[_SECRET_BYTES:]:
             raise InvalidArgument(

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import auth_pb2, control_pb2
 from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.backups.recovery_key import RecoveryKey
@@ -15,7 +15,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
-from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
+from cloudless.errors import CloudlessError, Conflict, FailedPrecondition, PermissionDenied
 
 
 @command("key")
@@ -49,6 +49,9 @@ def key(
             reason="RecoveryKeyExists",
             remedy=f"{where}to get a new one, add --replace",
         )
+    answer = app.client.call("Access", "CanI", auth_pb2.CanIRequest(method="PutRecoveryKey", namespace="*"))
+    if not answer.allowed:  # asked first, because the key is printed before it is registered
+        raise PermissionDenied(answer.explanation, remedy="ask an administrator")
     print_and_register(app, format, {}, replaces=status.recovery_key_id)
 
 

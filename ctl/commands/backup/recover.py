@@ -146,8 +146,7 @@ def check_sources(sources: Sequence[str], *, endpoint: str, credentials_file: Pa
     """Returns the nodes' addresses among them. Raises InvalidArgument."""
     from cloudless.ctl.commands.backup.recovery_sources import node_address
 
-    if any(each.upper().startswith("CLRK1-") for each in sources):
-        raise usage("the recovery key is not an argument", "enter it at the prompt, or use --key-file")
+    _refuse_key(*sources)
     if any(each.startswith("s3://") for each in sources) and not (endpoint and credentials_file):
         raise usage("a bucket needs --endpoint and --credentials-file")
     return [node_address(each) for each in sources if "/" not in each]
@@ -157,6 +156,7 @@ def read_key(file: str) -> RecoveryKey:
     """From a file, standard input (`-`), or the terminal (empty). Raises InvalidArgument, OSError."""
     from cloudless.backups.recovery_key import RecoveryKey
 
+    _refuse_key(file)
     if file not in ("", "-"):
         with Path(file).expanduser().open(errors="replace") as opened:
             lines = opened.read(_KEY_FILE_BYTES_MAX).splitlines()
@@ -164,6 +164,11 @@ def read_key(file: str) -> RecoveryKey:
     if sys.stdin.isatty():
         return RecoveryKey.parse(getpass.getpass("Recovery key: "))
     return RecoveryKey.parse(sys.stdin.readline(_KEY_FILE_BYTES_MAX))
+
+
+def _refuse_key(*arguments: str) -> None:
+    if any(each.upper().startswith("CLRK1-") and not Path(each).is_file() for each in arguments):
+        raise usage("the recovery key is not an argument", "enter it at the prompt, or name its file with --key-file")
 
 
 def _judge(app: App, retrieval: Retrieval, copy: Verified, *, force: bool, check: bool) -> None:
