@@ -268,7 +268,7 @@ def _refusal(failed: str, response: dict[str, Any]) -> CloudlessError:
     if code == "NoSuchKey":
         return NotFound(message, reason=code)
     if code == "NoSuchBucket":
-        return FailedPrecondition(message, reason=code, remedy="create the bucket")
+        return FailedPrecondition(message, reason=code, remedy="check the bucket's name, or create the bucket")
     if status in (401, 403):
         return PermissionDenied(message, reason="AccessDenied", remedy="check the access key and its permissions")
     if status in (408, 429, 500, 502, 503, 504) or code == "RequestTimeout":

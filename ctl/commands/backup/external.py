@@ -15,13 +15,15 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import instant_and_age
-from cloudless.errors import Corrupt, FailedPrecondition, NotFound
+from cloudless.errors import Corrupt, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.backups.remote import Destination
     from cloudless.repository.catalog import Stored
 
 _FILE = options.PathType(dir_okay=False)
+_UNREADABLE_REMEDY = "use the PASSWORD that the destination's secret had when the snapshots were taken"
 
 Url = Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]")]
 Snapshot = Annotated[str, typer.Argument(metavar="SNAPSHOT")]
@@ -52,14 +54,19 @@ def destination(url: str, endpoint: str, credentials_file: Path, region: str, ca
     bucket, _, prefix = url.removeprefix("s3://").partition("/")
     if not url.startswith("s3://") or not bucket:
         raise usage("the source must look like s3://BUCKET/PREFIX")
-    return remote.destination(
-        endpoint=endpoint,
-        bucket=bucket,
-        prefix=prefix,
-        region=region,
-        credentials_file=credentials_file,
-        ca_file=ca_file,
-    )
+    try:
+        return remote.destination(
+            endpoint=endpoint,
+            bucket=bucket,
+            prefix=prefix,
+            region=region,
+            credentials_file=credentials_file,
+            ca_file=ca_file,
+        )
+    except InvalidArgument as error:
+        if error.reason == "WeakPassword":
+            error.remedy = _UNREADABLE_REMEDY
+        raise
 
 
 @contextlib.contextmanager
@@ -85,7 +92,7 @@ def snapshots(app: App, at: Destination, *, include_deleted: bool) -> Iterator[l
             raise Corrupt(
                 f"cannot read any snapshot at {objects.url}: the password is wrong, or {found[-1].problem}",
                 reason="SnapshotCorrupt",
-                remedy="use the PASSWORD that the destination's secret had when the snapshots were taken",
+                remedy=_UNREADABLE_REMEDY,
             )
         yield found
 
@@ -97,8 +104,8 @@ def chosen(app: App, found: list[Stored], wanted: str) -> Stored:
     stored = catalog.choose(found, wanted)
     taken = instant_and_age(stored.about.taken_at_ms, app.clock.now_ms())
     app.note(f"using snapshot {stored.id} of {stored.source or 'an unknown volume'}, taken {taken}")
-    if unknown := [each for each in found if each.problem and not each.source]:
-        app.note(f"warning: {len(unknown)} snapshots have another password or are damaged, and may be newer")
+    if "/" in wanted and (unknown := sum(bool(each.problem and not each.source) for each in found)):
+        app.note(f"warning: {counted(unknown, 'snapshot')} with another password or with damage may be newer")
     return stored
 
 

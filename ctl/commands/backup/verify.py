@@ -65,10 +65,11 @@ def verify(
     ]
     formats.print_list(app, format, values, ("ID", "SOURCE", "NAME", "TAKEN", "RESULT"), rows)
     if count := sum(bool(problem) for _, problem in results):
+        other = "those without a NAME may have another PASSWORD; " if any(each.problem for each in wanted) else ""
         raise Corrupt(
             f"{count} of {len(results)} snapshots cannot be restored",
             reason="SnapshotCorrupt",
-            remedy="if the bucket keeps versions, try --include-deleted; for new snapshots, use a new prefix",
+            remedy=f"{other}if the bucket keeps versions, try --include-deleted; for new snapshots, use a new prefix",
         )
     if not results:
         raise Corrupt("every snapshot was deleted during the check", reason="SnapshotNotFound", remedy="run it again")

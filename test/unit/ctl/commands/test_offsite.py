@@ -174,7 +174,15 @@ def test_errors_name_the_cause(backup, bucket, tmp_path):
     outcome = backup("list")
     assert (outcome.code, outcome.out.count("(unreadable)")) == (0, 1)
     assert "1 of 3 snapshots have another password" in outcome.err
-    assert backup("verify").code == 1
+    outcome = backup("verify")
+    assert (outcome.code, "may have another PASSWORD" in outcome.err) == (1, True)
+    assert "1 snapshot with another password" in backup("extract", "volume/notes", tmp_path / "latest").err
+    assert "another password" not in backup("extract", NEW, tmp_path / "named").err
+
+
+def test_a_reader_is_not_told_to_create_a_bucket_or_a_password(backup):
+    assert "hint: check the bucket's name" in backup("list", url="s3://misspelt").err
+    assert "hint: use the PASSWORD that" in backup("list", password=PASSWORD[:8]).err
 
 
 def test_a_file_of_several_windows_is_extracted(backup, bucket, tmp_path, monkeypatch):
