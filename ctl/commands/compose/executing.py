@@ -26,8 +26,11 @@ Variables = Annotated[
 ]
 NoTty = Annotated[bool, typer.Option("-T", "--no-TTY", "--no-tty", help="No terminal, even if this is one.")]
 Workdir = Annotated[str, typer.Option("-w", "--workdir", metavar="PATH", help="Working directory in the container.")]
-Interactive = Annotated[bool, typer.Option("-i", "--interactive/--interactive=false", hidden=True)]
+Interactive = Annotated[bool, typer.Option("-i", "--interactive/--no-interactive", hidden=True)]
 Tty = Annotated[bool, typer.Option("-t", "--tty", hidden=True)]
+
+# Docker's flags take a value, and ours cannot.
+_FLAGS_WITH_VALUES = {"--interactive=false": "--no-interactive", "--interactive=true": "--interactive"}
 
 
 class ProgramCommand(Command):
@@ -35,7 +38,12 @@ class ProgramCommand(Command):
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         ctx.allow_interspersed_args = False
-        return super().parse_args(ctx, args)
+        with_value = {name for each in self.params if not getattr(each, "is_flag", True) for name in each.opts}
+        words, at = list(args), 0
+        while at < len(words) and words[at].startswith("-"):
+            words[at] = _FLAGS_WITH_VALUES.get(words[at], words[at])
+            at += 2 if words[at] in with_value else 1
+        return super().parse_args(ctx, words)
 
 
 @command("exec", cls=ProgramCommand, may_be_empty=("program",))
