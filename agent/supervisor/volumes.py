@@ -123,7 +123,7 @@ class Volumes:
         before this node receives those assignments, so this call waits for them."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_ASSIGNMENTS_S):
-                while not self._scanned or uid not in self._assigned or self._assigned[uid].create:
+                while not self._scanned or (it := self._assigned.get(uid)) is None or it.create or it.restoring:
                     await self._changed.wait()
         reason, message = self._unusable(uid, name)
         if reason:

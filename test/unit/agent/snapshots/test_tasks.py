@@ -137,6 +137,9 @@ def test_a_move_includes_the_last_upload_and_never_opens_a_partial_copy(tmp_path
         released.set()
         assert (await node.result(replace(restore, id="again"))).state == pb.VOLUME_TASK_STATE_DONE
         assert (store.open("target", name="data") / "late").read_text() == "written last"
+        # A client hears that the move is complete before this node does.
+        asyncio.get_running_loop().call_soon(node.volumes.assign, [replace(TARGET, restoring=False)])
+        await node.volumes.require("target", "data")
 
     async def run(data: Path) -> None:
         async with (node := Node(store, location)).agent():
