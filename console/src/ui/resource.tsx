@@ -34,7 +34,7 @@ export function hrefIn(collection: string): (resource: Resource) => string {
 
 /** The page of a namespaced resource, by its kind in lower case. Undefined for a kind without pages. */
 export function pageOf(kind: string, namespace: string, name: string): string | undefined {
-  if (!["workload", "service", "ingress", "volume", "bucket", "workflow"].includes(kind)) return undefined;
+  if (!["app", "workload", "service", "ingress", "volume", "bucket", "workflow"].includes(kind)) return undefined;
   return path`/${kind === "ingress" ? "ingresses" : `${kind}s`}/${namespace}/${name}`;
 }
 

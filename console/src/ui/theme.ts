@@ -10,6 +10,6 @@ document.documentElement.dataset.theme = theme.get();
 
 export function setTheme(next: Theme): void {
   localStorage.setItem(KEY, next);
-  theme.set(next);
   document.documentElement.dataset.theme = next;
+  theme.set(next);
 }
