@@ -25,7 +25,7 @@ from cloudless.agent.identity.tunnel import SkewTunnel
 from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.ingress_role import IngressRole
-from cloudless.agent.logs import retention
+from cloudless.agent.logs import follower, retention
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
@@ -203,7 +203,17 @@ class Agent:
             bytes_max=config.runtime.log_kept_bytes,
             hours=config.runtime.log_kept_hours,
         )
-        log_recorder = LogRecorder(router, kept)
+        watcher = LogWatcher(max_bytes=config.runtime.log_max_bytes)
+        log_follower = follower.LogFollower(
+            config.data_dir / follower.FOLDER,
+            watcher,
+            clock,
+            log_path=router.log_path,
+            rebooted=lambda: lease_tracker.rebooted,
+            rate_bytes=config.log_shipping.rate_bytes,
+            buffer_bytes=config.log_shipping.buffer_bytes,
+        )
+        log_recorder = LogRecorder(router, kept, log_follower)
         steps = StepReporter(
             router,
             call=lambda method, request: calls.connection().step_job(method, request),
@@ -263,7 +273,6 @@ class Agent:
             evict=pressure.relieve_memory,
         )
         await limits.apply()  # before anything is started
-        watcher = LogWatcher(max_bytes=config.runtime.log_max_bytes)
         spool = config.data_dir / "spool"
         empty_spool(spool)
         blobs = BlobServer(
@@ -480,6 +489,7 @@ class Agent:
             renewal.renew_early(renewer, clock, connected=lambda: session.connected, jitter=jitter),
             watcher.run(),
             log_recorder.prune(),
+            log_follower.run(supervisor.running),
             follow_logs(supervisor, router.log_path, watcher),
             device.poll(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
             device.follow_owner(runtimes, session, owner, rules),

@@ -20,7 +20,7 @@ from collections.abc import Sequence
 
 from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.ingress import proxy
-from cloudless.agent.logs import retention
+from cloudless.agent.logs import follower, retention
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.paths import INGRESS_DIRECTORY
 from cloudless.agent.recovery.store import RecoveryStore
@@ -85,7 +85,8 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     if await asyncio.to_thread(modules.is_dir):
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
     await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
-    await asyncio.to_thread(shutil.rmtree, config.data_dir / retention.FOLDER, ignore_errors=True)
+    for logs in (retention.FOLDER, follower.FOLDER):
+        await asyncio.to_thread(shutil.rmtree, config.data_dir / logs, ignore_errors=True)
     if not keep_chunks:
         await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
         await asyncio.to_thread(shutil.rmtree, RecoveryStore(config.data_dir).directory, ignore_errors=True)

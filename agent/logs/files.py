@@ -60,10 +60,19 @@ class LogIndex:
     times_ms: tuple[int, ...] = ()
 
     @classmethod
-    def read(cls, path: Path, *, fallback_ms: int = 0) -> LogIndex:
-        """Reads a log's index, ignoring a torn or damaged tail. Data that it does not cover gets `fallback_ms`."""
+    def read(cls, path: Path, *, fallback_ms: int = 0, from_offset: int = 0) -> LogIndex:
+        """Reads a log's index, ignoring a torn or damaged tail. Data that it does not cover gets `fallback_ms`. The
+        entries for data before `from_offset` are not read."""
         try:
-            data = index_of(path).read_bytes()
+            with index_of(path).open("rb", buffering=0) as file:
+
+                def size_at(entry: int) -> int:
+                    size = int.from_bytes(os.pread(file.fileno(), 8, entry * INDEX_ENTRY.size), "little")
+                    return size or _SIZE_MAX  # a power cut leaves zeros
+
+                entries = range(os.fstat(file.fileno()).st_size // INDEX_ENTRY.size)
+                file.seek(bisect_right(entries, from_offset, key=size_at) * INDEX_ENTRY.size)
+                data = file.readall()
         except OSError:
             data = b""
         sizes: list[int] = []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from cloudless.agent.logs import retention, run_index
+from cloudless.agent.logs.follower import LogFollower
 from cloudless.agent.logs.retention import RetainedLog, RetainedLogs
 from cloudless.agent.runtime_api import Runtime
 from cloudless.core.model import Assignment
@@ -14,18 +15,26 @@ from cloudless.errors import CloudlessError
 class LogRecorder:
     """Event loop only; files are touched in threads."""
 
-    def __init__(self, runtime: Runtime, kept: RetainedLogs) -> None:
+    def __init__(self, runtime: Runtime, kept: RetainedLogs, follower: LogFollower | None = None) -> None:
         self._runtime = runtime
         self.kept = kept
+        self._follower = follower
 
     async def starting(self, replica_id: str, container: str, attempt: int) -> None:
         """Call before an attempt starts. Idempotent."""
         await asyncio.to_thread(run_index.mark, self._runtime.log_path(replica_id, container), attempt)
 
+    def started(self, replica_id: str, container: str) -> None:
+        """Call once a container runs, and the runtime therefore has its secrets."""
+        if self._follower is not None:
+            self._follower.started(replica_id, container)
+
     async def removing(self, replica_id: str, assignment: Assignment | None) -> None:
         """Call before a sandbox is removed, even a partly removed one. Idempotent."""
         if assignment is None:
             return
+        if self._follower is not None:
+            await self._follower.removing(assignment)
         containers = (*assignment.spec.containers, *assignment.spec.init_containers)  # the first is the default
         try:
             paths = {c.name: self._runtime.log_path(replica_id, c.name) for c in containers}

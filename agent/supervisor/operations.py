@@ -146,6 +146,8 @@ class OperationRunner:
                 if known is not None:  # config maps and labels may have changed during a long pull
                     assignment = replace(assignment, config_maps=known.config_maps, labels=known.labels)
                 view = await runtime.start_container(sandbox_of(assignment), container, attempt=attempt)
+                if self.log_recorder is not None:
+                    self.log_recorder.started(replica_id, name)
                 return m.ContainerStarted(view)
             case m.StopContainer(name, grace_ms, _):
                 await runtime.stop_container(replica_id, name, grace_ms=grace_ms)

@@ -8,6 +8,7 @@ from pathlib import Path
 from cloudless.config import kinds
 from cloudless.config.discovery import DiscoveryConfig
 from cloudless.config.fields import setting
+from cloudless.config.log_shipping import LogShippingConfig
 from cloudless.config.observe import LogConfig, MetricsConfig, TracingConfig
 
 
@@ -352,6 +353,7 @@ class AgentConfig:
     storage: StorageConfig = StorageConfig()
     registries: RegistriesConfig = RegistriesConfig()
     log: LogConfig = LogConfig()
+    log_shipping: LogShippingConfig = LogShippingConfig()
     metrics: AgentMetricsConfig = AgentMetricsConfig()
     tracing: TracingConfig = TracingConfig()
     ingress: IngressConfig = IngressConfig()

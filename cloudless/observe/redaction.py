@@ -131,9 +131,10 @@ def redact(text: str, secrets: list[SecretValues]) -> str:
     return "".join(parts) + text[shown_from:]
 
 
-def masker(replica: str) -> Callable[[str], str]:
+def masker(replica: str, *, keep_lines: bool = False) -> Callable[[str], str]:
     """Returns a function that replaces the replica's own secrets in data of any length. Unlike `redact`, it takes only
-    whole values, their long lines and their base64 form: a fragment would also match, and destroy, ordinary data."""
+    whole values, their long lines and their base64 form: a fragment would also match, and destroy, ordinary data.
+    With `keep_lines`, the newlines of a value remain."""
     values = {value for each in known(replica=replica) if each.replica == replica for value in each.values}
     values = {form for value in values for form in (value, value.strip()) if len(form) >= VALUE_BYTES_MIN}
     forms = values | {base64.b64encode(value).rstrip(b"=") for value in values if len(value) <= BASE64_BYTES_MAX}
@@ -142,7 +143,7 @@ def masker(replica: str) -> Callable[[str], str]:
 
     def mask(text: str) -> str:
         for each in texts:
-            text = text.replace(each, REDACTED)
+            text = text.replace(each, REDACTED + "\n" * (each.count("\n") if keep_lines else 0))
         return text
 
     return mask
