@@ -43,6 +43,7 @@ _WITH_SESSION: Final[Mapping[tuple[str, str], _Handler]] = {
     ("GET", "namespaces"): account.namespaces,
     ("POST", "logout"): logins.log_out,
     ("POST", "join"): joining.join,
+    ("POST", "recovery-key"): _lazy("recovery", "new_key"),
     ("POST", "manifests:plan"): _lazy("manifests", "plan"),
     ("POST", "manifests:apply"): _lazy("manifests", "apply"),
     ("GET", "objects"): _lazy("objects", "listing"),

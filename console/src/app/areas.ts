@@ -2,7 +2,8 @@
 import { lazy } from "react";
 
 export const AREAS = [
-  { segments: ["", "nodes", "network", "events"], Routes: lazy(() => import("@/areas/fabric/routes")) },
+  { segments: ["", "problems"], Routes: lazy(() => import("@/areas/home/routes")) },
+  { segments: ["nodes", "network", "events"], Routes: lazy(() => import("@/areas/fabric/routes")) },
   {
     segments: ["workloads", "replicas", "services", "ingresses", "deploy"],
     Routes: lazy(() => import("@/areas/workloads/routes")),

@@ -1,7 +1,7 @@
-import { Menu, X } from "lucide-react";
-import { Component, type ReactNode, Suspense, useEffect, useLayoutEffect, useRef, useState } from "react";
+import { Menu, Search as SearchIcon, X } from "lucide-react";
+import { Component, type ReactNode, Suspense, useEffect, useRef, useState } from "react";
 import { useLocation } from "wouter";
-import { TASK_ROLE_SEGMENTS, useOnlyTasks, useSession } from "@/api/session";
+import { TASK_ROLE_SEGMENTS, useOnlyTasks } from "@/api/session";
 import { Button } from "@/ui/button";
 import { useModal } from "@/ui/dialog";
 import { navigate } from "@/ui/navigation";
@@ -9,7 +9,8 @@ import { NotFound } from "@/ui/page";
 import { ErrorState, Loading } from "@/ui/states";
 import { AREAS } from "./areas";
 import { ConnectionBanner } from "./connection";
-import { Brand, Sidebar } from "./sidebar";
+import { Search } from "./search";
+import { Brand, NamespaceSelect, SectionLinks, Sidebar } from "./sidebar";
 
 /** Keeps the navigation usable when a page throws, or when its chunk is gone after an upgrade. */
 class Boundary extends Component<{ children: ReactNode }, { error?: unknown }> {
@@ -43,15 +44,20 @@ function Drawer({ onClose }: { onClose(): void }) {
   );
 }
 
-/** A viewer of some namespaces has nothing to do here but tasks, so a visit begins with those. */
-function useLanding(): void {
-  const { bindings } = useSession().user;
-  useLayoutEffect(() => {
-    const onlyTasks = bindings.every(
-      ({ role, namespace }) => role === "ROLE_TASKS" || (role === "ROLE_VIEWER" && namespace !== "*"),
-    );
-    if (onlyTasks && location.pathname === "/") navigate("/tasks", { replace: true });
-  }, []);
+/** Ctrl+K or Cmd+K, or a slash outside of a field. A terminal and an editor keep all their keys. */
+function useSearchKey(open: (() => void) | undefined): void {
+  useEffect(() => {
+    const onKeyDown = (event: KeyboardEvent) => {
+      const within = (selector: string) => (event.target as Element).closest?.(selector);
+      const chord = event.ctrlKey || event.metaKey;
+      const wanted = chord ? event.key === "k" : event.key === "/" && !within("input, select");
+      if (!open || !wanted || within("dialog, textarea, [contenteditable]")) return;
+      event.preventDefault();
+      open();
+    };
+    addEventListener("keydown", onKeyDown);
+    return () => removeEventListener("keydown", onKeyDown);
+  }, [open]);
 }
 
 function ToTasks() {
@@ -60,7 +66,6 @@ function ToTasks() {
 }
 
 export function Layout() {
-  useLanding();
   const [path] = useLocation();
   const [drawer, setDrawer] = useState(false);
   const main = useRef<HTMLElement>(null);
@@ -72,7 +77,11 @@ export function Layout() {
     main.current?.focus({ preventScroll: true });
   }, [path]);
   const segment = path.split("/")[1] ?? "";
-  const forbidden = useOnlyTasks() && !TASK_ROLE_SEGMENTS.includes(segment);
+  const onlyTasks = useOnlyTasks();
+  const [searching, setSearching] = useState(false);
+  const search = onlyTasks ? undefined : () => setSearching(true);
+  useSearchKey(search);
+  const forbidden = onlyTasks && !TASK_ROLE_SEGMENTS.includes(segment);
   const Routes = forbidden ? ToTasks : (AREAS.find(({ segments }) => segments.includes(segment))?.Routes ?? NotFound);
   return (
     <div className="layout">
@@ -80,15 +89,23 @@ export function Layout() {
         Skip to content
       </a>
       <aside className="layout-side">
-        <Sidebar />
+        <Sidebar onSearch={search} />
       </aside>
       <header className="topbar">
         <Button variant="ghost" icon={Menu} aria-label="Open navigation" onClick={() => setDrawer(true)} />
         <Brand />
+        {search && (
+          <>
+            <NamespaceSelect />
+            <Button variant="ghost" icon={SearchIcon} aria-label="Search" onClick={search} />
+          </>
+        )}
       </header>
+      {searching && <Search onClose={() => setSearching(false)} />}
       {drawer && <Drawer onClose={() => setDrawer(false)} />}
       <main id="main" ref={main} tabIndex={-1}>
         <ConnectionBanner />
+        <SectionLinks />
         <Boundary key={path}>
           <Suspense fallback={<Loading />}>
             <Routes />

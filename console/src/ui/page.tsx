@@ -53,7 +53,7 @@ export function NotFound() {
       <Empty
         icon={SearchX}
         title="No page has this address"
-        action={<LinkButton href="/">Go to the overview</LinkButton>}
+        action={<LinkButton href="/">Go to the apps</LinkButton>}
       />
     </Page>
   );

@@ -129,6 +129,9 @@ export function Table<Row>(props: TableProps<Row>) {
   const all = useMemo(() => sorted(of.data ?? [], columns, sort), [of.data, columns, sort]);
   const rows = useMemo(() => filtered(all, columns, applied), [all, columns, applied]);
 
+  // Rows of different namespaces must not look alike where that column is hidden.
+  const namespace = columns.find(({ header, hide }) => header === "Namespace" && hide);
+
   const renderRow = (index: number) => {
     const row = rows[index];
     if (row === undefined) return null;
@@ -155,6 +158,9 @@ export function Table<Row>(props: TableProps<Row>) {
                 </Link>
               ) : (
                 (content ?? (column.header && <span className="muted">{NONE}</span>))
+              )}
+              {position === 0 && namespace?.value && (
+                <div className={`cell-below truncate only-${namespace.hide}`}>{namespace.value(row)}</div>
               )}
             </td>
           );

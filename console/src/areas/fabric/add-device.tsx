@@ -1,3 +1,4 @@
+import "./add-device.css";
 import { Plus } from "lucide-react";
 import { useState } from "react";
 import { request, type Schema, useApi, useCan, useSession } from "@/api";
@@ -90,15 +91,15 @@ function InvitationDialog({ invitation, onClose }: { invitation: Invitation; onC
   );
 }
 
-export function AddDevice() {
+export function AddDevice({ variant = "primary", label }: { variant?: "primary" | "default"; label?: string }) {
   const [step, setStep] = useState<"closed" | "form" | Invitation>("closed");
   const allowed = useCan("CreateToken");
   const close = () => setStep("closed");
   if (!allowed) return null;
   return (
     <>
-      <Button variant="primary" icon={Plus} onClick={() => setStep("form")}>
-        Add device
+      <Button variant={variant} icon={label ? undefined : Plus} onClick={() => setStep("form")}>
+        {label ?? "Add device"}
       </Button>
       {step === "form" && <InvitationForm onCreated={setStep} onClose={close} />}
       {typeof step === "object" && <InvitationDialog invitation={step} onClose={close} />}

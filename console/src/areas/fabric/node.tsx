@@ -6,6 +6,7 @@ import { ReplicaTable } from "../workloads/replica-table";
 import { Maintenance } from "./maintenance";
 import { NodeDetails } from "./node-details";
 import { isReady, NodeBadge, Reserved } from "./node-status";
+import { NodeUpgrade } from "./upgrade";
 import type { NodeView } from "./use-nodes";
 
 function useReplicasOn(nodeId: string) {
@@ -50,6 +51,7 @@ function NodeContent({ view }: { view: NodeView }) {
       {!!usage?.pressure.length && (
         <Notice tone="warn">The node is low on {usage.pressure.join(" and ")}, and takes no new replicas.</Notice>
       )}
+      <NodeUpgrade id={node.id} />
       {node.draining && <DrainProgress view={view} />}
       <div className="stats">
         <Reserved name="CPU" nodes={[view]} resource="cpuMillis" used={usage?.cpuMillis} />

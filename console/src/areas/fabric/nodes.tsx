@@ -12,6 +12,8 @@ import {
   nodeStatus,
   Power,
 } from "./node-status";
+import { Capacity, Coordinators } from "./summary";
+import { UpgradeCard } from "./upgrade";
 import { type NodeView, useNodes } from "./use-nodes";
 
 function meterColumn(header: string, value: (view: NodeView) => number | undefined, hide: "phone" | "tablet") {
@@ -19,12 +21,12 @@ function meterColumn(header: string, value: (view: NodeView) => number | undefin
     const fraction = value(view);
     return fraction === undefined ? undefined : <Meter label={header} value={fraction} />;
   };
-  return { header, width: 140, hide, value, cell };
+  return { header, width: 126, hide, value, cell };
 }
 
 const COLUMNS: Column<NodeView>[] = [
   { header: "Name", value: ({ node }) => node.id },
-  { header: "Status", width: 128, value: (view) => nodeStatus(view)[0], cell: (view) => <NodeBadge view={view} /> },
+  { header: "Status", width: 120, value: (view) => nodeStatus(view)[0], cell: (view) => <NodeBadge view={view} /> },
   {
     header: "Class",
     width: 108,
@@ -33,6 +35,7 @@ const COLUMNS: Column<NodeView>[] = [
     cell: ({ node }) => <DeviceClass node={node} />,
   },
   { header: "Zone", hide: "tablet", value: ({ node }) => [node.region, node.zone].filter(Boolean).join("/") },
+  { header: "Version", width: 80, hide: "tablet", value: ({ node }) => node.device?.agentVersion },
   { header: "Power", width: 88, value: batteryPercent, cell: (view) => <Power view={view} /> },
   meterColumn("CPU load", cpuLoad, "phone"),
   meterColumn("Memory reserved", memoryReserved, "tablet"),
@@ -48,11 +51,14 @@ const COLUMNS: Column<NodeView>[] = [
 ];
 
 export function NodesPage() {
+  const nodes = useNodes();
   return (
     <Page title="Nodes" description="The devices that run the fabric's workloads." actions={<AddDevice />}>
+      {!!nodes.data?.length && <Capacity nodes={nodes.data} />}
+      <UpgradeCard />
       <Table
         label="nodes"
-        of={useNodes()}
+        of={nodes}
         columns={COLUMNS}
         rowKey={({ node }) => node.id}
         href={({ node }) => path`/nodes/${node.id}`}
@@ -63,6 +69,7 @@ export function NodesPage() {
           </Empty>
         }
       />
+      <Coordinators />
     </Page>
   );
 }

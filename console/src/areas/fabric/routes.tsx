@@ -5,12 +5,10 @@ import { EventsPage } from "./events";
 import { NetworkPage } from "./network";
 import { NodePage } from "./node";
 import { NodesPage } from "./nodes";
-import { OverviewPage } from "./overview";
 
 export default function Routes() {
   return (
     <Switch>
-      <Route path="/" component={OverviewPage} />
       <Route path="/nodes" component={NodesPage} />
       <Route path="/nodes/:id">{({ id }) => <NodePage id={id} />}</Route>
       <Route path="/network" component={NetworkPage} />

@@ -58,7 +58,7 @@ function urlOf({ status }: Ingress, host: string, pathname: string): string | un
   return url.href;
 }
 
-function routesOf(ingress: Ingress): Route[] {
+export function routesOf(ingress: Ingress): Route[] {
   const { namespace } = nameOf(ingress);
   const { rules = [], defaultBackend } = ingress.spec ?? {};
   const fallback = defaultBackend?.service ? [{ ...defaultBackend, host: "", path: "/" }] : [];

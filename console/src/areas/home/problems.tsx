@@ -1,0 +1,77 @@
+// What needs attention. The coordinator decides what is a problem.
+import { CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
+import { type Schema, useApi, useNamespace } from "@/api";
+import { Async, Card, capitalize, Empty, formatCount, Link, Page, Prose, path } from "@/ui";
+import { pageOf } from "@/ui/resource";
+
+export type Problem = Schema<"Problem">;
+
+export function useProblems() {
+  return useApi("ListProblems", useNamespace().scope);
+}
+
+export function toneOf({ severity }: Problem): "danger" | "warn" {
+  return severity === "warning" ? "warn" : "danger";
+}
+
+function subjectOf({ kind, namespace, name }: Problem): string {
+  return [capitalize(kind), namespace && name ? `${namespace}/${name}` : name].filter(Boolean).join(" ");
+}
+
+function hrefOf({ kind, namespace, name, reason }: Problem): string | undefined {
+  if (reason === "Incidents") return "/incidents";
+  const pages: Record<string, string> = {
+    backup: "/backups",
+    nodes: "/nodes",
+    node: path`/nodes/${name}`,
+    storage: name ? path`/nodes/${name}` : "/buckets",
+  };
+  return pages[kind] ?? (name ? pageOf(kind, namespace, name) : undefined);
+}
+
+export function ProblemItem({ problem }: { problem: Problem }) {
+  const [tone, href, subject] = [toneOf(problem), hrefOf(problem), subjectOf(problem)];
+  return (
+    <li className={`problem tone-${tone}`}>
+      {tone === "danger" ? <CircleAlert /> : <TriangleAlert />}
+      <div className="grow">
+        <div>
+          {href ? (
+            <Link href={href} className="row-link">
+              {subject}
+            </Link>
+          ) : (
+            <span className="row-link">{subject}</span>
+          )}{" "}
+          <Prose text={problem.cause} />
+        </div>
+        <div className="hint">
+          <Prose text={`Next: ${problem.nextStep}`} />
+        </div>
+      </div>
+    </li>
+  );
+}
+
+export function ProblemsPage() {
+  return (
+    <Page title="Problems" description="All that needs attention, the most severe first.">
+      <Card flush>
+        <Async of={useProblems()}>
+          {({ problems, omitted }) =>
+            problems.length ? (
+              <ul className="list">
+                {problems.map((problem) => (
+                  <ProblemItem key={problem.id} problem={problem} />
+                ))}
+                {omitted > 0 && <li className="muted">and {formatCount(omitted)} more</li>}
+              </ul>
+            ) : (
+              <Empty icon={CircleCheck} title="Nothing needs attention" />
+            )
+          }
+        </Async>
+      </Card>
+    </Page>
+  );
+}
