@@ -13,6 +13,7 @@ api_table    the API's routes and access rules, from the generated `api_table.js
 api_calls    `/v1`
 account      the session's user, permissions and namespaces
 joining      the join command and its QR code
+recovery     makes a recovery key
 manifests    plans and applies pasted manifests
 objects      lists, uploads and downloads objects, through `s3`
 sockets      what the WebSockets `streams` and `terminal` share

@@ -43,7 +43,9 @@ class Host(Protocol):
         """The credential for a key or a token. Raises Unauthenticated."""
         ...
 
-    def log_out(self, credential: str) -> None: ...
+    async def log_out(self, api: Api, credential: str) -> None:
+        """Ends the session, also for a copy of its cookie."""
+        ...
 
     def anonymous(self, request: web.BaseRequest) -> Api:
         """For the login RPCs."""

@@ -79,7 +79,7 @@ class LocalHost:
         self._sessions.add(session)
         return session
 
-    def log_out(self, credential: str) -> None:
+    async def log_out(self, api: Api, credential: str) -> None:
         self._sessions.discard(credential)
 
     def anonymous(self, request: web.BaseRequest) -> Api:

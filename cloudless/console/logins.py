@@ -74,11 +74,11 @@ async def _finish_oidc(host: Host, request: web.BaseRequest, form: Login) -> str
 
 async def log_out(exchange: Exchange) -> web.Response:
     """Revokes the token of an OIDC login. Any other token may have other uses, and stays valid."""
-    if "oidc" in exchange.host.methods:
-        user = await ask(exchange.api, "WhoAmI")
-        if user.actor.startswith("oidc/"):
-            await ask(exchange.api, "RevokeApiToken", id=user.token_id)
-    exchange.host.log_out(exchange.credential)
+    user = await ask(exchange.api, "WhoAmI") if "oidc" in exchange.host.methods else None
+    if user is not None and user.actor.startswith("oidc/"):
+        await ask(exchange.api, "RevokeApiToken", id=user.token_id)
+    else:
+        await exchange.host.log_out(exchange.api, exchange.credential)
     response = answer({})
     sessions.set_cookie(exchange.request, response, sessions.SESSION, "")
     return response

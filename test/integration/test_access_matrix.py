@@ -78,7 +78,7 @@ EXPECTED = {
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
         ResetAuditLog PutRecoveryKey
     """,
-    "user": "WhoAmI CanI ListApiTokens RevokeApiToken GetStatus ServerReflectionInfo",
+    "user": "WhoAmI CanI ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo",
     "user certificate": "RenewUserCertificate CreateApiToken",
     "user node": "ListCoordinators Check Watch",
     "node": """

@@ -303,6 +303,25 @@ async def test_coordinator_rejects_browser_certificates_and_revoked_tokens(coord
         await client.json("GET", "/console/session", status=401)
 
 
+async def test_a_copied_cookie_ends_with_the_logout_and_the_pasted_token_does_not(coordinator):
+    token = await coordinator.api_token((Role.VIEWER, "*"))
+    async with logged_in(coordinator, "coordinator", token) as copy:
+        first = copy.cookie, copy.csrf_token
+        for _ in range(2):
+            await copy.json("GET", "/v1/nodes")
+            await copy.json("POST", "/console/logout")  # the client keeps its cookie
+            for path in ("/v1/nodes", "/console/session"):
+                assert (await copy.json("GET", path, status=401))["reason"] == "NotLoggedIn"
+            await copy.log_in(token=token)
+        copy.cookie, copy.csrf_token = first
+        await copy.json("GET", "/v1/nodes", status=401)
+
+
+async def test_a_coordinator_makes_no_recovery_key(coordinator):
+    async with logged_in(coordinator, "coordinator", await coordinator.api_token((Role.ADMIN, "*"))) as client:
+        await client.json("POST", "/console/recovery-key", {}, status=403)
+
+
 async def test_sessions_outlive_the_leader(tmp_path):
     async with running_coordinators(tmp_path, **HTTP) as cluster:
         leader = await cluster.leader()

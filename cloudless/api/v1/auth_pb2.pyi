@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ApiToken(_message.Message):
-    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision", "groups")
+    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision", "groups", "logouts")
     ID_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -18,6 +18,7 @@ class ApiToken(_message.Message):
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
+    LOGOUTS_FIELD_NUMBER: _ClassVar[int]
     id: str
     owner: str
     description: str
@@ -27,7 +28,8 @@ class ApiToken(_message.Message):
     expires_at_ms: int
     revision: int
     groups: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
+    logouts: int
+    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., groups: _Optional[_Iterable[str]] = ..., logouts: _Optional[int] = ...) -> None: ...
 
 class CreateApiTokenRequest(_message.Message):
     __slots__ = ("bindings", "ttl_ms", "description")
@@ -70,6 +72,14 @@ class RevokeApiTokenRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class RevokeApiTokenResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class EndConsoleSessionsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class EndConsoleSessionsResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
@@ -118,3 +128,9 @@ class RevokeApiToken(_message.Message):
     ID_FIELD_NUMBER: _ClassVar[int]
     id: str
     def __init__(self, id: _Optional[str] = ...) -> None: ...
+
+class EndConsoleSessions(_message.Message):
+    __slots__ = ("token_id",)
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    token_id: str
+    def __init__(self, token_id: _Optional[str] = ...) -> None: ...

@@ -49,6 +49,11 @@ class ApiTokenServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_auth__pb2.RevokeApiTokenRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_auth__pb2.RevokeApiTokenResponse.FromString,
                 _registered_method=True)
+        self.EndConsoleSessions = channel.unary_unary(
+                '/cloudless.api.v1.ApiTokenService/EndConsoleSessions',
+                request_serializer=cloudless_dot_api_dot_v1_dot_auth__pb2.EndConsoleSessionsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_auth__pb2.EndConsoleSessionsResponse.FromString,
+                _registered_method=True)
 
 
 class ApiTokenServiceServicer(object):
@@ -75,6 +80,13 @@ class ApiTokenServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def EndConsoleSessions(self, request, context):
+        """Ends all sessions of the coordinators' console that began with the calling API token. The token stays valid.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ApiTokenServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -92,6 +104,11 @@ def add_ApiTokenServiceServicer_to_server(servicer, server):
                     servicer.RevokeApiToken,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_auth__pb2.RevokeApiTokenRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_auth__pb2.RevokeApiTokenResponse.SerializeToString,
+            ),
+            'EndConsoleSessions': grpc.unary_unary_rpc_method_handler(
+                    servicer.EndConsoleSessions,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_auth__pb2.EndConsoleSessionsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_auth__pb2.EndConsoleSessionsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -175,6 +192,33 @@ class ApiTokenService(object):
             '/cloudless.api.v1.ApiTokenService/RevokeApiToken',
             cloudless_dot_api_dot_v1_dot_auth__pb2.RevokeApiTokenRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_auth__pb2.RevokeApiTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def EndConsoleSessions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.ApiTokenService/EndConsoleSessions',
+            cloudless_dot_api_dot_v1_dot_auth__pb2.EndConsoleSessionsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_auth__pb2.EndConsoleSessionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -8,7 +8,15 @@ from typing import Any, Final
 from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.api_tokens import issuing
-from cloudless.coordinator.access.api_tokens.state import TABLE, ApiToken, RevokeApiToken, find, is_usable, not_found
+from cloudless.coordinator.access.api_tokens.state import (
+    TABLE,
+    ApiToken,
+    EndConsoleSessions,
+    RevokeApiToken,
+    find,
+    is_usable,
+    not_found,
+)
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_USER
@@ -54,6 +62,14 @@ class ApiTokens(BaseHandlers):
             await self._backend.write(RevokeApiToken(token.id))
         return pb.RevokeApiTokenResponse()
 
+    async def EndConsoleSessions(
+        self, request: pb.EndConsoleSessionsRequest, context: Any
+    ) -> pb.EndConsoleSessionsResponse:
+        token = find(self._backend.state, current().caller.token_id)
+        if token is not None:  # no other credential has sessions
+            await self._backend.write(EndConsoleSessions(token.id))
+        return pb.EndConsoleSessionsResponse()
+
 
 def _manages(caller: Principal, token: ApiToken) -> bool:
     if caller.may(Role.ADMIN, EVERYWHERE):
@@ -83,6 +99,7 @@ SERVICER: Final = Servicer(
         Method("CreateApiToken", CERTIFIED_USER, WRITE, "POST /v1/apitokens"),
         Method("ListApiTokens", ANY_USER, READ, "GET /v1/apitokens"),
         Method("RevokeApiToken", ANY_USER, WRITE, "DELETE /v1/apitokens/{id}"),
+        Method("EndConsoleSessions", ANY_USER, WRITE, None),
     ),
     verifier=issuing.verifier,
 )

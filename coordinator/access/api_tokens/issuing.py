@@ -1,15 +1,20 @@
-"""Issues and verifies API tokens: `clt_ID_SECRET`. The secret has 256 random bits, so a fast hash protects it."""
+"""Issues and verifies API tokens: `clt_ID_SECRET`. The secret has 256 random bits, so a fast hash protects it.
+
+A session of a coordinator's console presents `clt_ID_SECRET.N`, which works until the token's logout N + 1.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import hmac
+import re
 import secrets
 from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.access.api_tokens.state import (
     GROUPS_SCHEMA,
+    SESSIONS_SCHEMA,
     ApiToken,
     CreateApiToken,
     find,
@@ -57,9 +62,16 @@ def verifier(backend: Backend) -> Verifier:
     return Verifier(PREFIX, lambda text: verify(backend.state, text, backend.clock.now_ms()))
 
 
+def for_session(state: State, text: str, *, logouts: int = 0) -> str:
+    """The form of a token that a console session presents. A coordinator of an earlier release would refuse it, so it
+    is the plain token until all are upgraded."""
+    return text if "." in text or versions.schema_of_all(state) < SESSIONS_SCHEMA else f"{text}.{logouts}"
+
+
 def verify(state: State, text: str, now_ms: int) -> Principal:
-    """Raises Unauthenticated: TokenUnknown, TokenExpired, UserRevoked."""
+    """Raises Unauthenticated: TokenUnknown, TokenExpired, UserRevoked, NotLoggedIn."""
     token_id, _, secret = text.removeprefix(PREFIX).partition("_")
+    secret, in_session, logouts = secret.partition(".")
     token = find(state, token_id)
     if token is None or not hmac.compare_digest(token.secret_sha256, _sha256(secret)):
         raise Unauthenticated("the API token is unknown, revoked or expired", reason="TokenUnknown", remedy=_NEW_ONE)
@@ -67,6 +79,9 @@ def verify(state: State, text: str, now_ms: int) -> Principal:
         note_for_audit(actor=token.owner, token_id=token.id)
     if token.expires_at_ms <= now_ms:
         raise Unauthenticated(f"API token {token.id} has expired", reason="TokenExpired", remedy=_NEW_ONE)
+    # A greater count is from a coordinator that is ahead of this one.
+    if in_session and not (re.fullmatch("[0-9]{1,18}", logouts) and int(logouts) >= token.logouts):
+        raise Unauthenticated("this session was logged out", reason="NotLoggedIn", remedy="log in to the console")
     held = owner_bindings(state, token)
     if held is None:
         raise Unauthenticated(

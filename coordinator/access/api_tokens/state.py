@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.access.core import rbac
 from cloudless.coordinator.core.command_type import CommandType
@@ -14,12 +14,14 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.model import RoleBinding
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.errors import AlreadyExists, NotFound, PermissionDenied, ResourceExhausted
 
 TOKENS_MAX: Final = 10_000
 TOKENS_PER_OWNER_MAX: Final = 100
 GROUPS_SCHEMA: Final = 16
+SESSIONS_SCHEMA: Final = 17
 _USER: Final = "user/"
 
 
@@ -34,6 +36,7 @@ class ApiToken:
     expires_at_ms: int = 0
     revision: int = 0
     groups: tuple[str, ...] = ()
+    logouts: Annotated[int, Since(17)] = 0  # a console session that began at a lower count has ended
 
 
 @quick_frozen
@@ -45,6 +48,11 @@ class CreateApiToken(Command):
 @quick_frozen
 class RevokeApiToken(Command):
     id: str = ""
+
+
+@quick_frozen
+class EndConsoleSessions(Command):
+    token_id: str = ""
 
 
 TABLE: Final = Table(
@@ -113,6 +121,14 @@ def revoke_api_token(t: Transition, command: RevokeApiToken) -> ApplyResult:
     return t.accepted("deleted")
 
 
+def end_console_sessions(t: Transition, command: EndConsoleSessions) -> ApplyResult:
+    token = find(t.state, command.token_id)
+    if token is None:
+        raise not_found()
+    t.put(TABLE, replace(token, logouts=token.logouts + 1))
+    return t.accepted("updated")
+
+
 def not_found() -> NotFound:
     """Does not quote the id: the token itself may have been given in its place."""
     return NotFound(
@@ -133,4 +149,5 @@ COMMANDS: Final = (
         CreateApiToken, create_api_token, since=15, needs=lambda each: GROUPS_SCHEMA if each.token.groups else 15
     ),
     CommandType(RevokeApiToken, revoke_api_token, since=15),
+    CommandType(EndConsoleSessions, end_console_sessions, since=SESSIONS_SCHEMA),
 )

@@ -11,8 +11,11 @@ from typing import Any, Final
 from aiohttp import web
 from cryptography import x509
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import auth_pb2, control_pb2
 from cloudless.console.host import Api
+from cloudless.coordinator.access.api_tokens import issuing
+from cloudless.coordinator.access.api_tokens.state import SESSIONS_SCHEMA, find
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.rpc.access import API, DEFAULT_NAMESPACE
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.gateway import inner_calls
@@ -21,7 +24,7 @@ from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.coordinator.rpc.sources import peer_name
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import REQUEST_AGE_METADATA, REQUEST_ID_METADATA, ServerCertificate
 
@@ -70,17 +73,26 @@ class CoordinatorHost:
         return True
 
     async def log_in(self, request: web.BaseRequest, secret: str) -> str:
-        await _PipelineApi(self._pipeline, request, secret).call("WhoAmI", control_pb2.WhoAmIRequest())
-        return secret
+        user = await _PipelineApi(self._pipeline, request, secret).call("WhoAmI", control_pb2.WhoAmIRequest())
+        state = self._backend.state
+        if (token := find(state, user.token_id)) is None:  # a logout could not end its session
+            raise Unauthenticated(
+                "only an API token can log in to the console",
+                reason="TokenUnknown",
+                remedy="create one with `cloudlessctl auth token create`",
+            )
+        return issuing.for_session(state, secret.partition(".")[0], logouts=token.logouts)
 
-    def log_out(self, credential: str) -> None:
-        """Does nothing: the coordinator stores no console sessions."""
+    async def log_out(self, api: Api, credential: str) -> None:
+        if versions.schema_of_all(self._backend.state) >= SESSIONS_SCHEMA:
+            await api.call("EndConsoleSessions", auth_pb2.EndConsoleSessionsRequest())
 
     def anonymous(self, request: web.BaseRequest) -> Api:
         return _PipelineApi(self._pipeline, request, None)
 
     async def api(self, request: web.BaseRequest, credential: str) -> Api:
-        api = _PipelineApi(self._pipeline, request, credential)
+        # The cookie of an OIDC login, or of an earlier release, has the plain token.
+        api = _PipelineApi(self._pipeline, request, issuing.for_session(self._backend.state, credential))
         try:
             self._authentication.caller(api.context)  # also ends the connection's probation, before a body is read
         except CloudlessError:  # let the pipeline refuse: it first catches up with the leader, and audits the denial

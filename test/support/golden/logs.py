@@ -79,6 +79,7 @@ from cloudless.testing.golden import audit as golden_audit
 from cloudless.testing.golden import authority as golden_authority
 from cloudless.testing.golden import bucket_snapshots as golden_bucket_snapshots
 from cloudless.testing.golden import certificates as golden_certificates
+from cloudless.testing.golden import console_sessions as golden_console_sessions
 from cloudless.testing.golden import image_digests as golden_image_digests
 from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import node_ports as golden_node_ports
@@ -208,6 +209,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "thin_volumes": lambda: _encoded(golden_thin_volumes.commands()),
     "recovery_key": lambda: _encoded(golden_recovery_key.commands()),
     "snapshot_imports": lambda: _encoded(golden_snapshot_imports.commands()),
+    "console_sessions": lambda: _encoded(golden_console_sessions.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),
