@@ -18,6 +18,7 @@ from cloudless.agent import malloc_tuning
 from cloudless.agent.channels import volume_rounds
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
+from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.identity import enrollment, renewal
 from cloudless.agent.identity.trust import TrustFollower
@@ -68,6 +69,7 @@ from cloudless.api.v1 import session_pb2
 from cloudless.build import version
 from cloudless.config import AgentConfig
 from cloudless.core.model import NodeUsage, ReleaseStatus
+from cloudless.host import traffic
 from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
 from cloudless.observe import metrics as metrics_server
@@ -365,6 +367,15 @@ class Agent:
             report=release_changed,
         )
         await upgrades.refresh()  # for the first Hello
+        usage_samples = UsageSamples(
+            router,
+            clock,
+            running=supervisor.running,
+            node=UsageSampler(config.data_dir, system, conditions).sample,
+            traffic=traffic.of_machine,
+            routed=self._ingress.take_request_counts,
+            boottime_ms=boottime_ms,
+        )
         channels = ChannelServer(
             router,
             supervisor,
@@ -373,6 +384,7 @@ class Agent:
             spool=spool,
             log_recorder=log_recorder,
             blobs=blobs,
+            usage_samples=usage_samples,
             overlay=network.overlay,
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             admit_round=rounds.admit,
@@ -385,7 +397,7 @@ class Agent:
         last_usage = [NodeUsage()]
 
         def usage() -> NodeUsage:
-            last_usage[0] = dataclasses.replace(sampler.sample(), pressure=pressure.active)
+            last_usage[0] = dataclasses.replace(sampler.sample(), pressure=pressure.active, sampled=True)
             return last_usage[0]
 
         tunnel = SkewTunnel(config.data_dir / "tunnel", lambda: renewer.credentials, clock)
@@ -496,6 +508,7 @@ class Agent:
             _for_ever(conditions.ask_programs()),
             rules.run(),
             pressure.run(),
+            usage_samples.run(supervisor.ready),
             limits.run(),
             upgrades.run(adopted=supervisor.ready.is_set, connected=lambda: session.connected),
             self._storage.run(storage_facts, features_changed=storage_changed),

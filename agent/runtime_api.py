@@ -33,6 +33,7 @@ from cloudless.core.model import (
 from cloudless.core.spec import Container, HealthCheck, SecurityContext, WorkloadSpec
 from cloudless.core.translated.image_volumes import REQUESTED
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.host.traffic import Traffic
 
 
 class ContainerState(StrEnum):
@@ -118,6 +119,7 @@ class ContainerStats:
     cpu_usage_us: int  # cumulative CPU time
     memory_bytes: int
     pids: int
+    traffic: Traffic | None = None  # of the replica; None: it has no network of its own
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,6 +58,8 @@ from cloudless.coordinator.rpc.server import RpcServer
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.storage.holders import rules as storage_rules
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.usage.collector import UsageCollector
+from cloudless.coordinator.usage.history import UsageHistory
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.discovery.choice import MDNS
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
@@ -95,6 +97,8 @@ class Coordinator:
         self.keyring: Keyring
         self.rpc: RpcServer
         self.presence: Readiness
+        self.usage_history: UsageHistory
+        self.usage_collector: UsageCollector
         self._grace_s = STOP_GRACE_S
         self._stack = AsyncExitStack()
         self._tasks: list[asyncio.Task[Any]] = []
@@ -180,6 +184,8 @@ class Coordinator:
         checkpoints = Checkpoints(store, Signer(identity.certificate), config.audit, coordinator_id=config.id)
         self.keyring = keyring = Keyring(config, lambda: store.snapshot.state, identity.signer.derive)
         await keyring.refresh()
+        self.usage_history = UsageHistory(config.data_dir, bytes_max=config.metrics.history_bytes)
+        stack.push_async_callback(self.usage_history.close)
         backend = Backend(
             config,
             store,
@@ -195,6 +201,7 @@ class Coordinator:
             peers=peers,
             ready=lambda: self._serving and self.presence.ready,
             staging=Staging(COORDINATOR),
+            usage_history=self.usage_history,
             take_backup=backups.take_now,
             supersede=fenced.supersede,
             left_behind=caller.left_behind,
@@ -248,6 +255,11 @@ class Coordinator:
             self._run(fence.fence_former(recovery, clock, call), "former-coordinators")
         for loop in subsystems.loops(backend):
             self._run(loop.run(), type(loop).__name__)
+        self.usage_collector = UsageCollector(
+            self.usage_history, self.hub, lambda: backend.state, clock, others=peers.ids, fetch=peers.copy_usage_history
+        )
+        if config.metrics.history_bytes:
+            self._run(self.usage_collector.run(), "usage-history")
         self._run(lateness.watch(), "event-loop-lateness")
         self._run(self._refusals.record(store), "member-refusals")
         if self._alone():

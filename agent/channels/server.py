@@ -26,6 +26,7 @@ from cloudless.agent import metrics
 from cloudless.agent.channels import cp, diagnostics, port_forward, stats, volume_rounds
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
+from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.images.pins import pinning
@@ -94,6 +95,7 @@ class ChannelServer:
     spool: Path
     log_recorder: LogRecorder | None = None
     blobs: BlobServer | None = None
+    usage_samples: UsageSamples | None = None
     overlay: Overlay | None = None
     volumes: VolumeCopies | None = None
     admit_round: volume_rounds.Admit | None = None
@@ -158,6 +160,9 @@ class ChannelServer:
                     await volume_rounds.serve(self.admit_round, order.volume_round, stream)
                 case "usage":
                     await self._usage(order.usage, stream)
+                case "usage_samples" if self.usage_samples is not None:
+                    for sample in self.usage_samples.held(order.usage_samples):
+                        await send(stream, pb.ChannelRequest(usage_sample=sample))
                 case "meet" if self.overlay is not None:
                     self.overlay.meet(order.meet.node_id)
                 case "path":

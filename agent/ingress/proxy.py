@@ -18,7 +18,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, servers
+from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, request_counts, servers
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
 from cloudless.agent.ingress.processes import Generation, Predecessor, Program
@@ -57,6 +57,7 @@ class Proxy:
         self.serving = Routing()  # `rejected` includes the items that HAProxy refused
         self.generation: Generation | None = None
         self.metrics = metrics.RouteMetrics()
+        self._requests = request_counts.RequestCounts()
         self._settings = settings
         self._directory = directory
         self._digest = ""
@@ -149,6 +150,14 @@ class Proxy:
                 if self.generation is not None:
                     self.metrics.read(await processes.ask(self.generation.directory, [metrics.QUESTION]))
 
+    async def take_request_counts(self) -> dict[tuple[str, str, str], tuple[int, int]]:
+        """See `RequestCounts.take`."""
+        async with self._switching:
+            with contextlib.suppress(OSError):
+                if self.generation is not None:
+                    self._requests.read(await processes.ask(self.generation.directory, [request_counts.QUESTION]))
+        return self._requests.take()
+
     async def _adopt(self, root: Path) -> None:
         for directory in processes.generations(root):
             if (found := await processes.adopt(directory)) is not None:
@@ -203,6 +212,7 @@ class Proxy:
         if old is not None and digest == self._digest and not force:
             if not self._backends:  # the process was adopted
                 self._record_serving(routing, setup, {})
+                self._requests.replaced(routing.routes, adopted=True)
             self.serving = routing
             return ""
         earlier = processes.generations(root)
@@ -231,8 +241,10 @@ class Proxy:
                 with contextlib.suppress(OSError):
                     if predecessor is not None:
                         self.metrics.read(await predecessor.last_answer(metrics.QUESTION))
+                        self._requests.read(await predecessor.last_answer(request_counts.QUESTION))
                 self.generation, self._digest, self._ports, self._sticky = new, digest, ports, frozenset(sticky)
                 self._record_serving(routing, setup, endpoints)
+                self._requests.replaced(routing.routes, adopted=False)
         metrics.RELOADS.inc()
         metrics.APPLY_SECONDS.observe(time.monotonic() - began_s)
         log.info("ingress.proxy_loaded", pid=new.pid, routes=len(routing.routes), **ports)

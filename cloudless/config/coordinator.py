@@ -255,6 +255,11 @@ class CoordinatorMetricsConfig(MetricsConfig):
         "Listen address of /metrics with mutual TLS, for users with the viewer role in all namespaces; empty: off.",
         kinds.OPTIONAL_LISTENER,
     )
+    history_bytes: int = setting(
+        128 * 2**20,
+        "Maximum size of the usage history; beyond it, less than 30 days are kept. 0: no history.",
+        kinds.SIZE_OR_NONE,
+    )
 
 
 @dataclasses.dataclass(frozen=True)

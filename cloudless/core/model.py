@@ -210,6 +210,7 @@ class NodeUsage:
     metered: bool = False
     rtt_us: int = 0
     pressure: tuple[str, ...] = ()  # memory, disk, battery
+    sampled: bool = False  # the agent keeps samples for the usage history
 
 
 @quick_frozen

@@ -27,6 +27,7 @@ from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.usage.history import UsageHistory
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
@@ -60,6 +61,7 @@ class Backend:
     peers: GrpcPeers = field(kw_only=True)
     ready: Callable[[], bool] = field(kw_only=True)
     staging: Staging = field(kw_only=True)
+    usage_history: UsageHistory = field(kw_only=True)
     take_backup: Callable[[], Awaitable[Path]] = field(kw_only=True)
     supersede: Callable[[int], Awaitable[None]] = field(kw_only=True)
     left_behind: Callable[[], Mapping[str, str]] = dict  # nodes not seen since it moved, with the address they used

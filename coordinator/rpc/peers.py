@@ -16,7 +16,16 @@ import structlog
 
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc, release_pb2, release_pb2_grpc
+from cloudless.api.v1 import (
+    control_pb2,
+    control_pb2_grpc,
+    member_pb2,
+    member_pb2_grpc,
+    release_pb2,
+    release_pb2_grpc,
+    usage_pb2,
+    usage_pb2_grpc,
+)
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc.call import current_or_none
 from cloudless.coordinator.sessions.peer_sessions import RelayStream
@@ -41,6 +50,7 @@ class _Connection:
         self.stub: Any = member_pb2_grpc.MemberServiceStub(self._channel)  # type: ignore[no-untyped-call]
         self.cluster: Any = control_pb2_grpc.ClusterServiceStub(self._channel)  # type: ignore[no-untyped-call]
         self.releases: Any = release_pb2_grpc.ReleaseServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        self.usage: Any = usage_pb2_grpc.UsageServiceStub(self._channel)  # type: ignore[no-untyped-call]
         self._streams = 0
         self._retired = False
 
@@ -84,6 +94,11 @@ class GrpcPeers:
         self, coordinator_id: str, request: release_pb2.CopyReleaseRequest
     ) -> AsyncGenerator[release_pb2.CopyReleaseResponse, None]:
         return self._stream(coordinator_id, lambda connection: connection.releases.CopyRelease(request))
+
+    def copy_usage_history(
+        self, coordinator_id: str, request: usage_pb2.CopyUsageHistoryRequest
+    ) -> AsyncGenerator[usage_pb2.CopyUsageHistoryResponse, None]:
+        return self._stream(coordinator_id, lambda connection: connection.usage.CopyUsageHistory(request))
 
     async def _stream(self, coordinator_id: str, start: Callable[[_Connection], Any]) -> AsyncGenerator[Any, None]:
         connection = self._connection(coordinator_id)

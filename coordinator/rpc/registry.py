@@ -27,6 +27,7 @@ from cloudless.coordinator.rpc.services import (
     problems,
     sessions,
     tokens,
+    usage_history,
     users,
     workload_service,
 )
@@ -43,6 +44,7 @@ _BUILT_IN: Final = (
     events,
     cluster,
     members,
+    usage_history,
 )
 
 HEALTH: Final = Servicer(

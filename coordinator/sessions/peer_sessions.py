@@ -118,6 +118,7 @@ class RemoteSession:
             metered=told.metered,
             rtt_us=told.rtt_us,
             pressure=tuple(told.pressure),
+            sampled=told.sampled,
         )
 
 

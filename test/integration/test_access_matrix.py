@@ -38,7 +38,7 @@ EXPECTED = {
         GetApp ListApps WatchApps
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus
-        GetHostGrant ListHostGrants WatchHostGrants
+        GetHostGrant ListHostGrants WatchHostGrants GetUsageHistory
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
         GetWorkflow ListWorkflows WatchWorkflows ListWorkflowVersions GetWorkflowVersion
@@ -65,7 +65,7 @@ EXPECTED = {
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """
         GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus ListReleases
-        GetUpgrade
+        GetNodeUsageHistory GetUpgrade
     """,
     "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection",
     "admin*": """
@@ -92,7 +92,7 @@ EXPECTED = {
     """,
     "worker": "PollBuiltinTasks GetBuiltinTaskSecrets RenewBuiltinTask SettleBuiltinTask",
     "follower": "WaitForGitWork GetGitSecrets GetGitDeployment ReportGitProgress ApplyGitCommit ImportBuiltImage",
-    "coordinator": "FetchIdentity AddLearner Observe RelayChannel Supersede CopyRelease",
+    "coordinator": "FetchIdentity AddLearner Observe RelayChannel Supersede CopyRelease CopyUsageHistory",
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin

@@ -81,6 +81,7 @@ from cloudless.errors import (
     NotFound,
     Unavailable,
 )
+from cloudless.host import traffic
 from cloudless.observe import tracing
 
 log = structlog.get_logger(__name__)
@@ -371,8 +372,8 @@ class ContainerdRuntime:
         return replace(own, spec=process), request
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
-        record, _ = await self._containers.running(replica_id, container)
-        found = await stats.read(self._client, record.id)
+        record, task = await self._containers.running(replica_id, container)
+        found = replace(await stats.read(self._client, record.id), traffic=traffic.of_process(task.pid))
         if "memory" in self._host.controllers:
             return found
         cgroup = spec.cgroup_path(self._config.cgroup_prefix, record.id)

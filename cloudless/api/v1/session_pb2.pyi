@@ -3,6 +3,7 @@ from cloudless.api.v1 import recovery_copy_pb2 as _recovery_copy_pb2
 from cloudless.api.v1 import service_pb2 as _service_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
+from cloudless.api.v1 import usage_pb2 as _usage_pb2
 from cloudless.api.v1 import volume_task_pb2 as _volume_task_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -506,7 +507,7 @@ class Assignment(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -519,6 +520,7 @@ class OpenChannel(_message.Message):
     PORT_FIELD_NUMBER: _ClassVar[int]
     COPY_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    USAGE_SAMPLES_FIELD_NUMBER: _ClassVar[int]
     VOLUME_ROUND_FIELD_NUMBER: _ClassVar[int]
     MEET_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
@@ -539,6 +541,7 @@ class OpenChannel(_message.Message):
     port: PortOpen
     copy: CopyOpen
     usage: UsageOpen
+    usage_samples: _usage_pb2.UsageSamplesOpen
     volume_round: VolumeRoundOpen
     meet: MeetOpen
     path: PathOpen
@@ -547,7 +550,7 @@ class OpenChannel(_message.Message):
     access_log: AccessLogOpen
     release: ReleaseOpen
     recovery_copy: _recovery_copy_pb2.RecoveryCopyOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ...) -> None: ...
 
 class LogsOpen(_message.Message):
     __slots__ = ("replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "namespace", "from_position")
@@ -881,7 +884,7 @@ class TerminalSize(_message.Message):
     def __init__(self, columns: _Optional[int] = ..., rows: _Optional[int] = ...) -> None: ...
 
 class ChannelRequest(_message.Message):
-    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "usage", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
+    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "usage", "usage_sample", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
@@ -894,6 +897,7 @@ class ChannelRequest(_message.Message):
     DATA_END_FIELD_NUMBER: _ClassVar[int]
     COPIED_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    USAGE_SAMPLE_FIELD_NUMBER: _ClassVar[int]
     RECEIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     PONG_FIELD_NUMBER: _ClassVar[int]
@@ -912,13 +916,14 @@ class ChannelRequest(_message.Message):
     data_end: bool
     copied: CopyReport
     usage: ContainerUsage
+    usage_sample: _usage_pb2.UsageSample
     received_bytes: int
     path: NetworkPath
     pong: Pong
     finding: NetworkFinding
     wanted: BundleRange
     recovery_listing: _recovery_copy_pb2.RecoveryListing
-    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
 
 class ChannelResponse(_message.Message):
     __slots__ = ("stdin", "stdin_closed", "resize", "data", "data_end", "signal", "received_bytes")

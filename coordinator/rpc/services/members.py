@@ -72,7 +72,8 @@ class Members(BaseHandlers):
         start = await start_message(stream, "RelayChannel")
         node_id = required(start.node_id, "node_id")
         call = current()
-        log.info(
+        # Usage samples are fetched every minute.
+        (log.debug if start.open.HasField("usage_samples") else log.info)(
             "channel.relayed",
             node=node_id,
             kind=start.open.WhichOneof("open") or "unknown",

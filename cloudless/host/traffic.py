@@ -1,0 +1,46 @@
+"""Reads the byte counters of network interfaces from /proc."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+
+class Traffic(NamedTuple):
+    received_bytes: int
+    sent_bytes: int
+
+
+def of_machine(root: Path = Path("/")) -> Traffic | None:
+    """The sum of the hardware interfaces; bridges and tunnels would count packets twice. In a container, which has no
+    hardware, the interface of the default route counts instead. None: there is neither."""
+    try:
+        counters = _counters(root / "proc/net/dev")
+        names = {name for name in counters if (root / "sys/class/net" / name / "device").exists()}
+        if not names:
+            routes = map(str.split, (root / "proc/net/route").read_text(errors="replace").splitlines())
+            names = {route[0] for route in routes if route[1:2] == ["00000000"]}
+    except OSError:
+        return None
+    return _sum(traffic for name, traffic in counters.items() if name in names)
+
+
+def of_process(pid: int) -> Traffic | None:
+    """The sum of the interfaces in its network namespace, except loopback. None: it shares ours, or has exited."""
+    try:
+        if Path(f"/proc/{pid}/ns/net").samefile("/proc/self/ns/net"):
+            return None
+        return _sum(traffic for name, traffic in _counters(Path(f"/proc/{pid}/net/dev")).items() if name != "lo")
+    except OSError:
+        return None
+
+
+def _counters(path: Path) -> dict[str, Traffic]:
+    lines = (line.rpartition(":") for line in path.read_text(errors="replace").splitlines()[2:])
+    return {name.strip(): Traffic(int(values.split()[0]), int(values.split()[8])) for name, _, values in lines}
+
+
+def _sum(parts: Iterable[Traffic]) -> Traffic | None:
+    found = list(parts)
+    return Traffic(*map(sum, zip(*found, strict=True))) if found else None

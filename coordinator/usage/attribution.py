@@ -1,0 +1,102 @@
+"""Assigns the measurements of one node's minute to series. Pure.
+
+The state, not the node, decides where a replica belongs, so a node can report only on its own replicas.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from cloudless.api.v1 import usage_pb2 as pb
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of
+from cloudless.coordinator.usage.model import APP, NODE, REPLICA, WORKLOAD, Series, Values
+from cloudless.core.service import Service
+from cloudless.core.syntax import labels
+from cloudless.resources.ingress.model import INGRESS_LABEL
+from cloudless.resources.volume.model import PersistentVolume
+
+_VALUE_MAX: Final = 2**50  # so that no sum overflows
+_MEASURED: Final = Values._fields[:5]
+
+
+class Attribution:
+    """`former` returns the series of a replica that has left the state, if the history knows it."""
+
+    def __init__(self, state: State, node_id: str, former: Callable[[str], Series | None]) -> None:
+        self._state = state
+        self._node = Series(NODE, "", node_id)
+        self._former = former
+        self._selection = Selection(state)
+        self._targets: dict[tuple[str, str], dict[str, Series]] = {}
+
+    def of(self, sample: pb.UsageSample) -> Iterator[tuple[Series, Values]]:
+        """A series may occur several times; its values are to be summed."""
+        yield self._node, _values(sample.node)
+        counted: set[tuple[Series, str]] = set()  # replicas may share a volume
+        for measured in sample.replicas:
+            series = self._replica(measured.replica_id)
+            if series is None or series.node_id != self._node.name:
+                continue
+            volumes = self._volumes(measured.replica_id)
+            for each in _with_owners(series):
+                fresh = [used for name, used in volumes.items() if (each, name) not in counted]
+                counted.update((each, name) for name in volumes)
+                yield each, _values(measured)._replace(disk_bytes=sum(fresh) if fresh else None)
+        node = self._state.nodes.get(self._node.name)
+        if node is None or node.labels.get(INGRESS_LABEL) != "true":
+            return
+        for routed in sample.requests:
+            values = Values(requests_per_h=_bounded(routed.requests_per_h), errors_per_h=_bounded(routed.errors_per_h))
+            yield self._node, values
+            targets = self._targets_of(routed.namespace, routed.service)
+            if target := targets.get(routed.endpoint, targets.get("")):
+                yield from ((each, values) for each in _with_owners(target))
+
+    def _replica(self, replica_id: str) -> Series | None:
+        replica = self._state.replicas.get(replica_id)
+        if replica is None:
+            return self._former(replica_id)
+        app = self._workload(replica.namespace, replica.workload).app
+        return Series(REPLICA, replica.namespace, replica.id, app, replica.workload, replica.node_id)
+
+    def _workload(self, namespace: str, name: str) -> Series:
+        record = self._state.workloads.get((namespace, name))
+        return Series(WORKLOAD, namespace, name, record.metadata.labels.get(labels.APP, "") if record else "")
+
+    def _volumes(self, replica_id: str) -> dict[str, int]:
+        replica, volumes = self._state.replicas.get(replica_id), self._state.table(PersistentVolume)
+        if replica is None:
+            return {}
+        found = {each.volume: volumes.get((replica.namespace, each.volume)) for each in replica.volumes}
+        return {name: volume.status.used_bytes for name, volume in found.items() if volume is not None}
+
+    def _targets_of(self, namespace: str, name: str) -> dict[str, Series]:
+        """The service's replicas by endpoint. "" has the workload that gets all other requests, such as a 503."""
+        if (namespace, name) not in self._targets:
+            targets = self._targets[namespace, name] = {}
+            service = self._state.table(Service).get((namespace, name))
+            if service is not None:
+                for key in self._selection.workloads_of(service)[:1]:
+                    targets[""] = self._workload(*key)
+                for endpoint in endpoints_of(self._state, service, self._selection):
+                    if endpoint.replica_id and (series := self._replica(endpoint.replica_id)):
+                        targets.update({f"{endpoint.address}:{port}": series for port in endpoint.ports})
+        return self._targets[namespace, name]
+
+
+def _with_owners(series: Series) -> Iterator[Series]:
+    yield series
+    if series.kind == REPLICA:
+        yield Series(WORKLOAD, series.namespace, series.workload, series.app)
+    if series.app:
+        yield Series(APP, series.namespace, series.app)
+
+
+def _values(measured: pb.MeasuredUsage) -> Values:
+    return Values._make([*(_bounded(getattr(measured, n)) if measured.HasField(n) else None for n in _MEASURED), 0, 0])
+
+
+def _bounded(value: int) -> int:
+    return max(0, min(value, _VALUE_MAX))

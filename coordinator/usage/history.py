@@ -1,0 +1,100 @@
+"""The file of the usage history, and the one thread that reads and writes it.
+
+Changes stay in an open transaction until `commit`, so that a memory card is written only every few minutes. Queries
+use the same connection, and see them at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import sqlite3
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final, TypeVar
+
+import structlog
+
+from cloudless.coordinator.usage import tiers
+from cloudless.errors import Unavailable
+from cloudless.host import disk_room
+
+T = TypeVar("T")
+
+FILE: Final = "usage.db"
+_CACHE_KIB: Final = 1024
+_DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+
+log = structlog.get_logger(__name__)
+
+
+class UsageHistory:
+    """`complete_minute`: every connected node was asked for the minutes before it; later sums may lack nodes. It is
+    None until the first collection. `failures` counts the times that uncommitted changes were lost."""
+
+    def __init__(self, data_dir: Path, *, bytes_max: int) -> None:
+        self.path = data_dir / FILE
+        self.bytes_max = bytes_max
+        self.complete_minute: int | None = None
+        self.failures = 0
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="usage-history")
+        self._db: sqlite3.Connection | None = None  # the thread only
+
+    async def run(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        """Runs `work` in the thread. Raises Unavailable (UsageHistoryFailed); uncommitted changes are then lost."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self._run, work)
+
+    async def commit(self) -> None:
+        """Raises as `run`."""
+        if self._db is not None:
+            await self.run(_commit)
+
+    async def close(self) -> None:
+        with contextlib.suppress(Unavailable):
+            await self.commit()
+        await asyncio.get_running_loop().run_in_executor(self._thread, self._disconnect)
+        self._thread.shutdown(wait=False)
+
+    def room_bytes(self) -> int:
+        """The size limit of the rows. The file does not grow into the space that is reserved for the log. Blocks."""
+        disk = shutil.disk_usage(self.path.parent)
+        return min(self.bytes_max, self.path.stat().st_size + max(0, disk.free - disk_room.reserve_bytes(disk.total)))
+
+    def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        try:
+            db = self._db or self._connect()
+            if not db.in_transaction:
+                db.execute("BEGIN")
+            return work(db)
+        except (sqlite3.Error, OSError) as error:
+            self.failures += 1
+            self._disconnect()
+            if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGED:
+                log.error("usage_history.damaged", moved_to=f"{self.path}.damaged", cause=str(error))
+                with contextlib.suppress(OSError):
+                    self.path.replace(f"{self.path}.damaged")
+            raise Unavailable(
+                f"cannot use the usage history in {self.path}: {error}",
+                reason="UsageHistoryFailed",
+                remedy="check the coordinator's disk; the history resumes automatically",
+            ) from None
+
+    def _connect(self) -> sqlite3.Connection:
+        self.path.touch(0o600)
+        db = self._db = sqlite3.connect(self.path, isolation_level=None, cached_statements=24)
+        db.executescript(
+            "PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = TRUNCATE; PRAGMA temp_store = MEMORY;"
+            f"PRAGMA cache_size = -{_CACHE_KIB}; BEGIN; {tiers.SCHEMA}"
+        )
+        return db
+
+    def _disconnect(self) -> None:
+        if self._db is not None:
+            self._db.close()
+            self._db = None
+
+
+def _commit(db: sqlite3.Connection) -> None:
+    db.execute("COMMIT")

@@ -1,0 +1,68 @@
+"""The usage history through the API of real coordinators: access, limits, restarts and a new coordinator."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from cloudless.api.v1 import usage_pb2 as pb
+from cloudless.api.v1.usage_pb2_grpc import UsageServiceStub
+from cloudless.core.model import Role
+from cloudless.testing import usage_history
+from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
+
+REPLICAS = (
+    usage_history.replica("shop", "store", "web", "web-1", "n1"),
+    usage_history.replica("shop", "store", "web", "web-2", "n2"),
+    usage_history.replica("shop", "", "batch", "batch-1", "n2"),
+    usage_history.replica("home", "photos", "server", "server-1", "n1"),
+)
+DAY_MS = 86_400_000
+
+
+async def fill(fabric: RunningCoordinator) -> None:
+    await fabric.coordinator.usage_history.run(partial(usage_history.fill, replicas=REPLICAS, minutes=120))
+
+
+async def test_a_user_sees_only_the_namespaces_of_their_roles_also_after_a_restart(tmp_path: Path) -> None:
+    async with running_coordinator(tmp_path) as fabric:
+        await fill(fabric)
+    async with running_coordinator(tmp_path) as fabric:
+        viewer = await fabric.user("ann", (Role.VIEWER, "shop"))
+        async with fabric.channel(viewer) as channel:
+
+            async def names(**fields: object) -> list[str]:
+                answer = await UsageServiceStub(channel).GetUsageHistory(pb.GetUsageHistoryRequest(**fields))
+                return [series.name for series in answer.history.series]
+
+            assert await names(kind="app", all_namespaces=True) == ["store"]
+            assert await names(kind="workload", namespace="shop") == ["batch", "web"]
+            assert await names(kind="workload", namespace="shop", app="store") == ["web"]
+            assert await names(kind="replica", namespace="shop", workload="web") == ["web-1", "web-2"]
+            assert await names(kind="replica", all_namespaces=True, names=["web-2", "server-1"]) == ["web-2"]
+            assert (await failure_of(names(kind="node", all_namespaces=True))).reason == "InvalidKind"
+            for bad in ({"since_ms": 31 * DAY_MS}, {"since_ms": -1}, {"points": 1001}, {"names": ["a"] * 501}):
+                assert (await failure_of(names(kind="app", namespace="shop", **bad))).reason == "OutOfRange"
+
+
+async def test_a_coordinator_without_a_history_says_so(tmp_path: Path) -> None:
+    async with running_coordinator(tmp_path, metrics__history_bytes=0) as fabric, fabric.channel() as channel:
+        error = await failure_of(UsageServiceStub(channel).GetNodeUsageHistory(pb.GetNodeUsageHistoryRequest()))
+        assert error.reason == "UsageHistoryOff"
+        assert not fabric.coordinator.usage_history.path.exists()
+
+
+@pytest.mark.slow
+async def test_a_new_coordinator_gets_the_past(tmp_path: Path) -> None:
+    async with running_coordinators(tmp_path, 2) as cluster:
+        await fill(cluster.members["c1"])
+        await cluster.members["c2"].coordinator.usage_collector.copy()
+        request = pb.GetNodeUsageHistoryRequest(end_ms=cluster.clock.now_ms() - 600_000)
+        answers = []
+        for member in cluster.members.values():
+            async with member.channel() as channel:
+                answers.append(await UsageServiceStub(channel).GetNodeUsageHistory(request))
+        assert [len(series.points) for series in answers[0].history.series] == [60, 60]
+        assert answers[0] == answers[1]
