@@ -12,7 +12,18 @@ from dataclasses import dataclass
 from types import ModuleType
 from typing import Any, Final, Literal, Protocol
 
-NAMES: Final = ("workloads", "access", "network", "storage", "volumes", "workflows", "apps", "releases", "recovery")
+NAMES: Final = (
+    "workloads",
+    "access",
+    "network",
+    "storage",
+    "volumes",
+    "workflows",
+    "apps",
+    "releases",
+    "recovery",
+    "notifications",
+)
 
 Part = Literal["state", "api", "routes"]
 

@@ -65,7 +65,7 @@ EXPECTED = {
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """
         GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus ListReleases
-        GetNodeUsageHistory GetUpgrade
+        GetNodeUsageHistory GetUpgrade ListNotificationChannels
     """,
     "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection",
     "admin*": """
@@ -73,6 +73,7 @@ EXPECTED = {
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection
         UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
+        PutNotificationChannel DeleteNotificationChannel TestNotificationChannel
     """,
     "admin* certificate": """
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation

@@ -18,7 +18,7 @@ from cloudless.errors import InvalidArgument
 # Every other method is sent as a write: a request ID does a read no harm.
 _READS: Final = ("Get", "List", "WhoAmI", "CanI", "Explain", "Plan", "Simulate", "Test", "Validate")
 # Each call counts a use of an access token, or leases tasks.
-_AT_MOST_ONCE: Final = frozenset({"GetSecretValue", "PollTasks"})
+_AT_MOST_ONCE: Final = frozenset({"GetSecretValue", "PollTasks", "TestNotificationChannel"})
 
 
 @dataclass(frozen=True, slots=True)

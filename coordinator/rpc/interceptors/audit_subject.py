@@ -20,7 +20,8 @@ _is_coordinator_id = re.compile(r"(?!cl[st]_)[A-Za-z0-9][\w.-]{0,62}", re.ASCII)
 _is_key = re.compile(r"(?!cl[st]_)[\w.-]{1,64}", re.ASCII).fullmatch
 
 _NOUNS: Final = sorted(
-    {*(kind.name for kind in KINDS), "ApiToken", "Coordinator", "Node", "Replica", "Token", "User", "Workload"},
+    {kind.name for kind in KINDS}
+    | {"ApiToken", "Coordinator", "Node", "NotificationChannel", "Replica", "Token", "User", "Workload"},
     key=lambda noun: (-len(noun), noun),
 )
 # Fields that hold a name, in order of preference. Each maps to its resource kind, if that differs from the method's.

@@ -84,6 +84,7 @@ from cloudless.testing.golden import image_digests as golden_image_digests
 from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import node_ports as golden_node_ports
 from cloudless.testing.golden import node_releases as golden_node_releases
+from cloudless.testing.golden import notification_channels as golden_notification_channels
 from cloudless.testing.golden import objects as golden_objects
 from cloudless.testing.golden import recovery_key as golden_recovery_key
 from cloudless.testing.golden import releases as golden_releases
@@ -211,6 +212,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "snapshot_imports": lambda: _encoded(golden_snapshot_imports.commands()),
     "console_sessions": lambda: _encoded(golden_console_sessions.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
+    "notification_channels": lambda: _encoded(golden_notification_channels.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),
     "bucket_snapshots": lambda: _encoded(golden_bucket_snapshots.commands()),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import ssl
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -51,7 +52,8 @@ def completion(text: str, *, finish_reason: str = "stop") -> Reply:
 
 
 @contextmanager
-def web_server(host: str = "127.0.0.1") -> Iterator[WebServer]:
+def web_server(host: str = "127.0.0.1", *, proxy_tls: ssl.SSLContext | None = None) -> Iterator[WebServer]:
+    """With `proxy_tls` it is also an HTTPS proxy, which answers each request itself."""
     web = WebServer()
 
     class Handler(BaseHTTPRequestHandler):
@@ -72,6 +74,13 @@ def web_server(host: str = "127.0.0.1") -> Iterator[WebServer]:
                 self.wfile.write(data)
 
         do_GET = do_POST = do_PUT = do_DELETE = answer  # noqa: N815
+
+        def do_CONNECT(self) -> None:
+            self.send_response(200 if proxy_tls else 501)
+            self.end_headers()
+            if proxy_tls is not None:
+                with suppress(OSError), proxy_tls.wrap_socket(self.connection.dup(), server_side=True) as tunnel:
+                    Handler(tunnel, self.client_address, self.server)
 
         def log_message(self, *_: Any) -> None:
             pass

@@ -1,0 +1,9 @@
+"""`notify`: manages the channels that the fabric sends its problems to."""
+
+from __future__ import annotations
+
+from cloudless.ctl.cli.tree import group
+from cloudless.ctl.commands.notify import channels
+
+notify = group("notify", "Send problems to ntfy, mail, chat or a webhook.")
+notify.add(channels.add, channels.send_test, channels.list_, channels.set_, channels.remove)

@@ -1,0 +1,136 @@
+"""Channels on a real coordinator, through the CLI and Apprise, against local servers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from standardwebhooks import Webhook, WebhookVerificationError
+from structlog.testing import capture_logs
+
+from cloudless.coordinator.notifications.channels import heartbeat
+from cloudless.coordinator.notifications.core.channel import find_channel
+from cloudless.core.access.master_key import SealedKey
+from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.ctl import here
+from cloudless.testing.network.receivers import Receivers, receivers
+from cloudless.testing.network.web_server import Reply
+
+pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")
+
+
+@pytest.fixture
+def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Receivers]:
+    with receivers(tmp_path) as running:
+        running.use(monkeypatch)
+        yield running
+
+
+@pytest.fixture
+async def coordinator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[RunningCoordinator]:
+    monkeypatch.setattr(heartbeat, "PERIOD_S", 0.05)
+    monkeypatch.setattr(heartbeat, "RETRY_S", 0.01)
+    async with running_coordinator(tmp_path / "coordinator") as running:
+        yield running
+
+
+async def ctl(coordinator: RunningCoordinator, *arguments: str, code: int = 0) -> Any:
+    fabric = SimpleNamespace(context_file=coordinator.admin_context)
+    with capture_logs() as logs:  # the coordinator shares this process's stdout
+        done = await asyncio.to_thread(here, fabric, *arguments, check=False)
+    assert done.returncode == code, done
+    assert "s3cr3t" not in f"{done.stdout}{done.stderr}{logs}"
+    return done
+
+
+async def test_a_channel_is_added_tested_changed_and_removed(
+    coordinator: RunningCoordinator, servers: Receivers
+) -> None:
+    assert "notify add" in (await ctl(coordinator, "notify", "test", code=1)).stderr
+    added = await ctl(coordinator, "notify", "add", "phone", servers.url("ntfy"))
+    assert added.stdout == "channel/phone created: ntfy, sends all problems\n"
+    assert (await ctl(coordinator, "notify", "test")).stdout == "channel/phone accepted the test\n"
+    (text,) = servers.texts("ntfy")
+    assert text.startswith("Test of channel phone\n")
+
+    await ctl(coordinator, "notify", "set", "phone", "--severity", "critical", "--only", "shop", "--only", "/fabric")
+    await ctl(coordinator, "notify", "set", "phone", "--workflows", "shop")
+    row = (await ctl(coordinator, "notify", "list", "--no-headers")).stdout
+    assert " ".join(row.split()) == "phone ntfy 127.0.0.1 critical problems of shop,/fabric shop"
+    await ctl(coordinator, "notify", "set", "phone", "--workflows", "", "--only", "*")
+    (listed,) = json.loads((await ctl(coordinator, "notify", "list", "-o", "json")).stdout)["items"]
+    assert {name: value for name, value in listed["spec"].items() if value} == {"severity": "critical"}
+
+    assert "notificationchannel/phone" in (await ctl(coordinator, "audit", "list")).stdout
+    files = [each for each in coordinator.config.data_dir.rglob("*") if each.is_file()]
+    assert not [each for each in files if b"s3cr3t" in each.read_bytes()]
+    await ctl(coordinator, "notify", "remove", "phone")
+    assert not coordinator.state.table(SealedKey)
+    await ctl(coordinator, "notify", "test", "phone", code=3)
+
+
+async def test_a_webhook_is_signed_also_after_the_master_key_has_changed(
+    coordinator: RunningCoordinator, servers: Receivers
+) -> None:
+    async def put(*arguments: str) -> Any:
+        return json.loads((await ctl(coordinator, "notify", *arguments, servers.url("webhook"), "-o", "json")).stdout)
+
+    secret = (await put("add", "hook"))["signingSecret"]
+    again = await put("set", "hook", "--url")
+    assert (again["changed"], again["signingSecret"]) == ("unchanged", secret)
+    await ctl(coordinator, "secret", "rotate-master-key")
+    await ctl(coordinator, "notify", "test", "hook")
+    (request,) = servers.requests("webhook")
+    assert Webhook(secret).verify(request.body, dict(request.headers))["type"] == "test"
+    with pytest.raises(WebhookVerificationError):
+        Webhook(secret).verify(request.body + b" ", dict(request.headers))
+
+    servers.answer("webhook", Reply(302, b"moved from /hook/s3cr3t", {"Location": "/login"}))
+    assert "status 302: it redirects" in (await ctl(coordinator, "notify", "test", "hook", code=1)).stderr
+    assert (len(servers.requests("webhook")), servers.web.to("/login")) == (2, [])
+
+
+async def test_bad_input_is_refused_with_its_cause(coordinator: RunningCoordinator, servers: Receivers) -> None:
+    hook = servers.url("webhook")
+    await ctl(coordinator, "notify", "add", "hook", hook)
+    for arguments, cause in {
+        ("add", "a", "syslog://s3cr3t"): "not of a supported service",
+        ("add", "a", "http://:80/s3cr3t"): "no valid host",
+        ("add", "a", "http://127.0.0.1:99999/s3cr3t"): "no valid host",
+        ("add", "a", f"{hook} x"): "a space",
+        ("add", "a", hook + "x" * 2048): "at most 2048",
+        ("add", hook, "a"): "not a valid name",
+        ("add", "a", hook, "--severity", "info"): "critical, error, warning or none",
+        ("add", "a", hook, "--only", "A B"): "not the name of a namespace",
+        ("add", "a", hook, "--heartbeat", "1s"): "10s to 24h",
+        ("add", "a", hook, "--heartbeat", "1m", "--only", "shop"): "gets no messages",
+        ("add", "a", servers.url("ntfy"), "--heartbeat", "1m"): "URL of a monitor",
+        ("set", "hook", "--heartbeat", "1m"): "needs a URL",
+        ("set", "hook"): "nothing to change",
+    }.items():
+        assert cause in (await ctl(coordinator, "notify", *arguments, code=2)).stderr
+    assert "already exists" in (await ctl(coordinator, "notify", "add", "hook", hook, code=1)).stderr
+    assert servers.web.requests == []
+
+
+async def test_a_heartbeat_reports_its_failure_and_its_recovery(
+    coordinator: RunningCoordinator, servers: Receivers
+) -> None:
+    def failure() -> str:
+        channel = find_channel(coordinator.state, "alive")
+        assert channel is not None
+        return channel.heartbeat_failure
+
+    servers.answer("heartbeat", Reply(404))
+    await ctl(coordinator, "notify", "add", "alive", servers.url("heartbeat"), "--heartbeat", "1h")
+    await eventually(failure, what="the failure")
+    assert len(servers.requests("heartbeat")) >= heartbeat.FAILURES_REPORTED
+    assert "every 1h (failing: the server answered with status 404" in (await ctl(coordinator, "notify", "list")).stdout
+    servers.answer("heartbeat", Reply(200))
+    await eventually(lambda: not failure(), what="the recovery")
+    assert {each.method for each in servers.web.requests} == {"GET"}
