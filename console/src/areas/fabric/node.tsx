@@ -2,6 +2,7 @@ import { Waypoints } from "lucide-react";
 import { useApi, useList, useLive } from "@/api";
 import { Async, capitalize, enumLabel, LinkButton, NONE, Notice, Page, path, plural, Stat, Tabs, Time } from "@/ui";
 import { EventList } from "@/ui/events";
+import { UsageCharts } from "@/ui/usage";
 import { ReplicaTable } from "../workloads/replica-table";
 import { Maintenance } from "./maintenance";
 import { NodeDetails } from "./node-details";
@@ -63,6 +64,7 @@ function NodeContent({ view }: { view: NodeView }) {
       </div>
       <Tabs
         tabs={[
+          { label: "Usage", content: <UsageCharts of={{ node: node.id }} /> },
           { label: "Details", content: <NodeDetails view={view} /> },
           { label: "Replicas", count: view.replicas, content: <Replicas id={node.id} /> },
           { label: "Events", content: <EventList resource={`node/${node.id}`} /> },
