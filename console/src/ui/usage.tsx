@@ -98,7 +98,12 @@ export function UsageCharts({ of }: { of: Subject }) {
   return (
     <div className="stack">
       <div className="toolbar">
-        <Select label="Period" value={period} options={PERIODS.map(([id, label]) => [id, label])} onChange={setPeriod} />
+        <Select
+          label="Period"
+          value={period}
+          options={PERIODS.map(([id, label]) => [id, label])}
+          onChange={setPeriod}
+        />
         {step && <span className="hint">Each point is the mean of {formatDuration(step)}.</span>}
       </div>
       <Async<{ history?: History }> of={read}>
