@@ -48,7 +48,7 @@ class Program:
     distributions: tuple[str, ...]
 
 
-_OWN: Final = ("aio", "api", "core", "host", "identity", "workflow")
+_OWN: Final = ("aio", "api", "core", "host", "identity", "notifications", "workflow")
 _LIBRARIES: Final = ("grpcio", "protobuf", "jsonschema", "google-re2", "msgspec")
 PROGRAMS: Final = (
     Program(builtin.IMAGE, builtin.FEATURE, "builtin_worker", _OWN, (*_LIBRARIES, "httpx")),

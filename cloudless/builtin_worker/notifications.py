@@ -1,4 +1,4 @@
-"""Notifies users of a task, by webhook or by mail."""
+"""Notifies users of a task, at a webhook or mail server that the workflow names. Coordinators serve `channel`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ from typing import Any, Final
 
 from cloudless.builtin_worker.exchange import JSON, OutboundClient, cause_of, headers_of
 from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
-from cloudless.workflow.engine.inference import as_text
+from cloudless.notifications.services import service_of
+from cloudless.notifications.tasks import TaskMessage, task_message
+from cloudless.notifications.text import literal
 from cloudless.workflow.engine.values import json_values
 
 RECIPIENTS_MAX: Final = 100
@@ -27,21 +29,26 @@ _ADDRESS: Final = re.compile(r"[A-Za-z0-9.!#$%&'*+/=^_`{|}~-]{1,64}@[A-Za-z0-9-]
 
 
 async def execute(task: Task, outside: OutboundClient) -> None:
-    run, event = task.input["run"], task.input["event"]
-    subject = f"Step {event['step']} of workflow {run['namespace']}/{run['workflow']} is waiting (run {run['id']})"
-    text = as_text(task.input.get("message")) or f"{subject}.\nSee: cloudlessctl task list -n {run['namespace']}"
+    message = task_message(task.input)
     if "mail" in task.input:
-        await _mail(task, subject, text, outside.tls)
+        await _mail(task, message.subject, message.text, outside.tls)
         return
-    # Slack, Mattermost and Google Chat show `text`.
-    body = {"text": text, "run": run["id"], "namespace": run["namespace"], "workflow": run["workflow"]}
-    body |= {name: event[name] for name in ("step", "token", "key", "assignees", "deadlineMs")}
     url, who = task.secrets.get("url") or task.input["webhook"]["url"], "the webhook"
+    body = _payload(url, message)
     headers = headers_of(task, {}) | {"content-type": JSON}
     answer = await outside.send("POST", url, headers, json_values.encode(body).encode(), limit_bytes=4096, who=who)
     task.info["status"] = answer.status
     if not answer.ok:
         raise answer.failure(who)
+
+
+def _payload(url: str, message: TaskMessage) -> dict[str, Any]:
+    service = found.name if (found := service_of(url)) else ""
+    if service == "discord" and not url.partition("?")[0].rstrip("/").endswith("/slack"):
+        return {"content": literal(service, title="", text=message.text)[1], "allowed_mentions": {"parse": []}}
+    if service == "googlechat":  # it refuses unknown fields
+        return {"text": literal(service, title="", text=message.text)[1]}
+    return {"text": message.text, **message.facts}  # Slack and Mattermost show `text`
 
 
 async def _mail(task: Task, subject: str, text: str, tls: ssl.SSLContext) -> None:
@@ -85,7 +92,7 @@ class _Delivery:
         """Blocks. Returns the status of each recipient that was refused, unless all were."""
         settings = self._settings
         # Without a local host name, smtplib would query the resolver for one.
-        where = {"host": settings["host"], "port": settings["port"], "local_hostname": socket.gethostname()}
+        where = {"host": settings["host"], "port": settings["port"], "local_hostname": "localhost"}
         if settings["tls"] == "TLS":
             server: smtplib.SMTP = smtplib.SMTP_SSL(**where, timeout=_SMTP_TIMEOUT_S, context=self._tls)
         else:
@@ -94,6 +101,10 @@ class _Delivery:
         with contextlib.closing(server):
             if self._aborted:
                 raise ConnectionAbortedError
+            # A container has no full host name, so it greets with an address literal (RFC 5321, 4.1.3).
+            assert server.sock is not None
+            address = server.sock.getsockname()[0].partition("%")[0]
+            server.local_hostname = f"[IPv6:{address}]" if ":" in address else f"[{address}]"
             if settings["tls"] == "StartTLS":
                 server.starttls(context=self._tls)
             if self._password:

@@ -13,8 +13,9 @@ from cloudless.coordinator.core.subsystems import Loop, Subsystem
 
 def _loops(backend: Any) -> list[Loop]:
     from cloudless.coordinator.notifications.channels.heartbeat import Heartbeats
+    from cloudless.coordinator.notifications.channels.workflows import WorkflowMessages
 
-    return [Heartbeats(backend)]
+    return [Heartbeats(backend), WorkflowMessages(backend)]
 
 
 SUBSYSTEM: Final = Subsystem(state=("channels",), api=("channels",), loops=_loops)

@@ -13,13 +13,18 @@ import pytest
 from standardwebhooks import Webhook, WebhookVerificationError
 from structlog.testing import capture_logs
 
+from cloudless.client import AsyncClient
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.notifications.channels import heartbeat
 from cloudless.coordinator.notifications.core.channel import find_channel
 from cloudless.core.access.master_key import SealedKey
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.workflow import builtin_steps
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
 from cloudless.testing.ctl import here
 from cloudless.testing.network.receivers import Receivers, receivers
 from cloudless.testing.network.web_server import Reply
+from cloudless.workflow.engine.graph import Retry
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")
 
@@ -134,3 +139,38 @@ async def test_a_heartbeat_reports_its_failure_and_its_recovery(
     servers.answer("heartbeat", Reply(200))
     await eventually(lambda: not failure(), what="the recovery")
     assert {each.method for each in servers.web.requests} == {"GET"}
+
+
+def workflow(namespace: str, channel: str) -> dict[str, Any]:
+    steps = [{"name": "review", "approval": {"notify": [{"channel": channel, "message": "Order ${{ input }}"}]}}]
+    metadata = {"name": "orders", "namespace": namespace}
+    return {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": metadata, "spec": {"steps": steps}}
+
+
+async def test_a_workflow_sends_to_a_channel_that_is_open_to_its_namespace(
+    coordinator: RunningCoordinator, servers: Receivers, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(builtin_steps, "_HOOK_RETRY", Retry(max_retries=5, delay_ms=10))
+    servers.web.routes["/hook/s3cr3t"] = lambda _: Reply(503 if len(servers.web.requests) == 1 else 200)
+    await ctl(coordinator, "notify", "add", "team", servers.url("webhook"), "--severity", "none", "--workflows", "shop")
+    (tmp_path / "other.json").write_text(json.dumps(workflow("other", "team")))
+    applied = await ctl(coordinator, "apply", "-f", str(tmp_path / "other.json"))
+    assert "notify set team --workflows other" in applied.stderr
+    async with AsyncClient.from_context(config_file=coordinator.admin_context) as client:
+        await client.apply(workflow("shop", "team"))
+        refused = await client.runs.start("orders", input="6", namespace="other")
+        await client.runs.start("orders", input="7", namespace="shop")
+        await eventually(lambda: len(servers.web.requests) == 2, what="the second attempt")
+        events = lambda: [each for each in coordinator.state.events if each.type == "workflow.not_delivered"]  # noqa: E731
+        assert [each.namespace for each in await eventually(events, what="the refusal")] == ["other"]
+        described = await ctl(coordinator, "describe", f"run/{refused.id}", "-n", "other")
+        assert "no channel team takes the workflows of namespace other" in " ".join(described.stdout.split())
+
+        with monkeypatch.context() as upgrading:
+            upgrading.setattr(versions, "schema_of_all", lambda *_, **__: 16)
+            with pytest.raises(FailedPrecondition, match="not every coordinator"):
+                await client.apply(workflow("shop", "other"))
+    first, second = servers.web.requests
+    assert first.headers["webhook-id"] == second.headers["webhook-id"]
+    assert (second.json["body"], second.json["data"]["step"]) == ("Order 7", "review")
+    assert not coordinator.state.workloads  # no built-in worker

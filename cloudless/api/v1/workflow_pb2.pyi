@@ -201,16 +201,18 @@ class PublishStep(_message.Message):
     def __init__(self, message: _Optional[str] = ..., key: _Optional[str] = ..., payload_json: _Optional[str] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
 
 class StepNotification(_message.Message):
-    __slots__ = ("webhook", "webhook_from", "mail", "message")
+    __slots__ = ("webhook", "webhook_from", "mail", "message", "channel")
     WEBHOOK_FIELD_NUMBER: _ClassVar[int]
     WEBHOOK_FROM_FIELD_NUMBER: _ClassVar[int]
     MAIL_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    CHANNEL_FIELD_NUMBER: _ClassVar[int]
     webhook: str
     webhook_from: _spec_pb2.SecretKeyReference
     mail: _containers.RepeatedScalarFieldContainer[str]
     message: str
-    def __init__(self, webhook: _Optional[str] = ..., webhook_from: _Optional[_Union[_spec_pb2.SecretKeyReference, _Mapping]] = ..., mail: _Optional[_Iterable[str]] = ..., message: _Optional[str] = ...) -> None: ...
+    channel: str
+    def __init__(self, webhook: _Optional[str] = ..., webhook_from: _Optional[_Union[_spec_pb2.SecretKeyReference, _Mapping]] = ..., mail: _Optional[_Iterable[str]] = ..., message: _Optional[str] = ..., channel: _Optional[str] = ...) -> None: ...
 
 class FormStep(_message.Message):
     __slots__ = ("title", "schema_json", "assignee", "candidates", "notify")

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from cloudless.core import service
 from cloudless.core.rules.validation import validate_name
 from cloudless.core.spec import SecretKeyReference
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.resources.workflow.checker import Checker
 from cloudless.resources.workflow.model import (
     AiStep,
@@ -24,6 +25,7 @@ from cloudless.resources.workflow.model import (
     WorkflowSpec,
 )
 from cloudless.workflow.engine import mock_ai
+from cloudless.workflow.engine.builtin import CHANNEL_TASK
 from cloudless.workflow.engine.graph import Executor, Kind, Node, Retry, Work
 from cloudless.workflow.engine.values import json_values, templates
 from cloudless.workflow.expressions.context import ExpressionError
@@ -138,9 +140,13 @@ def inference_nodes(c: Checker, spec: WorkflowSpec) -> list[Node]:
 
 
 def notification_node(c: Checker, path: str, each: StepNotification, spec: WorkflowSpec, node_id: str) -> Node:
-    target = c.one_of(path, webhook=each.webhook, webhookFrom=each.webhook_from, mail=each.mail)
+    target = c.one_of(path, channel=each.channel, webhook=each.webhook, webhookFrom=each.webhook_from, mail=each.mail)
     c.template(f"{path}.message", each.message)
     values: dict[str, Any] = {**_FACTS, "message": each.message}
+    if target == "channel":
+        if not is_dns_label(each.channel):
+            c.report(f"{path}.channel", "this is not the name of a channel", "see `cloudlessctl notify list`")
+        return _hook(node_id, "notify", _work(c, CHANNEL_TASK, values | {"channel": _literal(each.channel)}, {}))
     secrets = _secret(c, f"{path}.webhookFrom", "url", each.webhook_from)
     if target != "mail":
         values["webhook"] = {"url": _url_template(c, f"{path}.webhook", each.webhook) if each.webhook else ""}

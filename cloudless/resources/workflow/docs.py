@@ -76,6 +76,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "ttl_ms": "Time for which the message is kept if no run waits for it.",
     },
     model.StepNotification: {
+        "channel": "Name of a notification channel that an admin has opened to this namespace.",
         "webhook": "URL that the notification is posted to; a template.",
         "webhook_from": "Secret that holds such a URL.",
         "mail": "Mail addresses; templates.",

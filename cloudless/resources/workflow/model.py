@@ -8,9 +8,11 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from enum import StrEnum
+from typing import Annotated
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import ConcurrencyPolicy, Metadata, MissedRuns, SecretKeyReference, WorkloadSpec
 
 
@@ -148,12 +150,13 @@ class PublishStep:
 
 @quick_frozen
 class StepNotification:
-    """Notifies users about a task. Exactly one of `webhook`, `webhook_from` and `mail` is set."""
+    """Notifies users about a task. Exactly one of `channel`, `webhook`, `webhook_from` and `mail` is set."""
 
     webhook: str = ""
     webhook_from: SecretKeyReference | None = None
     mail: tuple[str, ...] = quantity("names", key="mail", default=())
     message: str = ""
+    channel: Annotated[str, Since(17)] = ""
 
 
 @quick_frozen

@@ -10,6 +10,7 @@ NAME: Final = "cloudless-worker"  # of its workload and of its service account, 
 # There is no such registry (RFC 6761). Each agent assembles this image from its own installation.
 IMAGE: Final = "builtin.cloudless.invalid/worker:v1"
 FEATURE: Final = "containerd.builtin-worker"
+CHANNEL_TASK: Final = "channel"  # the one built-in task type that the coordinators do themselves
 SECRET_HEADER: Final = "secret:"  # noqa: S105  in `Work.headers`: followed by a purpose; the value is NAME/KEY
 
 

@@ -56,7 +56,7 @@ class Kind(StrEnum):
 class Executor(StrEnum):
     JOB = "job"
     WORKER = "worker"  # an external program, which polls for the task type
-    BUILTIN = "builtin"  # the built-in worker; task types: http, ai, notify, lineage
+    BUILTIN = "builtin"  # the built-in worker; task types: http, ai, notify, lineage, channel
     HUMAN = "human"  # task types: form, approval, user
     CALL = "call"  # the workflow that the task type names
 

@@ -6,4 +6,5 @@ sender            one attempt to deliver a message
 http              signed webhooks and the heartbeat's request
 apprise_process   the program that sends through Apprise
 heartbeat         the leader's loop that tells an outside monitor that the fabric is alive
+workflows         the leader's loop that sends the notifications of workflows
 """

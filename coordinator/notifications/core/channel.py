@@ -74,6 +74,14 @@ def find_channel(state: State, name: str) -> NotificationChannel | None:
     return state.table(NotificationChannel).get(("", name))
 
 
+def refusal_of_workflows(name: str, namespace: str) -> str:
+    """It does not tell a namespace's operator whether the channel exists."""
+    return (
+        f"no channel {name} takes the workflows of namespace {namespace}; "
+        f"an admin allows it with `cloudlessctl notify set {name} --workflows {namespace}`"
+    )
+
+
 def validate_channel(name: str, spec: NotificationChannelSpec) -> Iterator[Violation]:
     if not is_dns_label(name):
         # The name is not quoted: it may be a URL in the wrong place.

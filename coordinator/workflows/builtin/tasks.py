@@ -138,7 +138,7 @@ def _task(graph: Graph, run: Run, attempt: Any) -> tuple[Token, Work]:
     work = None if token is None else graph.nodes[token.node].work
     if token is None or work is None or work.executor is not Executor.BUILTIN:
         raise _no_task()
-    if attempt.attempt < 1 or run.step_key(token) != attempt.key:
+    if token.task_type == builtin.CHANNEL_TASK or attempt.attempt < 1 or run.step_key(token) != attempt.key:
         raise _no_task()
     return token, work
 

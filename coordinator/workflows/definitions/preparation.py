@@ -9,8 +9,10 @@ from typing import Any
 from cloudless.aio import work_pool
 from cloudless.api.v1 import convert, workflow_pb2
 from cloudless.coordinator.access.core.policy.admission import Denied
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.notifications.core.channel import find_channel, refusal_of_workflows
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
@@ -21,8 +23,9 @@ from cloudless.coordinator.workflows.jobs.jobs import WORKFLOW_LABEL
 from cloudless.core.quick import replace
 from cloudless.core.rules import defaults
 from cloudless.core.service import Service
+from cloudless.core.since import schema_used
 from cloudless.core.spec import Metadata
-from cloudless.errors import AlreadyExists, InvalidArgument, PermissionDenied
+from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import walk
 from cloudless.resources.workflow.model import WorkflowSpec
@@ -46,6 +49,7 @@ class WorkflowAdmission:
         namespace = namespace_or_default(request.metadata.namespace)
         put, spec, warnings = await work_pool.run(namespace, _compiled, request, size_bytes=size)
         _refuse_other_process(self._backend.state, put.metadata, spec)
+        _refuse_newer_fields(self._backend.state, spec)
         await self._admit(put.metadata, spec)
         put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))
         return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
@@ -94,8 +98,22 @@ def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) 
         )
 
 
+def _refuse_newer_fields(state: State, spec: WorkflowSpec) -> None:
+    """The command carries the spec as bytes, so the log's own check cannot see its fields."""
+    if schema_used(spec, above=versions.schema_of_all(state)):
+        raise FailedPrecondition(
+            "the workflow has a field that not every coordinator supports, such as `channel`",
+            reason="UpgradeNotFinished",
+            remedy="upgrade them first",
+        )
+
+
 def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
     declared = {"mock", *(provider.name for provider in spec.providers)}
     for name in sorted({step.ai.provider for _, _, step in walk(spec.steps) if step.ai} - declared):
         if (namespace, name) not in state.table(Service):
             yield f"provider {name!r} is not in spec.providers, and namespace {namespace} has no service of that name"
+    tasks = filter(None, (step.form or step.approval for _, _, step in walk(spec.steps)))
+    for name in sorted({each.channel for task in tasks for each in task.notify if each.channel}):
+        if (channel := find_channel(state, name)) is None or not channel.admits_workflows_of(namespace):
+            yield refusal_of_workflows(name, namespace)

@@ -16,12 +16,14 @@ from cloudless.coordinator.workflows.core.records import RECORDS, RUNS, VERSIONS
 from cloudless.coordinator.workflows.runs.admission import RunCounts
 from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
 from cloudless.errors import Compacted, WatchLagged
+from cloudless.workflow.engine.builtin import CHANNEL_TASK
 from cloudless.workflow.engine.graph import Executor, Graph
 from cloudless.workflow.engine.run import Run, Status, Token
 
 # The first element of a bucket; the comments give the others.
 WORKER: Final = "worker"  # namespace, task type: queued tasks
 BUILTIN: Final = "builtin"  # namespace: queued tasks of the built-in worker
+CHANNEL: Final = "channel"  # namespace: queued messages to notification channels
 LEASED: Final = "leased"  # namespace, executor
 JOB: Final = "job"  # attempts whose job is wanted
 HUMAN: Final = "human"  # namespace
@@ -202,6 +204,8 @@ def bucket_of(graph: Graph, namespace: str, token: Token) -> Bucket | None:
         subscribed = status is Status.WAITING and node.wait is not None and node.wait.message is not None
         return (MESSAGE, namespace, token.task_type, token.key) if subscribed else None
     executor = node.work.executor
+    if executor is Executor.BUILTIN and token.task_type == CHANNEL_TASK:
+        return (CHANNEL, namespace) if status is Status.QUEUED else None
     if status is Status.QUEUED:
         return (WORKER, namespace, token.task_type) if executor is Executor.WORKER else (BUILTIN, namespace)
     if status is Status.RUNNING and executor is not Executor.CALL:

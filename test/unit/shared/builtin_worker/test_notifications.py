@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import email.policy
+import re
+import socket
 import ssl
-from collections.abc import AsyncIterator
-from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import pytest
-from aiosmtpd.smtp import SMTP, AuthResult
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 
 from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
+from cloudless.testing.network.receivers import Mailbox, mailbox, receivers, server_tls
 from cloudless.testing.network.web_server import Reply, web_server
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")
@@ -33,57 +29,10 @@ Tls = tuple[ssl.SSLContext, ssl.SSLContext]
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory: pytest.TempPathFactory) -> Tls:
     """Of a server named localhost, and of a client that trusts it."""
-    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=localhost")
-    builder = x509.CertificateBuilder(
-        name, name, key.public_key(), 1, datetime(2020, 1, 1, tzinfo=UTC), datetime(2999, 1, 1, tzinfo=UTC)
-    )
-    signed = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), False).sign(
-        key, hashes.SHA256()
-    )
-    pem, file = serialization.Encoding.PEM, tmp_path_factory.mktemp("tls") / "server.pem"
-    file.write_bytes(
-        signed.public_bytes(pem)
-        + key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    )
-    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    server.load_cert_chain(file)
-    client.load_verify_locations(file)
+    server, certificate = server_tls(tmp_path_factory.mktemp("tls"))
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.load_verify_locations(certificate)
     return server, client
-
-
-class Mailbox:
-    def __init__(self) -> None:
-        self.port, self.envelopes, self.logins, self.status = 0, list[Any](), list[bytes](), "250 OK"
-
-    async def handle_RCPT(self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any) -> str:
-        if address.startswith("gone@"):
-            return "550 no such user"
-        envelope.rcpt_tos.append(address)
-        return "250 OK"
-
-    async def handle_DATA(self, _server: Any, _session: Any, envelope: Any) -> str:
-        self.envelopes.append(envelope)
-        return self.status
-
-    def check(self, _server: Any, _session: Any, _envelope: Any, _mechanism: str, data: Any) -> AuthResult:
-        self.logins.append(data.password)
-        return AuthResult(success=data.password == b"hunter22", handled=False)
-
-
-@contextlib.asynccontextmanager
-async def mailbox(mode: str, tls: Tls) -> AsyncIterator[Mailbox]:
-    box = Mailbox()
-
-    def protocol() -> SMTP:
-        context = tls[0] if mode == "StartTLS" else None
-        return SMTP(box, hostname="localhost", tls_context=context, authenticator=box.check, auth_require_tls=False)
-
-    loop = asyncio.get_running_loop()
-    with contextlib.closing(
-        await loop.create_server(protocol, "127.0.0.1", 0, ssl=tls[0] if mode == "TLS" else None)
-    ) as server:
-        box.port = server.sockets[0].getsockname()[1]
-        yield box
 
 
 async def send(box: Mailbox, mode: str, client: ssl.SSLContext, password: str = "hunter22", **changes: Any) -> Any:
@@ -98,7 +47,7 @@ async def send(box: Mailbox, mode: str, client: ssl.SSLContext, password: str = 
 
 @pytest.mark.parametrize(("mode", "password"), [("StartTLS", "hunter22"), ("TLS", "hunter22"), ("None", "")])
 async def test_a_mail_arrives(tls: Tls, mode: str, password: str) -> None:
-    async with mailbox(mode, tls) as box:
+    with mailbox(mode, tls[0]) as box:
         assert [await send(box, mode, tls[1], password) for _ in range(2)] == ["null"] * 2
     first, again = (email.message_from_bytes(each.content, policy=email.policy.default) for each in box.envelopes)
     assert box.envelopes[0].rcpt_tos == ["a@example.com", "b@example.com"]
@@ -109,7 +58,7 @@ async def test_a_mail_arrives(tls: Tls, mode: str, password: str) -> None:
 
 
 async def test_the_password_goes_only_to_a_trusted_server_over_tls(tls: Tls) -> None:
-    async with mailbox("None", tls) as plain, mailbox("StartTLS", tls) as secure:
+    with mailbox("None", tls[0]) as plain, mailbox("StartTLS", tls[0]) as secure:
         assert "does not offer STARTTLS" in (await send(plain, "StartTLS", tls[1])).message
         assert "never sent without TLS" in (await send(plain, "None", tls[1])).message
         assert "not trusted" in (await send(secure, "StartTLS", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))).message
@@ -117,7 +66,7 @@ async def test_the_password_goes_only_to_a_trusted_server_over_tls(tls: Tls) -> 
 
 
 async def test_refusals_of_the_mail_server(tls: Tls) -> None:
-    async with mailbox("StartTLS", tls) as box:
+    with mailbox("StartTLS", tls[0]) as box:
         login = await send(box, "StartTLS", tls[1], "wrong")
         box.status = "451 try later"
         busy = await send(box, "StartTLS", tls[1])
@@ -128,7 +77,7 @@ async def test_refusals_of_the_mail_server(tls: Tls) -> None:
 
 
 async def test_a_mail_that_misses_one_recipient_fails(tls: Tls) -> None:
-    async with mailbox("None", tls) as box:
+    with mailbox("None", tls[0]) as box:
         failure = await send(box, "None", tls[1], "", to=["a@example.com", "gone@example.com"])
     assert failure.message == "the mail server localhost refused 1 of 2 recipients with status 550"
     assert (failure.permanent, box.envelopes[0].rcpt_tos) == (True, ["a@example.com"])
@@ -145,3 +94,26 @@ async def test_a_webhook_may_have_a_secret_url() -> None:
     body = web.requests[0].json
     assert (body["run"], body["step"], body["assignees"]) == ("12", "review", ["user/a"])
     assert "cloudlessctl task list -n shop" in body["text"]
+
+
+async def test_the_greeting_is_not_a_bare_host_name(tls: Tls, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(socket, "gethostname", lambda: "cloudless-worker")
+    with mailbox("StartTLS", tls[0]) as box:
+        assert await send(box, "StartTLS", tls[1]) == "null"
+
+
+async def test_discord_and_google_chat_get_their_own_payloads(tmp_path: Path) -> None:
+    with receivers(tmp_path) as servers:
+
+        class Local(OutboundClient):
+            async def send(self, method: str, url: str, *arguments: Any, **options: Any) -> Any:
+                return await super().send(method, re.sub("https://[^/]+", servers.web.url, url), *arguments, **options)
+
+        async with Local() as outside:
+            for url in (servers.url("discord"), servers.url("googlechat"), servers.url("discord") + "/slack"):
+                task = Task(FACTS | {"webhook": {"url": url}, "message": "*Hi* @everyone"}, "key")
+                assert await outcome("notify", task, outside) == "null"
+    discord, chat, as_slack = (each.json for each in servers.web.requests)
+    assert discord == {"content": "\\*Hi\\* @\u200beveryone", "allowed_mentions": {"parse": []}}
+    assert chat == {"text": "```\n*Hi* @everyone\n```"}
+    assert as_slack["text"] == "*Hi* @everyone"  # this endpoint has always worked

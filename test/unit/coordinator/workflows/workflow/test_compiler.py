@@ -231,6 +231,7 @@ def job(container: str, more: str = "") -> str:
         ("name: b, wait: {after: soon}", ".wait.after", "duration"),
         ("name: b, approval: {approvers: alice}", ".approval.approvers[0]", "user/NAME"),
         ("name: b, approval: {notify: [{mail: a@b.c}]}", ".approval.notify[0].mail", "no mail server"),
+        ("name: b, approval: {notify: [{channel: '${{ input }}'}]}", ".approval.notify[0].channel", "not the name"),
         ("name: b, http: {url: 'ftp://x'}", ".http.url", "not a valid URL"),
         ("name: b, http: {url: 'http://${{ input }}/x'}", ".http.url", "host"),
         ("name: b, ai: {provider: mock, promptRef: {name: p}}", ".ai.promptRef", "no such name"),

@@ -1,0 +1,24 @@
+"""The message that a workflow sends about a task."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from cloudless.workflow.engine.inference import as_text
+
+
+class TaskMessage(NamedTuple):
+    subject: str
+    text: str
+    facts: dict[str, Any]  # for webhooks
+
+
+def task_message(given: Mapping[str, Any]) -> TaskMessage:
+    """Takes the input of a notification's task."""
+    run, event = given["run"], given["event"]
+    subject = f"Step {event['step']} of workflow {run['namespace']}/{run['workflow']} is waiting (run {run['id']})"
+    text = as_text(given.get("message")) or f"{subject}.\nSee: cloudlessctl task list -n {run['namespace']}"
+    facts = {"run": run["id"], "namespace": run["namespace"], "workflow": run["workflow"]}
+    facts |= {name: event[name] for name in ("step", "token", "key", "assignees", "deadlineMs")}
+    return TaskMessage(subject, text, facts)
