@@ -27,6 +27,7 @@ from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.ingress_role import IngressRole
 from cloudless.agent.logs import follower, retention
+from cloudless.agent.logs.archive import ArchiveSender
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
@@ -216,6 +217,7 @@ class Agent:
             buffer_bytes=config.log_shipping.buffer_bytes,
         )
         log_recorder = LogRecorder(router, kept, log_follower)
+        log_archive = ArchiveSender(log_follower, lambda request: calls.connection().append_logs(request))
         steps = StepReporter(
             router,
             call=lambda method, request: calls.connection().step_job(method, request),
@@ -389,6 +391,7 @@ class Agent:
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             admit_round=rounds.admit,
             access_log=self._ingress.access_log,
+            chunk_call=self._storage.chunk_call,
             receive_release=upgrades.receive,
             receive_recovery_copy=RecoveryReceiver(
                 RecoveryStore(config.data_dir), lambda: device.recovery_bytes
@@ -432,6 +435,7 @@ class Agent:
             volumes=supervisor.volumes,
             learn_authority_step=trust.learn,
             learn_storage_role=self._storage.want,
+            learn_log_archive=log_archive.learn,
             ingress=self._ingress,
             call_port=discovery.call_port,
             signed_lease=lambda: supervisor.signed_lease,
@@ -502,6 +506,7 @@ class Agent:
             watcher.run(),
             log_recorder.prune(),
             log_follower.run(supervisor.running),
+            log_archive.run(),
             follow_logs(supervisor, router.log_path, watcher),
             device.poll(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
             device.follow_owner(runtimes, session, owner, rules),

@@ -22,6 +22,26 @@ def duration_ms(text: str, what: str) -> int:
         raise usage(f"{what}: {error}", "write a duration such as 30s, 1m30s or 250ms") from None
 
 
+def time_ms(text: str, what: str, *, now_ms: int) -> int:
+    """Parses a time, or a duration before now. A time without a zone is local. Returns 0 only if `text` is empty."""
+    from datetime import datetime
+
+    try:
+        return max(1, now_ms - quantity.parse_age(text)) if text else 0
+    except quantity.QuantityError:
+        pass
+    try:
+        return max(1, int(datetime.fromisoformat(text).timestamp() * 1000))
+    except (ValueError, OverflowError, OSError):
+        remedy = "write a duration such as 42m, or 2026-01-31T18:00:00Z"
+        raise usage(f"{what}: {text!r} is not a time", remedy) from None
+
+
+def ago_ms(text: str, what: str, *, now_ms: int) -> int:
+    """As `time_ms`, but how long ago that is."""
+    return max(1, now_ms - time_ms(text, what, now_ms=now_ms)) if text else 0
+
+
 def positive_duration_ms(text: str, what: str) -> int:
     """For a request field in which 0 selects the default: the result is 0 only if the flag is not given."""
     value_ms = duration_ms(text, what) if text else 0

@@ -23,7 +23,7 @@ import structlog
 from opentelemetry import trace
 
 from cloudless.agent import metrics
-from cloudless.agent.channels import cp, diagnostics, port_forward, stats, volume_rounds
+from cloudless.agent.channels import chunk_calls, cp, diagnostics, port_forward, stats, volume_rounds
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.channels.usage_samples import UsageSamples
@@ -102,6 +102,7 @@ class ChannelServer:
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
     receive_recovery_copy: Callable[[RecoveryCopyOpen, Stream], Awaitable[None]] | None = None
+    chunk_call: Callable[[bytes], Awaitable[bytes]] | None = None
 
     def __post_init__(self) -> None:
         self._tasks = TaskSet()
@@ -177,6 +178,8 @@ class ChannelServer:
                     await self.receive_release(order.release, stream)
                 case "recovery_copy" if self.receive_recovery_copy is not None:
                     await self.receive_recovery_copy(order.recovery_copy, stream)
+                case "chunk_call" if self.chunk_call is not None:
+                    await chunk_calls.serve(self.chunk_call, stream)
                 case "list_images":
                     for image in await self.runtime.images():
                         await _send_image(stream, image)

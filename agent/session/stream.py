@@ -96,6 +96,7 @@ class LinkServices:
     volumes: Volumes | None = None
     learn_authority_step: Callable[[int], None] = lambda step: None
     learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
+    learn_log_archive: Callable[[bool], None] = lambda enabled: None
     ingress: Ingress | None = None
     next_port_report: Callable[[NodePortReport | None], Awaitable[NodePortReport]] | None = None
     call_port: Callable[[], int] = int
@@ -379,6 +380,7 @@ class Link:
                     self._services.learn_authority_step(message.heartbeat_ack.authority_step)
                     if (ack := message.heartbeat_ack).HasField("storage"):
                         self._services.learn_storage_role(ack.storage, ack.storage_gateway)
+                        self._services.learn_log_archive(ack.archive_logs)
                 case "config_map_part":
                     self._config_maps.add(message.config_map_part)
                 case "signed_assignments":

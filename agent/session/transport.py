@@ -27,6 +27,7 @@ In = TypeVar("In")
 _CLOSE_TIMEOUT_S = 2.0
 _RENEWAL_TIMEOUT_S = 15.0
 _SECRET_DATA_TIMEOUT_S = 20.0  # 1 MiB over a slow link
+_APPEND_LOGS_TIMEOUT_S = 90.0
 _SECRETS_TIMEOUT_S = 4.0  # below the registry timeout that applies to a start from a cached image
 
 
@@ -112,6 +113,12 @@ class Connection:
         """Calls a method of StepJobService."""
         stub = step_job_pb2_grpc.StepJobServiceStub(self._channel)  # type: ignore[no-untyped-call]
         return await self._ask(getattr(stub, method), request, timeout_s=_SECRET_DATA_TIMEOUT_S)
+
+    async def append_logs(self, request: Any) -> Any:
+        from cloudless.api.v1 import replica_log_pb2_grpc  # most nodes never need it
+
+        stub = replica_log_pb2_grpc.LogServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        return await self._ask(stub.AppendLogs, request, timeout_s=_APPEND_LOGS_TIMEOUT_S)
 
     async def bucket_key(self, replica_id: str) -> tuple[str, str]:
         """The id and secret of a replica's S3 access key. Raises as `bucket_secret` does."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import re
 import sys
 from collections.abc import Sequence
@@ -13,8 +14,9 @@ from typing import Final
 import msgspec
 
 from cloudless.agent.storage import orders
-from cloudless.agent.storage.orders import Orders, Setup
-from cloudless.aio.waiting import wait_for_event
+from cloudless.agent.storage.orders import Call, Orders, Report, Setup
+from cloudless.aio.waiting import first_done, wait_for_event
+from cloudless.errors import Unavailable, from_code
 
 _STOP_TIMEOUT_S: Final = 5.0
 _METRICS_TIMEOUT_S: Final = 2.0
@@ -32,6 +34,8 @@ class Child:
         self._process, self._input, self._output = process, process.stdin, process.stdout
         self._sent: Orders | None = None
         self._answered = asyncio.Event()
+        self._calls: dict[int, asyncio.Future[Report]] = {}
+        self._numbers, self._calling = itertools.count(1), asyncio.Lock()
         self.ended = asyncio.create_task(self._read())  # its result is the exit status
 
     @classmethod
@@ -65,6 +69,26 @@ class Child:
         if self._write(orders.METRICS):
             await wait_for_event(self._answered, _METRICS_TIMEOUT_S)
 
+    async def call(self, request: bytes) -> bytes:
+        """The answer to a `ChunkCall`. Raises CloudlessError."""
+        number = next(self._numbers)
+        answered = self._calls[number] = asyncio.get_running_loop().create_future()
+        try:
+            async with self._calling:  # one request at a time waits in the buffer
+                with contextlib.suppress(OSError):
+                    await self._input.drain()
+                written = self._write(orders.line(Call(number, request)))
+            if written:
+                await first_done(answered, self.ended)
+        finally:
+            del self._calls[number]
+        if not answered.done():
+            raise Unavailable("the node's storage process has stopped", reason="StorageStopped")
+        if (report := answered.result()).error is not None:
+            code, message, reason, remedy = report.error
+            raise from_code(code, message, reason=reason, remedy=remedy)
+        return report.answer
+
     async def stop(self) -> None:
         self._input.close()
         try:
@@ -84,7 +108,11 @@ class Child:
     async def _read(self) -> int:
         async for line in self._output:
             with contextlib.suppress(msgspec.DecodeError):
-                message = msgspec.json.decode(line, type=dict[str, str])
-                self.metrics, self.failure = message.get("metrics", self.metrics), message.get("failure", "")
-                self._answered.set()
+                report = msgspec.json.decode(line, type=Report)
+                self.failure = report.failure
+                if report.metrics is not None:
+                    self.metrics = report.metrics
+                    self._answered.set()
+                if (answered := self._calls.get(report.number)) is not None:
+                    answered.set_result(report)
         return await self._process.wait()

@@ -37,7 +37,7 @@ from cloudless.core.model import Feature
 from cloudless.core.overlay.subnets import endpoint
 from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.core.syntax.quantity import format_bytes
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.identity.credentials import Credentials
 
 log = structlog.get_logger(__name__)
@@ -110,6 +110,12 @@ class StorageLauncher:
         else:
             listener = await self._local_socket(LOOPBACK, "127.0.0.1")
         return f"http://{endpoint(*listener.getsockname()[:2])}"
+
+    async def chunk_call(self, request: bytes) -> bytes:
+        """As `Child.call`."""
+        if self._child is None:
+            raise Unavailable("the node runs no storage process", reason="StorageStopped")
+        return await self._child.call(request)
 
     async def refresh_metrics(self) -> None:
         if self._child is not None:

@@ -33,6 +33,7 @@ from cloudless.agent.storage.view import MapView
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
+from cloudless.api.v1.replica_log_pb2 import ChunkAnswer, ChunkCall
 from cloudless.core.syntax.host_names import parse_address
 from cloudless.identity import tls
 from cloudless.identity.credentials import Credentials
@@ -74,7 +75,8 @@ class StorageNode:
         self._prober = Prober(view, self._holders.ping)
         reader = self._reader = ChunkReader(view, self._holders)
         self._snapshots: dict[str, asyncio.Task[None]] = {}  # by bucket
-        self._gateway = S3Gateway(self._coordinators, view, BlobWriter(view, self._holders, reader), reader)
+        self._writer = BlobWriter(view, self._holders, reader)
+        self._gateway = S3Gateway(self._coordinators, view, self._writer, reader)
         self.obey(orders)
 
     @property
@@ -92,6 +94,15 @@ class StorageNode:
         self._holders.avoided = frozenset(orders.avoided)
         self._holders.follow()
         self._view.report_due.set()
+
+    async def chunk_call(self, request: bytes) -> bytes:
+        """Stores or fetches a chunk for a coordinator. Raises CloudlessError."""
+        call = ChunkCall.FromString(request)
+        await self._view.known.wait()
+        if call.HasField("get"):
+            return ChunkAnswer(chunk=await self._reader.fetch(call.get)).SerializeToString()
+        ticket, holders = await self._writer.put(call.put, call.replication_factor)
+        return ChunkAnswer(ticket=ticket, holders=holders).SerializeToString()
 
     async def run(self) -> None:
         """Runs until it is cancelled or one of its parts fails."""

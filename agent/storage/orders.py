@@ -1,6 +1,6 @@
 """The agent's messages to its storage process, as JSON lines on standard input: `Setup` once, then `Orders` on change,
-or `METRICS`. The process answers `METRICS` with {"metrics": text}, and writes {"failure": cause} before it exits with
-an error. It stops at the end of its input."""
+`METRICS` or a `Call`. The process writes a `Report` for each of the last two, and one before it exits with an error.
+It stops at the end of its input."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Setup(msgspec.Struct, frozen=True):
     key_file: str
 
 
-class Orders(msgspec.Struct, frozen=True):
+class Orders(msgspec.Struct, frozen=True, tag=True):
     key_pem: bytes
     chain_pem: bytes
     bundle_pem: bytes
@@ -44,5 +44,20 @@ class Orders(msgspec.Struct, frozen=True):
         return "Orders()"  # hides the key
 
 
-def line(message: Setup | Orders | dict[str, str]) -> bytes:
+class Call(msgspec.Struct, frozen=True, tag=True):
+    """A coordinator's `ChunkCall`."""
+
+    number: int
+    request: bytes
+
+
+class Report(msgspec.Struct, frozen=True, omit_defaults=True):
+    metrics: str | None = None
+    failure: str = ""  # why the process exits
+    number: int = 0  # of the call that this answers
+    answer: bytes = b""  # a `ChunkAnswer`
+    error: tuple[str, str, str, str] | None = None  # the call's: code, message, reason and remedy
+
+
+def line(message: Setup | Orders | Call | Report) -> bytes:
     return msgspec.json.encode(message) + b"\n"

@@ -24,7 +24,8 @@ from cloudless.host import extras
 with extras.hidden("rich"):
     from cloudless.agent.storage import orders
     from cloudless.agent.storage.node import StorageNode
-    from cloudless.agent.storage.orders import Orders, Setup
+    from cloudless.agent.storage.orders import Call, Orders, Report, Setup
+    from cloudless.aio.tasks import TaskSet
     from cloudless.config import LogConfig
     from cloudless.errors import CloudlessError
     from cloudless.observe import log as logging_setup
@@ -42,7 +43,7 @@ class _OwnMetrics:
         return (each for each in REGISTRY.collect() if each.name.startswith(("cloudless_storage_", "cloudless_s3_")))
 
 
-def _send(**message: str) -> None:
+def _send(message: Report) -> None:
     with contextlib.suppress(OSError):
         sys.stdout.buffer.write(orders.line(message))
         sys.stdout.buffer.flush()
@@ -92,12 +93,21 @@ async def _run() -> None:
         return
     node = StorageNode(setup, msgspec.json.decode(line, type=Orders))
 
+    async def answer(call: Call) -> None:
+        try:
+            _send(Report(number=call.number, answer=await node.chunk_call(call.request)))
+        except CloudlessError as error:
+            _send(Report(number=call.number, error=(error.code, error.message, error.reason, error.remedy)))
+
     async def listen() -> None:
+        calls = TaskSet()
         async for line in lines:
             if line == orders.METRICS:
-                _send(metrics=generate_latest(_OwnMetrics()).decode())
+                _send(Report(metrics=generate_latest(_OwnMetrics()).decode()))
+            elif isinstance(message := msgspec.json.decode(line, type=Orders | Call), Call):
+                calls.spawn(answer(message))
             else:
-                node.obey(msgspec.json.decode(line, type=Orders))
+                node.obey(message)
 
     running, listening = asyncio.create_task(node.run()), asyncio.create_task(listen())
     done, _ = await asyncio.wait((running, listening), return_when=asyncio.FIRST_COMPLETED)
@@ -114,10 +124,10 @@ def main() -> int:
     try:
         uvloop.run(_run())
     except (CloudlessError, OSError) as error:
-        _send(failure=str(error))
+        _send(Report(failure=str(error)))
         return 1
     except MemoryError:
-        _send(failure="it ran out of memory; see storage.memory_limit")
+        _send(Report(failure="it ran out of memory; see storage.memory_limit"))
         return 1
     return 0
 

@@ -38,6 +38,7 @@ from cloudless.coordinator.sessions.status_recorder import (
     StatusRecorder,
 )
 from cloudless.coordinator.sessions.tracing import assigning
+from cloudless.coordinator.storage.core.log_archive import is_archiving
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
@@ -386,6 +387,7 @@ class AgentSession:
         ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless(), authority_step=step)
         if self._current.is_set():
             ack.storage, ack.storage_gateway = self._storage_role(self.node_id)
+            ack.archive_logs = is_archiving(self._store.snapshot.state)
         ack.next_heartbeat_ms = self._ask_interval()
         return ack
 

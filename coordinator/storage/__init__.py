@@ -7,6 +7,7 @@ holders  the sessions of the nodes' storage processes, and the map of holders th
 objects  commits and reads the metadata of objects and chunks, which is in the on-disk tables
 repair   the leader's loop that restores missing copies, recodes chunks and collects garbage
 snapshots  hands the off-site snapshots of buckets to nodes, and records their results
+logs     keeps the logs of replicas in a bucket, and reads them together with those on the nodes
 
 `core` has the records of the in-memory state that other packages read, such as usage and the list of holders.
 docs/architecture.md follows one object from a PUT to its deletion.
@@ -24,16 +25,19 @@ if TYPE_CHECKING:
 
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.storage.holders.api import sessions_of
+    from cloudless.coordinator.storage.logs.api import parts_of
+    from cloudless.coordinator.storage.logs.compaction import Compaction
     from cloudless.coordinator.storage.objects.cleanup import Cleanup
     from cloudless.coordinator.storage.objects.expiry import Expiry
     from cloudless.coordinator.storage.repair.controller import RepairController
 
-    store = backend.store
-    return [Cleanup(store), Expiry(store), RepairController(store, backend.config.repair), sessions_of(backend)]
+    store, logs = backend.store, parts_of(backend)
+    repair = RepairController(store, backend.config.repair)
+    return [Cleanup(store), Expiry(store), repair, sessions_of(backend), logs.intake, Compaction(store, logs.archive)]
 
 
 SUBSYSTEM: Final = Subsystem(
     state=("buckets", "holders", "objects", "repair", "snapshots"),
-    api=("buckets", "holders", "objects", "repair", "snapshots"),
+    api=("buckets", "holders", "logs", "objects", "repair", "snapshots"),
     loops=_loops,
 )

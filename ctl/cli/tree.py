@@ -30,6 +30,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "delete": ("delete:delete", "Delete resources by name, by label or from manifests."),
     "scale": ("scale:scale", "Set a workload's number of replicas."),
     "logs": ("logs.command:logs", "Print the logs of replicas, or of a run's steps."),
+    "log-archive": ("log_archive:log_archive", "Keep the logs of replicas after their node is gone."),
     "lineage": ("lineage:lineage", "Show the sources, dependents and freshness of a dataset."),
     "exec": ("exec:exec_", "Run a program in a replica."),
     "attach": ("attach:attach", "Stream a running container's output."),

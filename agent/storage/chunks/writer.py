@@ -76,10 +76,15 @@ class BlobWriter:
             holders = [node_id for node_id in extent.holders if (node_id, extent.chunk) in confirmed]
             if len(holders) < write_quorum(target.replication_factor, self._view.holders.values()):
                 chunk = await self._reader.fetch(extent)
-                holders = await self._replicate(target, extent.chunk, chunk, blob.ticket, slow)
+                holders = await self._replicate(target.replication_factor, extent.chunk, chunk, blob.ticket, slow)
             extent.holders[:] = holders
             del extent.shards[:]
         return blob
+
+    async def put(self, chunk: bytes, replication_factor: int) -> tuple[int, list[str]]:
+        """Stores a chunk that someone else has encrypted, and will commit. Returns its ticket and its holders."""
+        ticket = self._view.ticket
+        return ticket, await self._replicate(replication_factor, name_of(chunk), chunk, ticket, set())
 
     async def commit(self, target: WriteTarget, blob: Blob, send: Callable[[Blob], Awaitable[T]]) -> T:
         """Calls `send`, which makes the committing RPC, until the coordinator accepts the blob's ticket and form."""
@@ -103,22 +108,24 @@ class BlobWriter:
         for extent in blob.extents:
             if chunk := extent.inline:
                 extent.chunk, extent.stored_size, extent.inline = name_of(chunk), len(chunk), b""
-                extent.holders[:] = await self._replicate(target, extent.chunk, chunk, blob.ticket, set())
+                extent.holders[:] = await self._replicate(
+                    target.replication_factor, extent.chunk, chunk, blob.ticket, set()
+                )
         return blob
 
     async def _store(self, target: WriteTarget, offset: int, data: bytes, ticket: int, slow: set[str]) -> Extent:
         name, chunk = await compute(len(data), _encrypt, target.cipher, data)
-        holders = await self._replicate(target, name, chunk, ticket, slow)
+        holders = await self._replicate(target.replication_factor, name, chunk, ticket, slow)
         return Extent(offset=offset, size=len(data), chunk=name, stored_size=len(chunk), holders=holders)
 
     async def _replicate(
-        self, target: WriteTarget, name: bytes, chunk: bytes, ticket: int, slow: set[str]
+        self, replication_factor: int, name: bytes, chunk: bytes, ticket: int, slow: set[str]
     ) -> list[str]:
         """The nodes that have synced the chunk: at least a quorum. `slow` collects the holders that were too slow for
         this upload; they are asked only if the quorum needs them."""
         members = tuple(self._view.holders.values())
-        wanted = wanted_copies(target.replication_factor, members)
-        quorum = write_quorum(target.replication_factor, members)
+        wanted = wanted_copies(replication_factor, members)
+        quorum = write_quorum(replication_factor, members)
         order = [holder.node_id for holder in ranked(name, (each for each in members if each.takes_chunks))]
         spare = deque(sorted(order, key=slow.__contains__))
         synced: list[str] = []

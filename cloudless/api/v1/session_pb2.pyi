@@ -263,20 +263,22 @@ class Heartbeat(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., next_ms: _Optional[int] = ...) -> None: ...
 
 class HeartbeatAck(_message.Message):
-    __slots__ = ("sequence", "leaderless", "authority_step", "storage", "storage_gateway", "next_heartbeat_ms")
+    __slots__ = ("sequence", "leaderless", "authority_step", "storage", "storage_gateway", "next_heartbeat_ms", "archive_logs")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     LEADERLESS_FIELD_NUMBER: _ClassVar[int]
     AUTHORITY_STEP_FIELD_NUMBER: _ClassVar[int]
     STORAGE_FIELD_NUMBER: _ClassVar[int]
     STORAGE_GATEWAY_FIELD_NUMBER: _ClassVar[int]
     NEXT_HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVE_LOGS_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     leaderless: bool
     authority_step: int
     storage: bool
     storage_gateway: bool
     next_heartbeat_ms: int
-    def __init__(self, sequence: _Optional[int] = ..., leaderless: bool = ..., authority_step: _Optional[int] = ..., storage: bool = ..., storage_gateway: bool = ..., next_heartbeat_ms: _Optional[int] = ...) -> None: ...
+    archive_logs: bool
+    def __init__(self, sequence: _Optional[int] = ..., leaderless: bool = ..., authority_step: _Optional[int] = ..., storage: bool = ..., storage_gateway: bool = ..., next_heartbeat_ms: _Optional[int] = ..., archive_logs: bool = ...) -> None: ...
 
 class ReplicaReport(_message.Message):
     __slots__ = ("sequence", "full", "replicas")
@@ -507,7 +509,7 @@ class Assignment(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -529,6 +531,7 @@ class OpenChannel(_message.Message):
     ACCESS_LOG_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     RECOVERY_COPY_FIELD_NUMBER: _ClassVar[int]
+    CHUNK_CALL_FIELD_NUMBER: _ClassVar[int]
     channel_id: str
     logs: LogsOpen
     exec: ExecOpen
@@ -550,7 +553,12 @@ class OpenChannel(_message.Message):
     access_log: AccessLogOpen
     release: ReleaseOpen
     recovery_copy: _recovery_copy_pb2.RecoveryCopyOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ...) -> None: ...
+    chunk_call: ChunkCallOpen
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ..., chunk_call: _Optional[_Union[ChunkCallOpen, _Mapping]] = ...) -> None: ...
+
+class ChunkCallOpen(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class LogsOpen(_message.Message):
     __slots__ = ("replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "namespace", "from_position")

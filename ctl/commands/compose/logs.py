@@ -7,21 +7,19 @@ import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from datetime import datetime
 from typing import Annotated, Any, Final
 
 import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.arguments import ago_ms, usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import Index, Services
 from cloudless.ctl.commands.compose.project import Project, Service, ordered
 from cloudless.ctl.commands.logs import command as plain
 from cloudless.ctl.commands.logs import merge
 from cloudless.ctl.resources.workload import status as verdicts
-from cloudless.errors import InvalidArgument
 
 NoPrefix = Annotated[bool, typer.Option("--no-log-prefix", help="Do not prefix lines with their service.")]
 NoColor = Annotated[bool, typer.Option("--no-color", hidden=True)]  # logs have no colours of ours
@@ -58,23 +56,11 @@ def logs(
         raise usage(f"--tail: {tail!r} is not a number of lines", "write a number or all; a namespace goes before logs")
     lines, project = -1 if tail == "all" else int(tail), Project.of(app)
     reader = ServiceLogs(app, project, project.services(names), prefix=not no_prefix, timestamps=timestamps)
-    reader.since_ms, reader.index = _ago_ms(since, app.clock.now_ms()), index
+    reader.since_ms, reader.index = ago_ms(since, "--since", now_ms=app.clock.now_ms()), index
     if not reader.services:
         app.note(f"note: no such service of the project {project.name!r} is deployed in namespace {app.namespace}")
     follow = follow and not all(each.workload.stopped_by for each in reader.services)
     return reader.follow(tail=lambda _: lines) if follow else reader.show(tail=lines)
-
-
-def _ago_ms(text: str, now_ms: int) -> int:
-    """0 means the whole log."""
-    if not text:
-        return 0
-    with suppress(InvalidArgument):
-        return max(1, duration_ms(text, "--since"))
-    try:
-        return max(1, now_ms - int(datetime.fromisoformat(text).timestamp() * 1000))
-    except (ValueError, OverflowError):
-        raise usage(f"--since: {text!r} is not a time", "write 42m, or 2026-01-31T18:00:00Z") from None
 
 
 class ServiceLogs:

@@ -13,11 +13,12 @@ from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.arguments import ago_ms, time_ms, usage
 from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.logs import merge
+from cloudless.ctl.commands.logs import merge, search
 from cloudless.ctl.commands.logs.resume import OverlapFilter
+from cloudless.ctl.commands.logs.targets import Target, target_of
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
@@ -37,7 +38,8 @@ def logs(
     what: Annotated[
         str,
         typer.Argument(
-            metavar="REPLICA | workload/NAME | ingress/NAME | run/ID", autocompletion=options.names_of("replica")
+            metavar="REPLICA | workload/NAME | app/NAME | ingress/NAME | run/ID",
+            autocompletion=options.names_of("replica"),
         ),
     ] = "",
     step: run_options.Step = "",
@@ -52,8 +54,10 @@ def logs(
         int, typer.Option("--tail", metavar="LINES", min=-1, show_default=False, help="Only the last LINES lines.")
     ] = -1,
     since: Annotated[
-        str, typer.Option("--since", metavar="DURATION", help="Only lines newer than this, such as 5m.")
+        str, typer.Option("--since", metavar="TIME", help="Only lines newer than this, such as 5m or 2026-01-31T18:00.")
     ] = "",
+    until: Annotated[str, typer.Option("--until", metavar="TIME", help="Only lines older than this.")] = "",
+    grep: Annotated[str, typer.Option("--grep", metavar="TEXT", help="Only lines with this text, ignoring case.")] = "",
     previous: Annotated[bool, typer.Option("-p", "--previous", help="Logs of the container's previous run.")] = False,
     timestamps: Annotated[bool, typer.Option("--timestamps", help="Prefix each line with its timestamp.")] = False,
     prefix: Annotated[
@@ -64,6 +68,7 @@ def logs(
     ] = None,
     attempt: Annotated[int, options.number("--attempt", "Attempt of a step.  [default: the last one]", max=2**30)] = 0,
     token: run_options.Token = 0,
+    format: Annotated[str, options.output("text", "json")] = "text",
 ) -> int:
     """Print the logs of replicas, or of the job steps of a workflow run.
 
@@ -71,7 +76,11 @@ def logs(
     the replica's name. Unreachable replicas are listed at the end and cause a nonzero exit status. With -f, the stream
     resumes through another coordinator if one fails.
 
-    A node keeps the log of a terminated replica for a limited time. Use the full replica ID to read it.
+    A node keeps the log of a terminated replica for a limited time. Use the full replica ID to read it. After
+    `cloudlessctl log-archive enable`, the output also has the lines of deleted replicas and lost nodes.
+
+    For an app, with --grep, --until or -o json, and with the log archive, --tail counts the lines of all replicas
+    together, and -f also follows new replicas.
 
     For an ingress, it prints the access log of every ingress node.
 
@@ -79,15 +88,17 @@ def logs(
 
     \b
     cloudlessctl logs workload/web -f --since 10m
+    cloudlessctl logs app/shop --since 12h --until 6h --grep timeout --timestamps
     cloudlessctl logs web-x7k2p --previous --tail 50
     cloudlessctl logs ingress/photos --tail 20
     cloudlessctl logs run/12 load --attempt 1
     """
+    searched = bool(until or grep or format == "json")
     if what.partition("/")[0].lower() in kinds.RUN.names and "/" in what:
         from cloudless.ctl.commands.logs.steps import StepLogs
         from cloudless.ctl.resources.run.calls import id_of
 
-        if selector or all_containers or all_replicas or since or previous or timestamps or tail == 0:
+        if selector or all_containers or all_replicas or since or previous or timestamps or searched or tail == 0:
             remedy = "it takes -f, -c, --attempt, --token, --prefix, and --tail from 1"
             raise usage("this option is for the logs of replicas, not of a run", remedy)
         reader = StepLogs(app, id_of(what), container=container, follow=follow, tail=tail, prefix=prefix)
@@ -101,8 +112,35 @@ def logs(
         raise usage("cannot follow the logs of a previous run: omit -f or -p")
     if container and all_containers:
         raise usage("-c and --all-containers are mutually exclusive")
-    since_ms = max(1, duration_ms(since, "--since")) if since else 0  # 0 would ask for the whole log
+    now_ms = app.clock.now_ms()
+    since_ms, until_ms = ago_ms(since, "--since", now_ms=now_ms), time_ms(until, "--until", now_ms=now_ms)
     kind, slash, name = what.partition("/")
+
+    def read(target: Target) -> int:
+        request = target.request
+        request.container = "" if all_containers else request.container
+        request.since_time_ms, request.until_time_ms = since_ms and now_ms - since_ms, until_ms
+        request.contains, request.follow = grep, follow
+        if tail >= 0:
+            request.tail_lines = min(tail, search.TAIL_LINES_MAX + 1)  # the coordinator names the limit
+        shown = prefix if prefix is not None else target.several or None
+        printer = search.Search(
+            app, request, prefix=shown, timestamps=timestamps, as_json=format == "json", with_container=all_containers
+        )
+        status = printer.run()
+        if target.missing is not None and not printer.printed:
+            raise target.missing
+        return status
+
+    required = searched or (bool(slash) and resources.find(kind).kind.name == "App")
+    archived = not required and not previous and tail <= search.TAIL_LINES_MAX and search.has_archive(app)
+    merged = (required or archived) and not previous
+    target = target_of(app, what, container=container, all_replicas=all_replicas) if merged else None
+    if required and target is None:
+        raise usage("--grep, --until and -o json need a replica, workload/NAME or app/NAME, and none of them takes -p")
+    # One replica's own log is preferred: it has the exact bytes.
+    if target is not None and (required or not target.request.replica_id):
+        return read(target)
     if slash and resources.find(kind).kind.name == "Ingress":
         if container or all_containers or all_replicas or previous:
             raise usage("this option is for the logs of replicas", "an ingress takes -f, --tail, --since and --prefix")
@@ -127,6 +165,8 @@ def logs(
         merge.together(readers, to, follow=follow, timestamps=timestamps)
     else:
         readers[0].run()
+    if target is not None and not several and readers[0].error is not None and not readers[0].began:
+        return read(target._replace(missing=readers[0].error))
     return failures(app, readers, single=single and not several)
 
 
@@ -184,6 +224,7 @@ class LogReader:
     ) -> None:
         self.replica = replica
         self.error: CloudlessError | None = None
+        self.began = False  # whether any output has arrived
         self.prefix = prefix.encode()
         self._app = app
         self._request = request
@@ -214,7 +255,9 @@ class LogReader:
         if stamped:
             self._request.timestamps = True
         try:
-            yield from self._data()
+            for data in self._data():
+                self.began = self.began or bool(data)
+                yield data
         except CloudlessError as error:
             self.error = error
 

@@ -11,13 +11,18 @@ _SUFFIX: Final = 5
 _NAME_MAX: Final = 63 - 1 - _SUFFIX  # an id is a DNS label, too
 
 
+def id_prefix(name: str) -> str:
+    """What precedes the last hyphen in the ids of the workload's replicas."""
+    return name[:_NAME_MAX].rstrip("-")
+
+
 def new_ids(taken: Container[str], *, namespace: str, name: str, seed: int) -> Iterator[str]:
     """Yields an endless sequence of distinct, unused ids such as `web-x7k2p`.
 
     The same arguments give the same ids. `taken` is every replica id of the state: ids are unique over all
     namespaces.
     """
-    prefix = name[:_NAME_MAX].rstrip("-")
+    prefix = id_prefix(name)
     given: set[str] = set()
     counter = 0
     while True:

@@ -1,0 +1,29 @@
+"""Finds the log archive. Its settings are those of its bucket: a label, the quota and an expiry rule (ADR 0073)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.resources.bucket.model import Bucket
+
+NAMESPACE: Final = "cloudless-system"
+BUCKET: Final = "cloudless-logs"
+LABEL: Final = "cloudless.dev/log-archive"
+
+
+def archive_bucket(state: State) -> Bucket | None:
+    """Also while the archive is disabled, because its lines stay readable."""
+    bucket = state.table(Bucket).get((NAMESPACE, BUCKET))
+    return bucket if bucket is not None and LABEL in bucket.metadata.labels else None
+
+
+def is_archiving(state: State) -> bool:
+    bucket = archive_bucket(state)
+    return bucket is not None and bucket.metadata.labels[LABEL] == "enabled"
+
+
+def retention_ms(bucket: Bucket) -> int:
+    """0: lines are deleted only for the quota."""
+    rules = (rule for rule in bucket.spec.expiry if not (rule.disabled or rule.prefix or rule.tags))
+    return min((rule.after_ms for rule in rules if rule.after_ms), default=0)

@@ -1,0 +1,152 @@
+"""Which lines a `ReadLogs` call asks for, and which containers on which nodes may have them. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from cloudless.api.v1.replica_log_pb2 import ReadLogsRequest
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.storage.logs.segments import TIME_MS_MAX, Line
+from cloudless.coordinator.workloads.core.reconcile.ids import id_prefix
+from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.spec import WorkloadSpec, WorkloadType, all_containers
+from cloudless.core.syntax.labels import APP, is_dns_label
+from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.app.model import App
+
+TAIL_LINES_MAX: Final = 10_000
+CONTAINS_MAX: Final = 256
+_FINITE: Final = (WorkloadType.JOB, WorkloadType.CRON)
+_ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
+
+
+class Log(NamedTuple):
+    """The log of one container on its node."""
+
+    workload: str
+    replica_id: str
+    container: str
+    node_id: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    namespace: str
+    app: str = ""
+    workload: str = ""
+    replica_id: str = ""
+    container: str = ""
+    since_ms: int = 0
+    until_ms: int = TIME_MS_MAX + 1
+    contains: str = ""  # case-folded
+
+    def records(self, state: State) -> list[WorkloadRecord]:
+        if self.workload:
+            found = [state.workloads.get((self.namespace, self.workload))]
+        else:
+            found = [record for key, record in state.workloads.items() if key[0] == self.namespace]
+        return [each for each in found if each is not None and self.app in ("", each.metadata.labels.get(APP))]
+
+    def workloads(self, state: State) -> frozenset[str]:
+        """A workload that is named alone may be deleted."""
+        if self.workload and not self.app:
+            return frozenset({self.workload})
+        return frozenset(each.metadata.name for each in self.records(state))
+
+    def matching(self, lines: Iterable[Line], workloads: frozenset[str]) -> list[Line]:
+        return [
+            line
+            for line in lines
+            if line.workload in workloads
+            and line.namespace == self.namespace
+            and self.since_ms <= line.time_ms < self.until_ms
+            and self.replica_id in ("", line.replica)
+            and self.container in ("", line.container)
+            and (not self.contains or self.contains in line.text.casefold())
+        ]
+
+    def logs(self, state: State) -> list[Log]:
+        """Of the replicas in the state: those that have not ended, then the newest."""
+        replicas = sorted(self._replicas(state), key=lambda r: (r.status.phase in _ENDED, -r.created_at_ms, r.id))
+        return [
+            Log(each.workload, each.id, container, each.node_id)
+            for each in replicas
+            for container in (self._containers(state.spec_of(each)) if each.node_id else ())
+        ]
+
+    def former_logs(self, state: State) -> list[Log]:
+        """Of deleted replicas, newest first. Only events name them, and their nodes keep their logs for a while."""
+        specs = {each.metadata.name: each.spec for each in self.records(state)}
+        names, nodes = {id_prefix(name): name for name in sorted(specs)}, dict[str, str]()
+        for event in state.events.newest_first():
+            own = event.namespace == self.namespace and event.resource.startswith("replica/")
+            if own and (node_id := event.metadata.get("node", "")) in state.nodes:
+                nodes.setdefault(event.resource.removeprefix("replica/"), node_id)
+        return [
+            Log(name, replica_id, container, node_id)
+            for replica_id, node_id in nodes.items()
+            if replica_id not in state.replicas and self.replica_id in ("", replica_id)
+            if (name := _workload_of(replica_id, names))
+            for container in self._containers(specs[name])
+        ]
+
+    def may_grow(self, state: State) -> bool:
+        """Whether a replica runs or will run. A job and the runs of a cron end."""
+        if not self.replica_id and (self.app or any(each.spec.type not in _FINITE for each in self.records(state))):
+            return not self.app or (self.namespace, self.app) in state.table(App)
+        return any(each.status.phase not in _ENDED for each in self._replicas(state))
+
+    def _replicas(self, state: State) -> Iterator[Replica]:
+        for name in self.workloads(state):
+            yield from (each for each in state.replicas_of(self.namespace, name) if self.replica_id in ("", each.id))
+
+    def _containers(self, spec: WorkloadSpec | None) -> list[str]:
+        return [each.name for each in (all_containers(spec) if spec else ()) if self.container in ("", each.name)]
+
+
+def _workload_of(replica_id: str, by_prefix: Mapping[str, str]) -> str:
+    """An id is WORKLOAD-SUFFIX or WORKLOAD-ORDINAL-SUFFIX."""
+    prefix = replica_id.rpartition("-")[0]
+    name, _, ordinal = prefix.rpartition("-")
+    return by_prefix.get(prefix) or (by_prefix.get(name, "") if ordinal.isdigit() else "")
+
+
+def is_running(state: State, replica_id: str) -> bool:
+    return (replica := state.replicas.get(replica_id)) is not None and replica.status.phase not in _ENDED
+
+
+def selection_of(state: State, namespace: str, request: ReadLogsRequest) -> Selection:
+    """Raises InvalidArgument, NotFound."""
+    names = (namespace, request.app, request.workload, request.replica_id, request.container)
+    for valid, rule in (
+        (any(names[1:4]), "name an app, a workload or a replica"),
+        (all(is_dns_label(name) for name in names if name), "names have lower-case letters, digits and hyphens"),
+        (0 <= request.tail_lines <= TAIL_LINES_MAX, f"the tail must have 0 to {TAIL_LINES_MAX} lines"),
+        (len(request.contains) <= CONTAINS_MAX, f"the text to find may have {CONTAINS_MAX} characters"),
+        (0 <= request.since_time_ms <= TIME_MS_MAX and request.until_time_ms >= 0, "times are in ms since 1970"),
+        (not 0 < request.until_time_ms <= request.since_time_ms, "the end time must be after the start time"),
+        (not (request.follow and request.until_time_ms), "logs with an end time cannot be followed"),
+    ):
+        if not valid:
+            raise InvalidArgument(rule, reason="BadLogsRequest")
+    if request.app and (namespace, request.app) not in state.table(App):
+        remedy = f"`cloudlessctl get apps -n {namespace}` lists them"
+        raise NotFound(f"app {namespace}/{request.app} does not exist", reason="AppNotFound", remedy=remedy)
+    workload = request.workload
+    if request.replica_id and not workload:
+        known = {id_prefix(name): name for space, name in state.workloads if space == namespace}
+        workload = _workload_of(request.replica_id, known) or request.replica_id.rsplit("-", 1)[0]
+        if (replica := state.replicas.get(request.replica_id)) is not None and replica.namespace == namespace:
+            workload = replica.workload
+    return Selection(
+        namespace=namespace,
+        app=request.app,
+        workload=workload,
+        replica_id=request.replica_id,
+        container=request.container,
+        since_ms=request.since_time_ms,
+        until_ms=request.until_time_ms or TIME_MS_MAX + 1,
+        contains=request.contains.casefold(),
+    )

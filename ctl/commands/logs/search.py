@@ -1,0 +1,109 @@
+"""Prints the lines of `ReadLogs`, which merges and filters the logs on the nodes and in the log archive."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import KW_ONLY, dataclass
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from cloudless.api.v1 import replica_log_pb2 as pb
+from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
+from cloudless.ctl.app import App
+from cloudless.ctl.terminal import terminal
+from cloudless.errors import CloudlessError, Unavailable
+
+TAIL_LINES_MAX: Final = 10_000
+_OVERLAP_MS: Final = 10_000  # to reread after a reconnect, because the clocks of nodes differ
+_SAME_WITHIN_MS: Final = 2_000
+
+
+def has_archive(app: App) -> bool:
+    try:
+        return bool(app.client.call("Log", "GetLogArchive", pb.GetLogArchiveRequest()).archive.bucket)
+    except CloudlessError:  # an older coordinator has none, and the next call reports any other cause
+        return False
+
+
+@dataclass(eq=False)
+class Search:
+    """`prefix` None: from the moment at which there are lines of several logs."""
+
+    app: App
+    request: Any
+    _: KW_ONLY
+    prefix: bool | None
+    timestamps: bool
+    as_json: bool
+    with_container: bool
+
+    def __post_init__(self) -> None:
+        self.printed: dict[tuple[str, str], tuple[int, int]] = {}  # the last time and position of each log
+
+    def run(self) -> int:
+        """Returns the exit status."""
+        status = 0
+        for lines, gaps in self._responses():
+            self._print(lines)
+            for gap in gaps:
+                where = f"logs of {gap.replica_id} on node {gap.node_id}: " if gap.replica_id else ""
+                self.app.note(terminal.sanitize(f"{'error' if gap.incomplete else 'warning'}: {where}{gap.message}"))
+                status = Unavailable.exit_code if gap.incomplete else status
+        if status:
+            self.app.note("hint: the output is incomplete")
+        return status
+
+    def _responses(self) -> Iterator[tuple[Sequence[Any], Sequence[Any]]]:
+        """With --follow, a broken stream resumes, through another coordinator if there is one."""
+        request, began_ms, failures, heard = self.request, self.app.clock.now_ms(), 0, False
+        while True:
+            before, caught_up = dict(self.printed), False
+            messages, cancel = self.app.client.stream("Log", "ReadLogs", request)
+            try:
+                for message in messages:
+                    failures, heard, caught_up = 0, True, caught_up or message.caught_up
+                    yield [each for each in message.lines if _is_new(each, before)], message.gaps
+                return
+            except CloudlessError as error:
+                failures += 1
+                if not (request.follow and heard and log_may_return(error)) or failures > RECONNECT_ATTEMPTS_MAX:
+                    raise
+            finally:
+                cancel()
+            time.sleep(reconnect_delay_ms(failures) / 1000)
+            if caught_up:
+                newest_ms = min(max(self.printed.values(), default=(began_ms,))[0], self.app.clock.now_ms())
+                request.since_time_ms = max(request.since_time_ms, newest_ms - _OVERLAP_MS * bool(self.printed))
+                request.ClearField("tail_lines")
+
+    def _print(self, lines: Sequence[Any]) -> None:
+        self.printed.update(((each.replica_id, each.container), (each.time_ms, each.position)) for each in lines)
+        if self.prefix is None and len(self.printed) > 1:
+            self.prefix = True
+        data = "".join(map(_json if self.as_json else self._text, lines)).encode()
+        sys.stdout.buffer.write(terminal.sanitize_lines(data) if sys.stdout.isatty() else data)
+        sys.stdout.buffer.flush()
+
+    def _text(self, line: Any) -> str:
+        label = f"[{line.replica_id}{f' {line.container}' * self.with_container}] " if self.prefix else ""
+        return f"{label}{f'{_stamp(line.time_ms)} ' if self.timestamps else ''}{line.text}\n"
+
+
+def _is_new(line: Any, printed: dict[tuple[str, str], tuple[int, int]]) -> bool:
+    time_ms, position = printed.get((line.replica_id, line.container), (0, -1))
+    return bool(
+        line.time_ms > time_ms + _SAME_WITHIN_MS
+        or (line.position > position and line.time_ms > time_ms - _SAME_WITHIN_MS)
+    )
+
+
+def _json(line: Any) -> str:
+    source = {"workload": line.workload, "replica": line.replica_id, "container": line.container, "node": line.node_id}
+    return json.dumps({"time": _stamp(line.time_ms), **source, "text": line.text}) + "\n"
+
+
+def _stamp(time_ms: int) -> str:
+    return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{time_ms % 1000:03}Z"
