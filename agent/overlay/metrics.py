@@ -28,6 +28,7 @@ RTT = Histogram(
     ["kind"],
     buckets=(0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5),
 )
+from_zero(RTT, *(kind.value for kind in Kind))
 PACKETS_SENT = Counter("cloudless_network_packets_sent_total", "Replica packets sent to other nodes.")
 PACKETS_LOST = Counter("cloudless_network_packets_lost_total", "Packets to other nodes that were lost.")
 BYTES = Counter("cloudless_network_bytes_total", "Bytes of replica traffic to and from other nodes.", ["direction"])

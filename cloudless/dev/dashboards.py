@@ -13,7 +13,7 @@ from typing import Final
 
 from cloudless.dev.ingress_panels import INGRESS_ROW
 from cloudless.dev.panels import Dashboard, Panel, build, by_instance, stat
-from cloudless.dev.promql import RATE, quantiles, rates
+from cloudless.dev.promql import RATE, per_second, quantiles, rates
 from cloudless.dev.storage_dashboard import STORAGE
 from cloudless.dev.workflows_dashboard import WORKFLOWS
 
@@ -120,8 +120,8 @@ SCHEDULING: Final = Dashboard(
             Panel(
                 "Score of the chosen nodes",
                 {
-                    "{{term}}": f"sum by (term) (rate(cloudless_scheduling_score_sum{RATE}))"
-                    f" / sum by (term) (rate(cloudless_scheduling_score_count{RATE}))"
+                    "{{term}}": f"sum by (term) ({per_second('cloudless_scheduling_score_sum')})"
+                    f" / sum by (term) ({per_second('cloudless_scheduling_score_count')})"
                 },
                 about="Mean of each score term, before weighting.",
             ),
@@ -168,7 +168,7 @@ WORKLOADS: Final = Dashboard(
         ],
         "Containers (scraped devices only)": [
             Panel("Containers", {"{{state}}": "sum by (state) (cloudless_containers)"}, stacked=True),
-            Panel("Restarts", {"{{instance}} {{reason}}": f"rate(cloudless_replica_restarts_total{RATE})"}, "ops"),
+            Panel("Restarts", {"{{instance}} {{reason}}": per_second("cloudless_replica_restarts_total")}, "ops"),
             Panel("Failed health checks", rates("cloudless_probe_failures_total", "type"), "ops"),
             Panel("Evictions", rates("cloudless_evictions_total", "resource"), "ops"),
             by_instance("Replicas with an expired lease", "cloudless_replicas_lease_expired", limits=(1,)),

@@ -357,22 +357,38 @@ groups:
           runbook_url: docs/alerts.md#cloudlessvolumestandbybehind
   - name: cloudless-workflows
     rules:
+      # A workflow's series appears with its first event, which `increase` misses. `unless` finds the new series.
       - alert: CloudlessWorkflowRunFailed
-        expr: sum by (namespace, workflow) (increase(cloudless_workflow_runs_finished_total{phase="Failed"}[15m])) > 0
+        expr: >-
+          sum by (namespace, workflow) (
+          cloudless_workflow_runs_finished_total{phase="Failed"}
+          unless last_over_time(cloudless_workflow_runs_finished_total{phase="Failed"}[15m] offset 15m)
+          and on (job, instance) up offset 15m == 1
+          or increase(cloudless_workflow_runs_finished_total{phase="Failed"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "A run of workflow {{ $labels.namespace }}/{{ $labels.workflow }} failed"
           description: "A step failed after its retries, or a check stopped the run."
           runbook_url: docs/alerts.md#cloudlessworkflowrunfailed
       - alert: CloudlessWorkflowCheckWarned
-        expr: sum by (namespace, workflow) (increase(cloudless_workflow_checks_total{result="warned"}[15m])) > 0
+        expr: >-
+          sum by (namespace, workflow) (
+          cloudless_workflow_checks_total{result="warned"}
+          unless last_over_time(cloudless_workflow_checks_total{result="warned"}[15m] offset 15m)
+          and on (job, instance) up offset 15m == 1
+          or increase(cloudless_workflow_checks_total{result="warned"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "A check of workflow {{ $labels.namespace }}/{{ $labels.workflow }} warned"
           description: "The run went on with output that did not pass the check."
           runbook_url: docs/alerts.md#cloudlessworkflowcheckwarned
       - alert: CloudlessWorkflowNotDelivered
-        expr: sum by (namespace, workflow) (increase(cloudless_workflow_undelivered_total[15m])) > 0
+        expr: >-
+          sum by (namespace, workflow) (
+          cloudless_workflow_undelivered_total
+          unless last_over_time(cloudless_workflow_undelivered_total[15m] offset 15m)
+          and on (job, instance) up offset 15m == 1
+          or increase(cloudless_workflow_undelivered_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Workflow {{ $labels.namespace }}/{{ $labels.workflow }} could not deliver a notification"

@@ -22,10 +22,13 @@ from cloudless.agent.storage.s3.exchange import Exchange
 from cloudless.agent.storage.s3.operations import cors
 from cloudless.agent.storage.s3.request import Request, parse_request
 from cloudless.errors import CloudlessError
+from cloudless.observe.counters import from_zero
 
 log = structlog.get_logger(__name__)
 
 _CLIENT_CLOSED = 499  # nginx's status for this case
+
+from_zero(metrics.REQUEST_SECONDS, *sorted(routes.NAMES), "Preflight", "Unknown")
 
 
 class S3Gateway:

@@ -99,6 +99,7 @@ _ROUTES: Final = {
     tuple(pattern.split()): Route(name, run, frozenset(["x-id", *pattern.split()[2:], *parameters.split()]))
     for pattern, name, run, parameters in _TABLE
 }
+NAMES: Final = frozenset(route.name for route in _ROUTES.values())
 
 _HEADERS: Final = frozenset(checksums.BY_HEADER) | {
     f"x-amz-{name}"
