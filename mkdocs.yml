@@ -82,6 +82,7 @@ nav:
           - Recover from the loss of every coordinator: recovery.md
           - Change a coordinator's IP address: discovery.md
           - The updater: updater.md
+          - Usage history: usage-history.md
           - Monitor: monitoring.md
       - Control access:
           - Issue tokens: authentication.md

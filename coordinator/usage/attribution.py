@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.api.v1 import usage_pb2 as pb
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of
+from cloudless.coordinator.network.core.endpoints import Selection
 from cloudless.coordinator.usage.model import APP, NODE, REPLICA, WORKLOAD, Series, Values
 from cloudless.core.service import Service
 from cloudless.core.syntax import labels
@@ -51,7 +51,7 @@ class Attribution:
             values = Values(requests_per_h=_bounded(routed.requests_per_h), errors_per_h=_bounded(routed.errors_per_h))
             yield self._node, values
             targets = self._targets_of(routed.namespace, routed.service)
-            if target := targets.get(routed.endpoint, targets.get("")):
+            if target := targets.get(routed.endpoint.rpartition(":")[0], targets.get("")):
                 yield from ((each, values) for each in _with_owners(target))
 
     def _replica(self, replica_id: str) -> Series | None:
@@ -73,16 +73,15 @@ class Attribution:
         return {name: volume.status.used_bytes for name, volume in found.items() if volume is not None}
 
     def _targets_of(self, namespace: str, name: str) -> dict[str, Series]:
-        """The service's replicas by endpoint. "" has the workload that gets all other requests, such as a 503."""
+        """The service's replicas by address. "" has the workload that gets all other requests, such as a 503."""
         if (namespace, name) not in self._targets:
             targets = self._targets[namespace, name] = {}
             service = self._state.table(Service).get((namespace, name))
-            if service is not None:
-                for key in self._selection.workloads_of(service)[:1]:
-                    targets[""] = self._workload(*key)
-                for endpoint in endpoints_of(self._state, service, self._selection):
-                    if endpoint.replica_id and (series := self._replica(endpoint.replica_id)):
-                        targets.update({f"{endpoint.address}:{port}": series for port in endpoint.ports})
+            for key in self._selection.workloads_of(service) if service is not None else ():
+                targets.setdefault("", self._workload(*key))
+                for replica in self._state.replicas_of(*key):
+                    if replica.status.address and (series := self._replica(replica.id)):
+                        targets[replica.status.address] = series
         return self._targets[namespace, name]
 
 

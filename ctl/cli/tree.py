@@ -34,7 +34,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "lineage": ("lineage:lineage", "Show the sources, dependents and freshness of a dataset."),
     "exec": ("exec:exec_", "Run a program in a replica."),
     "attach": ("attach:attach", "Stream a running container's output."),
-    "top": ("top:top", "Show the CPU and memory usage of nodes and replicas."),
+    "top": ("top:top", "Show resource usage, now or over the last 30 days."),
     "dashboard": ("dashboard.command:dashboard", "Monitor and manage the fabric in a terminal UI."),
     "console": ("console:console", "Open the web console in a browser."),
     "cp": ("cp.command:cp", "Copy files to or from a replica or a volume."),

@@ -1,4 +1,4 @@
-"""`top`: current CPU and memory usage of nodes and replicas."""
+"""`top`: the resource usage of nodes, apps, workloads and replicas, now or over a period."""
 
 from __future__ import annotations
 
@@ -9,22 +9,36 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.cli.tree import Group, command
+from cloudless.ctl.commands import top_history
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.resources import Query
+from cloudless.ctl.resources import Query, kinds
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
+from cloudless.errors import NotFound
 
-top = group("top", "Show the CPU and memory usage of nodes and replicas.")
+
+class _Top(Group):
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """`top --since` is short for `top workloads --since`."""
+        alone = any(arg.partition("=")[0] == "--since" for arg in args) and self.commands.keys().isdisjoint(args)
+        return super().parse_args(ctx, ["workloads", *args] if alone and args[0].startswith("-") else args)
+
+
+top = _Top(name="top", help="Show resource usage, now or over the last 30 days.")
 
 _INCOMPLETE: Final = 1
 _SortBy = Annotated[
     Literal["cpu", "memory", "name"], typer.Option("--sort-by", help="Sort key; usage sorts largest first.")
+]
+_Since = Annotated[
+    str, typer.Option("--since", metavar="DURATION", help="Draw the usage of this period, such as 12h; at most 30d.")
 ]
 _ORDERS: Final[dict[str, Callable[[dict[str, Any]], Any]]] = {
     "cpu": lambda row: (-row["cpuMillis"], row["name"]),
@@ -44,17 +58,24 @@ def nodes(
     selector: options.Selector = "",
     no_headers: options.NoHeaders = False,
     sort_by: _SortBy = "name",
+    since: _Since = "",
 ) -> int:
     """Show the CPU and memory usage of nodes.
 
     The values come from each node's last heartbeat. If some nodes are disconnected, the command lists them at the end
-    and exits with status 1.
+    and exits with status 1. With --since it draws their history; for one node, or with -o wide, that includes disk,
+    network and requests.
 
     \b
     cloudlessctl top nodes --sort-by memory
+    cloudlessctl top nodes pi-1 --since 7d
     """
     if names and selector:
         raise usage("name nodes, or select with -l")
+    if since:
+        if selector and not (names := tuple(view.node.id for view in NODE.items(app, Query(selector=selector))[0])):
+            raise NotFound(f"{selector!r} selects no nodes")
+        return top_history.show(app, "node", names, since=since, format=format, no_headers=no_headers, sort_by=sort_by)
     views = [NODE.get(app, name) for name in names] if names else NODE.items(app, Query(selector=selector))[0]
     rows = [_node(view) for view in views if view.HasField("usage")]
     rows.sort(key=_ORDERS[sort_by])
@@ -83,17 +104,27 @@ def replicas_(
     no_headers: options.NoHeaders = False,
     sort_by: _SortBy = "name",
     containers: Annotated[bool, typer.Option("--containers", help="Show one row per container.")] = False,
+    since: _Since = "",
 ) -> int:
     """Show the CPU and memory usage of replicas.
 
     Each node samples its replicas for half a second. If some cannot be measured, the command lists them with their
-    nodes at the end and exits with status 1.
+    nodes at the end and exits with status 1. With --since it draws their history, also of replicas that are gone.
 
     \b
     cloudlessctl top replicas workload/web --containers
+    cloudlessctl top replicas workload/web --since 12h
     """
     if what and (selector or all_namespaces):
         raise usage("name a replica or workload/NAME, or select with -l or -A")
+    if since:
+        if selector or containers:
+            raise usage("the history has no labels or containers", "with --since, name a replica or workload/NAME")
+        names, workload = _past(app, what)
+        return top_history.show(
+            app, "replica", names, since=since, format=format, no_headers=no_headers, sort_by=sort_by,
+            all_namespaces=all_namespaces, workload=workload,
+        )  # fmt: skip
     query = Query(app.namespace, all_namespaces, selector)
     chosen = lookup.of(app, what, verb="top replicas")[0] if what else REPLICA.items(app, query)[0]
     found = {replica.id: replica for replica in chosen}
@@ -116,6 +147,71 @@ def replicas_(
             line.insert(0, row["namespace"])
     _show(app, rows, header, cells, format=format, no_headers=no_headers)
     return _missing(app, answer)
+
+
+@command("apps")
+def apps(
+    app: App,
+    *,
+    names: Annotated[tuple[str, ...], typer.Argument(metavar="[APP...]", autocompletion=options.names_of("app"))] = (),
+    since: _Since = "1h",
+    format: options.Output = "table",
+    all_namespaces: options.AllNamespaces = False,
+    no_headers: options.NoHeaders = False,
+    sort_by: _SortBy = "name",
+) -> int:
+    """Draw the usage history of apps.
+
+    Each has the sum of its replicas. For one app, or with -o wide, it includes disk, network and requests.
+
+    \b
+    cloudlessctl top apps --since 7d --sort-by memory
+    cloudlessctl top apps photos --since 12h
+    """
+    return top_history.show(
+        app, "app", names, since=since or "1h", format=format, no_headers=no_headers, sort_by=sort_by,
+        all_namespaces=all_namespaces,
+    )  # fmt: skip
+
+
+@command("workloads")
+def workloads(
+    app: App,
+    *,
+    names: Annotated[
+        tuple[str, ...], typer.Argument(metavar="[WORKLOAD...]", autocompletion=options.names_of("workload"))
+    ] = (),
+    since: _Since = "1h",
+    of_app: Annotated[str, typer.Option("--app", metavar="APP", help="Only the workloads of this app.")] = "",
+    format: options.Output = "table",
+    all_namespaces: options.AllNamespaces = False,
+    no_headers: options.NoHeaders = False,
+    sort_by: _SortBy = "name",
+) -> int:
+    """Draw the usage history of workloads.
+
+    Each has the sum of its replicas. For one workload, or with -o wide, it includes disk, network and requests.
+
+    \b
+    cloudlessctl top workloads --app photos --since 12h
+    cloudlessctl top --since 30m
+    """
+    return top_history.show(
+        app, "workload", names, since=since or "1h", format=format, no_headers=no_headers, sort_by=sort_by,
+        all_namespaces=all_namespaces, app=of_app,
+    )  # fmt: skip
+
+
+def _past(app: App, what: str) -> tuple[list[str], str]:
+    """The ids of the replicas that `what` names, or else its workload. Either may no longer exist."""
+    kind, _, name = what.rpartition("/")
+    if not what or (kind and resources.find(kind).kind is kinds.WORKLOAD):
+        return [], name
+    try:
+        found, single = lookup.of(app, what, verb="top replicas")
+    except NotFound:
+        return [name], ""
+    return ([replica.id for replica in found], "") if single or kind else ([], name)
 
 
 def _node(view: Any) -> dict[str, Any]:
@@ -171,6 +267,6 @@ def _show(
         table.show(app, header, cells, show_header=not no_headers)
 
 
-top.add(nodes, replicas_)
+top.add(nodes, apps, workloads, replicas_)
 for _alias in REPLICA.short:
     top.add_alias(_alias, replicas_)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from functools import partial
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import pytest
 from cloudless.api.v1 import usage_pb2 as pb
 from cloudless.api.v1.usage_pb2_grpc import UsageServiceStub
 from cloudless.core.model import Role
-from cloudless.testing import usage_history
+from cloudless.testing import ctl, usage_history
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
 
 REPLICAS = (
@@ -66,3 +67,36 @@ async def test_a_new_coordinator_gets_the_past(tmp_path: Path) -> None:
                 answers.append(await UsageServiceStub(channel).GetNodeUsageHistory(request))
         assert [len(series.points) for series in answers[0].history.series] == [60, 60]
         assert answers[0] == answers[1]
+
+
+@pytest.mark.slow
+async def test_top_draws_the_history(tmp_path: Path) -> None:
+    async with running_coordinator(tmp_path) as fabric:
+        await fill(fabric)
+        top = partial(ctl.in_thread, fabric.config.data_dir / "admin.yaml", "top")
+
+        async def rows(*arguments: str) -> list[list[str]]:
+            done = await top(*arguments)
+            assert done.code == 0, done.err
+            return [line.split() for line in done.out.splitlines()]
+
+        header, batch, web = await rows("--since", "1h", "-n", "shop")
+        assert header == ["NAME", "CPU", "MEAN", "PEAK", "MEMORY", "MEAN", "PEAK"]
+        assert (batch[0], web[0], len(web[1]), max(web[1])) == ("batch", "web", 20, "█")
+        by_memory = await rows("apps", "-A", "--sort-by", "memory", "--no-headers")
+        assert [row[0] for row in by_memory] == ["shop/store", "home/photos"]
+        of_node = await rows("nodes", "n1", "--since", "30d")
+        assert [row[1] for row in of_node[1:]] == ["cpu", "memory", "disk", "received", "sent", "requests"]
+        gone = await rows("replicas", "workload/web", "--since", "2h", "-n", "shop")
+        assert [row[0] for row in gone[1:]] == ["web-1", "web-2"]
+        (item,) = json.loads((await top("replicas", "web-1", "--since", "2h", "-n", "shop", "-o", "json")).out)["items"]
+        assert (item["nodeId"], item["stepMs"], item["points"][0]["diskBytes"]) == ("n1", 60_000, 200 * 2**20)
+        for arguments, code, message in (
+            (("apps", "nope"), 1, "app/nope has no usage in the last 1h"),
+            (("workloads", "--app", "nope"), 1, "app/nope has no usage"),
+            (("apps", "--since", "31d"), 2, "give at most 30d"),
+            (("replicas", "--since", "1h", "--containers"), 2, "no labels or containers"),
+            (("apps",), 0, "no app was measured in the last 1h"),
+        ):
+            done = await top(*arguments)
+            assert (done.code, message in done.err) == (code, True), done.err

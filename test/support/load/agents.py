@@ -3,8 +3,8 @@
 They serve to benchmark coordinators. Each agent opens its own connection, sends hello and periodic heartbeats, reports
 assigned replicas as ready and stopped ones as gone at once, and counts the messages that it receives. Like a real agent
 it requests signed assignments, so signing is part of the measurement, but it verifies no signature. With `Network` it
-also takes part in the overlay and follows the service catalog. An agent that is rejected or disconnected reports that;
-`connect(after=...)` opens its next session.
+also takes part in the overlay and follows the service catalog. It invents usage samples when it is asked for them.
+An agent that is rejected or disconnected reports that; `connect(after=...)` opens its next session.
 """
 
 from __future__ import annotations
@@ -23,15 +23,17 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from typing import Final, cast
 
-from cloudless.api.v1 import session_pb2, types_pb2
+from cloudless.api.v1 import session_pb2, types_pb2, usage_pb2
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.spiffe import server_name
 from cloudless.identity.tls import MutualTls
 
 CONNECT: Final = "/cloudless.api.v1.SessionService/Connect"
+CHANNEL: Final = "/cloudless.api.v1.SessionService/Channel"
 _PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _DATA, _HEADERS, _RST_STREAM, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
 _ACK: Final = 1
+_END_STREAM: Final = 1
 _END_HEADERS: Final = 4
 _WINDOW: Final = 2**31 - 1
 _STREAM: Final = 1
@@ -98,6 +100,7 @@ class LoadAgent(asyncio.Protocol):
         self._next_ms = 0  # the longer interval that the coordinator asks for
         self._sent_at: dict[int, float] = {}
         self._reports = 0
+        self._last_stream = _STREAM
         self._addresses: dict[str, str] = {}  # by replica
         self._buffer = bytearray()
         self._message = bytearray()
@@ -148,13 +151,6 @@ class LoadAgent(asyncio.Protocol):
         tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
         assert tls.selected_alpn_protocol() == "h2"
         settings = struct.pack(">HIHI", 4, _WINDOW, 2, 0)  # INITIAL_WINDOW_SIZE, ENABLE_PUSH
-        headers = (
-            b"\x83\x87"  # POST, https
-            + _literal(CONNECT.encode(), name_index=4)
-            + _literal(self._authority.encode(), name_index=1)
-            + _literal(b"application/grpc", name_index=31)
-            + b"\x40\x02te\x08trailers"
-        )
         hello = session_pb2.Hello(
             boot_id=f"boot-{self.name}", instance_id="1", wall_clock_ms=_wall_clock_ms(), signed_assignments=True
         )
@@ -168,8 +164,17 @@ class LoadAgent(asyncio.Protocol):
             _PREFACE
             + _frame(_SETTINGS, 0, 0, settings)
             + _frame(_WINDOW_UPDATE, 0, 0, struct.pack(">I", _WINDOW - 65_535))
-            + _frame(_HEADERS, _END_HEADERS, _STREAM, headers)
+            + _frame(_HEADERS, _END_HEADERS, _STREAM, self._headers(CONNECT))
             + self._data(session_pb2.ConnectRequest(hello=hello))
+        )
+
+    def _headers(self, path: str) -> bytes:
+        return (
+            b"\x83\x87"  # POST, https
+            + _literal(path.encode(), name_index=4)
+            + _literal(self._authority.encode(), name_index=1)
+            + _literal(b"application/grpc", name_index=31)
+            + b"\x40\x02te\x08trailers"
         )
 
     def connection_lost(self, exc: BaseException | None) -> None:
@@ -183,9 +188,9 @@ class LoadAgent(asyncio.Protocol):
             self._on_word()
 
     @staticmethod
-    def _data(message: session_pb2.ConnectRequest) -> bytes:
+    def _data(message: session_pb2.ConnectRequest | session_pb2.ChannelRequest, stream: int = _STREAM) -> bytes:
         payload = message.SerializeToString()
-        return _frame(_DATA, 0, _STREAM, b"\0" + struct.pack(">I", len(payload)) + payload)
+        return _frame(_DATA, 0, stream, b"\0" + struct.pack(">I", len(payload)) + payload)
 
     # -- frames -------------------------------------------------------------------------------------------
 
@@ -198,8 +203,9 @@ class LoadAgent(asyncio.Protocol):
             if end - at < 9 + length:
                 break
             kind, flags, start = buffer[at + 3], buffer[at + 4], at + 9
-            at = start + length
-            self._on_frame(kind, flags, bytes(buffer[start:at]))
+            stream, at = int.from_bytes(buffer[at + 5 : start], "big"), start + length
+            if stream <= _STREAM:  # nothing on a channel matters
+                self._on_frame(kind, flags, bytes(buffer[start:at]))
         del buffer[:at]
 
     def _on_frame(self, kind: int, flags: int, payload: bytes) -> None:
@@ -257,6 +263,8 @@ class LoadAgent(asyncio.Protocol):
                 self.signed_sets += 1
                 listed = session_pb2.AssignmentList.FromString(answer.signed_assignments.assignments)
                 self._obey(listed.assignments)
+            case "open_channel" if answer.open_channel.HasField("usage_samples"):
+                self._send_samples(answer.open_channel)
             case "lease_renewal":
                 self.renewals += 1
                 self._on_word()
@@ -270,6 +278,23 @@ class LoadAgent(asyncio.Protocol):
             case "catalogue" if self.network is not None and not answer.catalogue.more:
                 self.network.catalogue_digest = answer.catalogue.digest
                 self.network.catalogue_revision = answer.catalogue.revision
+
+    def _send_samples(self, order: session_pb2.OpenChannel) -> None:
+        """One for each minute that is asked for, up to five."""
+        asked, stream = order.usage_samples, self._last_stream + 2
+        self._last_stream = stream
+        used = {"cpu_micros": 40_000 + self.heartbeats, "memory_bytes": 2**27, "received_bytes_per_s": 900}
+        frames = [session_pb2.ChannelRequest(channel_id=order.channel_id)]
+        for age_ms in reversed(range(asked.now_ms % 60_000, asked.within_ms, 60_000)[:5]):
+            replicas = [{"replica_id": each, **used} for each in self.assigned]
+            sample = usage_pb2.UsageSample(age_ms=age_ms, node=used, replicas=replicas)
+            frames.append(session_pb2.ChannelRequest(usage_sample=sample))
+        frames.append(session_pb2.ChannelRequest(end=session_pb2.ChannelEnd()))
+        self._transport.write(
+            _frame(_HEADERS, _END_HEADERS, stream, self._headers(CHANNEL))
+            + b"".join(self._data(each, stream) for each in frames)
+            + _frame(_DATA, _END_STREAM, stream)
+        )
 
     def _running(self, replica_id: str) -> session_pb2.ReplicaObservation:
         if self.network is not None and self.network.subnet and replica_id not in self._addresses:
@@ -302,7 +327,7 @@ class LoadAgent(asyncio.Protocol):
         # Vary the usage in each heartbeat, as on a busy device.
         busy = (zlib.crc32(self.name.encode()) + 37 * self.heartbeats) % 200
         beat.usage.cpu_millis, beat.usage.memory_bytes, beat.usage.rtt_us = 100 + busy, 2**28 + (busy << 16), 900 + busy
-        beat.usage.battery_percent, beat.usage.power_source = -1, "mains"
+        beat.usage.battery_percent, beat.usage.power_source, beat.usage.sampled = -1, "mains", True
         self._sent_at[self.heartbeats] = time.perf_counter()
         self._transport.write(self._data(session_pb2.ConnectRequest(heartbeat=beat)))
         self._timer = asyncio.get_running_loop().call_later(self._next_ms / 1000 or self._interval_s, self._beat)

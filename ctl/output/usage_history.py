@@ -1,0 +1,74 @@
+"""Draws a usage history as sparklines."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple
+
+from cloudless.ctl.app import App
+from cloudless.ctl.output import table, times
+
+_BLOCKS: Final = "▁▂▃▄▅▆▇█"
+_ASCII: Final = "_.-=+*%#"
+
+
+class Metric(NamedTuple):
+    title: str
+    mean_field: str
+    peak_field: str  # of a metric without stored peaks: `mean_field`
+    write: Callable[[float], str]
+
+
+def mean(series: Any, field: str) -> float | None:
+    """Over the minutes in which it was measured."""
+    points = [point for point in series.points if _value(point, field) is not None]
+    minutes = sum(point.minutes for point in points)
+    return sum(getattr(point, field) * point.minutes for point in points) / minutes if minutes else None
+
+
+def show_columns(
+    app: App, history: Any, rows: Sequence[tuple[str, Any]], metrics: Sequence[Metric], *, show_header: bool
+) -> None:
+    """A row for each named series, with the metrics side by side."""
+    header = ["NAME", *(cell for metric in metrics for cell in (metric.title.upper(), "MEAN", "PEAK"))]
+    cells = [[name, *(cell for each in metrics for cell in _cells(history, series, each))] for name, series in rows]
+    table.show(app, header, cells, show_header=show_header)
+
+
+def show_rows(
+    app: App, history: Any, rows: Sequence[tuple[str, Any]], metrics: Sequence[Metric], *, show_header: bool
+) -> None:
+    """A row for each metric that a named series has."""
+    cells = [
+        [name, metric.title, *_cells(history, series, metric)]
+        for name, series in rows
+        for metric in metrics
+        if mean(series, metric.mean_field) or metric.peak_field != metric.mean_field
+    ]
+    table.show(app, ["NAME", "METRIC", "HISTORY", "MEAN", "PEAK"], cells, show_header=show_header)
+
+
+def legend(history: Any) -> str:
+    period = f"{times.instant(history.start_ms)} to {times.instant(history.end_ms)}"
+    return f"{period}; each bar is the peak of {times.span(history.step_ms)}, and a blank was not measured"
+
+
+def _cells(history: Any, series: Any, metric: Metric) -> list[str]:
+    """The sparkline, from zero to the series' own peak; the mean; the peak."""
+    peaks = {point.time_ms: value for point in series.points if (value := _value(point, metric.peak_field)) is not None}
+    average = mean(series, metric.mean_field)
+    if average is None:
+        return ["", "-", "-"]
+    highest = max(peaks.values())
+    bars = _BLOCKS if "utf" in (sys.stdout.encoding or "").lower() else _ASCII
+    line = "".join(
+        bars[round(peaks[at_ms] / (highest or 1) * (len(bars) - 1))] if at_ms in peaks else " "
+        for at_ms in range(history.start_ms, history.end_ms, history.step_ms)
+    )
+    return [line, metric.write(average), metric.write(highest)]
+
+
+def _value(point: Any, field: str) -> float | None:
+    absent = point.DESCRIPTOR.fields_by_name[field].has_presence and not point.HasField(field)
+    return None if absent else getattr(point, field)
