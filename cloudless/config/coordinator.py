@@ -263,6 +263,20 @@ class CoordinatorMetricsConfig(MetricsConfig):
 
 
 @dataclasses.dataclass(frozen=True)
+class NotificationsConfig:
+    delay_ms: int = setting(
+        2 * 60_000,
+        "How long a problem lasts before it is sent, and stays away before its all-clear; a warning lasts 5 times as "
+        "long.",
+    )
+    console_url: str = setting(
+        "",
+        "Address of the console for links in messages; empty: that of listen.http, or no links if that is off.",
+        kinds.OPTIONAL_HTTPS_URL,
+    )
+
+
+@dataclasses.dataclass(frozen=True)
 class CoordinatorConfig:
     """Settings of `cloudless-coordinator`."""
 
@@ -294,3 +308,4 @@ class CoordinatorConfig:
     oidc: OidcConfig = OidcConfig()
     repair: RepairConfig = RepairConfig()
     acme: AcmeConfig = AcmeConfig()
+    notifications: NotificationsConfig = NotificationsConfig()

@@ -8,6 +8,7 @@ from typing import Final
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules import (
     backups,
+    channels,
     coordinators,
     git,
     incidents,
@@ -40,6 +41,7 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     ingresses.problems,
     incidents.problems,
     pipelines.problems,
+    channels.problems,
 )
 
 

@@ -7,6 +7,20 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+# The kinds of problems. `backup` has both fabric-wide and namespaced ones.
+FABRIC_KINDS: Final = ("agents", "backup", "channel", "coordinator", "node", "nodes", "storage", "upgrade", "versions")
+NAMESPACED_KINDS: Final = (
+    "app",
+    "autoscaler",
+    "backup",
+    "bucket",
+    "ingress",
+    "service",
+    "volume",
+    "workflow",
+    "workload",
+)
+
 
 class Severity(enum.StrEnum):
     """Worst first."""
@@ -19,7 +33,7 @@ class Severity(enum.StrEnum):
 @dataclass(frozen=True, slots=True)
 class Problem:
     severity: Severity
-    kind: str  # of the resource, in lower case; or fabric, coordinator, storage, backup
+    kind: str  # one of FABRIC_KINDS or NAMESPACED_KINDS
     name: str  # empty: the problem is not about one resource
     reason: str  # a CamelCase word
     cause: str
@@ -53,6 +67,8 @@ class Facts:
     pipelines: Sequence[Any] = ()
     apps: Sequence[Any] = ()
     upgrade: Any = None  # GetUpgradeResponse
+    channels: Any = None  # ListNotificationChannelsResponse
+    alerts: Any = None  # GetAlertStatusResponse
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,5 +106,7 @@ SOURCES: Final = (
     Source("pipelines", "Trigger", "ListPipelines", "pipelines"),
     Source("apps", "App", "ListApps", "apps"),
     Source("upgrade", "Upgrade", "GetUpgrade", only="omit_machines"),
+    Source("channels", "NotificationChannel", "ListNotificationChannels"),
+    Source("alerts", "Alert", "GetAlertStatus"),
     Source("storage", "Repair", "GetStorageStatus"),
 )

@@ -1,6 +1,7 @@
 """Notifications: the fabric tells its admins what goes wrong.
 
-core       the channel record and the message
+alerts     alerts and silences in the state and the API, and the leader's loop that sends the problems
+core       pure: the records, when a problem is an alert, what each channel is due, and the text of a message
 channels   the channels in the state and the API, one attempt to send a message, and the outward heartbeat
 """
 
@@ -12,10 +13,34 @@ from cloudless.coordinator.core.subsystems import Loop, Subsystem
 
 
 def _loops(backend: Any) -> list[Loop]:
+    from cloudless.coordinator.notifications.alerts.controller import AlertLoop
+    from cloudless.coordinator.notifications.alerts.facts import Observer
     from cloudless.coordinator.notifications.channels.heartbeat import Heartbeats
+    from cloudless.coordinator.notifications.channels.sender import Sender
     from cloudless.coordinator.notifications.channels.workflows import WorkflowMessages
+    from cloudless.coordinator.notifications.links import console_url
+    from cloudless.coordinator.rpc.registry import SERVICERS
 
-    return [Heartbeats(backend), WorkflowMessages(backend)]
+    alerts = AlertLoop(
+        backend.store,
+        backend.clock,
+        coordinator_id=backend.config.id,
+        look=Observer(backend, SERVICERS).look,
+        send=Sender(backend).send,
+        delay_ms=backend.config.notifications.delay_ms,
+        console_url=lambda: console_url(backend),
+    )
+    return [alerts, Heartbeats(backend), WorkflowMessages(backend)]
 
 
-SUBSYSTEM: Final = Subsystem(state=("channels",), api=("channels",), loops=_loops)
+SUBSYSTEM: Final = Subsystem(
+    state=(
+        "alerts",
+        "channels",
+    ),
+    api=(
+        "alerts",
+        "channels",
+    ),
+    loops=_loops,
+)

@@ -65,9 +65,9 @@ EXPECTED = {
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """
         GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus ListReleases
-        GetNodeUsageHistory GetUpgrade ListNotificationChannels
+        GetNodeUsageHistory GetUpgrade ListNotificationChannels GetAlertStatus
     """,
-    "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection",
+    "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection CreateSilence DeleteSilence",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog

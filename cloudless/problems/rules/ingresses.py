@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.wording import span
+
+EXPIRING_MS: Final = 14 * 86_400_000
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
     for ingress in facts.ingresses:
         namespace, name, status = ingress.metadata.namespace, ingress.metadata.name, ingress.status
+        yield from _expiring(ingress, facts.now_ms)
         seen: dict[tuple[str, str], int] = {}
         for each in status.problems:
             # A fabric need not have an ingress node, although its Kubernetes manifests contain an Ingress.
@@ -26,3 +31,14 @@ def problems(facts: Facts) -> Iterator[Problem]:
                 namespace,
                 part=each.host + (f"#{number}" if number > 1 else ""),
             )
+
+
+def _expiring(ingress: Any, now_ms: int) -> Iterator[Problem]:
+    """The fabric cannot renew a certificate from a secret. One with a short life counts only in its last fifth."""
+    namespace, name = ingress.metadata.namespace, ingress.metadata.name
+    for each in ingress.status.certificates:
+        left_ms, life_ms = each.expires_at_ms - now_ms, each.expires_at_ms - each.not_before_ms
+        if each.issuer == "secret" and 0 < left_ms < min(EXPIRING_MS, life_ms // 5):
+            cause = f"the certificate of {each.host or 'other hosts'} expires in {span(left_ms)}"
+            step = f"write a new one to the secret that `cloudlessctl describe ingress {name} -n {namespace}` names"
+            yield Problem(Severity.WARNING, "ingress", name, "CertificateExpiring", cause, step, namespace, each.host)

@@ -9,6 +9,7 @@ from cloudless.api.v1 import types_pb2
 from cloudless.findings import missed
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.coordinators import MOVED_STEP
+from cloudless.problems.sleep import SLEEPS_LABEL, is_asleep
 from cloudless.wording import span
 
 SKEW_MS: Final = 2_000
@@ -21,7 +22,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
     if not facts.nodes:
         step = "run the output of `cloudlessctl join` on a machine"
         yield Problem(Severity.WARNING, "nodes", "", "NoNodes", "none has joined", step)
-    elif not any(is_ready(view.node) for view in facts.nodes):
+    elif not any(is_ready(view.node) for view in facts.nodes) and not all(
+        is_asleep(view.node, facts.now_ms) and view.node.id not in left for view in facts.nodes
+    ):
         cause, step = f"0 of {len(facts.nodes)} are ready", "check the network between the nodes and the coordinators"
         if left:
             cause, step = f"{cause} since the coordinator's address changed", MOVED_STEP
@@ -44,10 +47,12 @@ def _of_node(view: Any, *, now_ms: int, window_ms: int, left_behind: bool) -> It
     if node.certificate_expires_at_ms and node.certificate_expires_at_ms + window_ms <= now_ms:
         step = f"if you trust the node and it is running: cloudlessctl node approve {name}"
         yield Problem(Severity.CRITICAL, "node", name, "CertificateExpired", "its certificate has expired", step)
-    elif not is_ready(node):
+    elif not is_ready(node) and not is_asleep(node, now_ms):
         severity = Severity.ERROR if node.state == types_pb2.NODE_STATE_LOST else Severity.WARNING
         cause = f"is {state_of(node)}" + (f": {node.state_reason}" if node.state_reason else "")
         step = "if the device is on and connected, run on it: cloudless-agent doctor"
+        if node.device.device_class == types_pb2.DEVICE_CLASS_DESKTOP and SLEEPS_LABEL not in node.labels:
+            step += f"; if it is often off: cloudlessctl label node {name} {SLEEPS_LABEL}=true"
         if left_behind:
             cause, step = (
                 f"is {state_of(node)}: it has not connected since the coordinator's address changed",

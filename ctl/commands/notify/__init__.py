@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from cloudless.ctl.cli.tree import group
-from cloudless.ctl.commands.notify import channels
+from cloudless.ctl.commands.notify import alerts, channels
 
 notify = group("notify", "Send problems to ntfy, mail, chat or a webhook.")
 notify.add(channels.add, channels.send_test, channels.list_, channels.set_, channels.remove)
+notify.add(alerts.status, alerts.silence, alerts.unsilence)

@@ -72,6 +72,7 @@ from cloudless.core.spec import (
 from cloudless.resources import KINDS, Kind
 from cloudless.testing.fakes import fabric_model, job_fabric
 from cloudless.testing.fakes.fabric_model import service
+from cloudless.testing.golden import alerts as golden_alerts
 from cloudless.testing.golden import app_git as golden_app_git
 from cloudless.testing.golden import app_networks as golden_app_networks
 from cloudless.testing.golden import app_updates as golden_app_updates
@@ -213,6 +214,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "console_sessions": lambda: _encoded(golden_console_sessions.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "notification_channels": lambda: _encoded(golden_notification_channels.commands()),
+    "alerts": lambda: _encoded(golden_alerts.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),
     "bucket_snapshots": lambda: _encoded(golden_bucket_snapshots.commands()),

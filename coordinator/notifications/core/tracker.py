@@ -1,0 +1,127 @@
+"""Decides when a problem becomes an alert, and when that alert ends.
+
+The tracker holds only timers. A new leader starts them again, which delays a message but neither loses nor repeats it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from cloudless.coordinator.notifications.core.alert import RESOLVED, Alert, outage_id
+from cloudless.coordinator.notifications.core.observation import Candidate, Observation, can_follow_absence
+from cloudless.core.replacing import replace
+
+ALERTS_MAX: Final = 1000
+# In units of `notifications.delay`.
+WARNING_DELAYS: Final = 5
+RECOVERY_DELAYS: Final = 5  # after a node's return, its effects are problems of their own
+RELAPSE_DELAYS: Final = 30  # an alert that returns within this time must then stay away for as long
+
+
+class Tracker:
+    def __init__(self, delay_ms: int) -> None:
+        self._delay_ms = delay_ms
+        # By the alert's id, on the monotonic clock: a coordinator that wakes from a suspend must wait again.
+        self._seen_ms: dict[str, int] = {}  # since when its problem exists, without a sleeping node to explain it
+        self._gone_ms: dict[str, int] = {}  # since when the problem of an open alert does not
+        self._ended_ms: dict[str, int] = {}
+        self._relapsed: set[str] = set()
+        self._monotonic_ms = 0
+
+    def step(
+        self, stored: Mapping[str, Alert], seen: Observation, *, now_ms: int, monotonic_ms: int
+    ) -> dict[str, Alert]:
+        """The alerts as they should be. The caller may fail to store them, and then passes the earlier ones again."""
+        self._start_timers(stored, seen, monotonic_ms)
+        alerts = dict(stored)
+        for alert in self._ending(stored, seen):
+            ended_at_ms = now_ms - (monotonic_ms - self._gone_ms[alert.id])
+            alerts[alert.id] = replace(alert, ended_at_ms=max(ended_at_ms, alert.since_ms, 1))
+            self._ended_ms[alert.id] = monotonic_ms
+        for alert in list(alerts.values()):
+            if alert.outage and not alert.ended_at_ms and not _is_open(alerts, alert.outage):
+                del alerts[alert.id]
+        for candidate in seen.candidates.values():
+            if _is_open(alerts, candidate.alert.id):
+                _follow(alerts, candidate)
+        for candidate in self._beginning(alerts, seen):
+            self._open(alerts, candidate.alert, now_ms)
+        for candidate in seen.candidates.values():
+            outage = next((each for each in map(outage_id, candidate.nodes) if _is_open(alerts, each)), "")
+            if outage and not _is_open(alerts, candidate.alert.id):
+                self._open(alerts, replace(candidate.alert, outage=outage), now_ms)
+        return alerts
+
+    def _start_timers(self, stored: Mapping[str, Alert], seen: Observation, monotonic_ms: int) -> None:
+        self._monotonic_ms = monotonic_ms
+        present = (key for key, each in seen.candidates.items() if seen.sleeping.isdisjoint(each.nodes))
+        self._seen_ms = {key: self._seen_ms.get(key, monotonic_ms) for key in present}
+        self._gone_ms = {
+            key: self._gone_ms.get(key, monotonic_ms)
+            for key, alert in stored.items()
+            if seen.complete and not alert.ended_at_ms and key not in seen.candidates
+            if (alert.kind, alert.name) not in seen.unheard
+        }
+        self._ended_ms = {key: at for key, at in self._ended_ms.items() if self._delays(at) < RELAPSE_DELAYS}
+        self._relapsed.intersection_update(stored)
+
+    def _delays(self, since_ms: int) -> float:
+        return (self._monotonic_ms - since_ms) / self._delay_ms
+
+    def _ending(self, stored: Mapping[str, Alert], seen: Observation) -> Iterator[Alert]:
+        # One problem of a resource can replace or hide another, which is no reason for an all-clear.
+        unsettled = {
+            each.alert.resource
+            for key, each in seen.candidates.items()
+            if not _is_open(stored, key) or stored[key].outage
+        }
+        progress = {
+            key: self._delays(since_ms) / (RELAPSE_DELAYS if key in self._relapsed else 1)
+            for key, since_ms in self._gone_ms.items()
+            if stored[key].outage or not stored[key].name or stored[key].resource not in unsettled
+        }
+        for effect in stored.values():
+            if effect.outage in progress and not effect.ended_at_ms:
+                waited = self._delays(self._gone_ms[effect.outage]) / RECOVERY_DELAYS
+                progress[effect.outage] = min(progress[effect.outage], max(progress.get(effect.id, 0), waited))
+        # An effect that ends is mostly no message, so it takes no other alert with it.
+        together = any(share >= 1 and not stored[key].outage for key, share in progress.items())
+        yield from (stored[key] for key, share in progress.items() if share >= (0.5 if together else 1))
+
+    def _beginning(self, alerts: Mapping[str, Alert], seen: Observation) -> list[Candidate]:
+        """Once one problem is due, those that have waited half their time go with it, as one message."""
+        progress = {
+            key: self._delays(self._seen_ms[key]) / (WARNING_DELAYS if each.alert.severity == "warning" else 1)
+            for key, each in seen.candidates.items()
+            if key in self._seen_ms and not _is_open(alerts, key)
+            if not any(outage in seen.candidates or _is_open(alerts, outage) for outage in map(outage_id, each.nodes))
+        }
+        together = any(share >= 1 for share in progress.values())
+        return [seen.candidates[key] for key, share in progress.items() if together and share >= 0.5]
+
+    def _open(self, alerts: dict[str, Alert], alert: Alert, now_ms: int) -> None:
+        before = alerts.get(alert.id)
+        # Effects must leave room for other problems.
+        if before is None and len(alerts) >= (ALERTS_MAX // 2 if alert.outage else ALERTS_MAX):
+            return
+        if alert.id in self._ended_ms and not alert.outage:
+            self._relapsed.add(alert.id)
+        # A channel that still lacks the last all-clear needs no new message.
+        same = before is not None and before.outage == alert.outage
+        sent = {name: mark for name, mark in before.sent.items() if mark != RESOLVED} if before and same else {}
+        since_ms = now_ms - (self._monotonic_ms - self._seen_ms.get(alert.id, self._monotonic_ms))
+        alerts[alert.id] = replace(alert, since_ms=since_ms, sent=sent)
+
+
+def _is_open(alerts: Mapping[str, Alert], alert_id: str) -> bool:
+    return alert_id in alerts and not alerts[alert_id].ended_at_ms
+
+
+def _follow(alerts: dict[str, Alert], candidate: Candidate) -> None:
+    """Updates an open alert. A new cause alone is not stored: many contain an age, and would keep the disks busy."""
+    alert, now = alerts[candidate.alert.id], candidate.alert
+    if alert.outage and not can_follow_absence(now):
+        del alerts[alert.id]
+    elif (alert.severity, alert.reason) != (now.severity, now.reason) and (alert.outage or not candidate.nodes):
+        alerts[alert.id] = replace(now, outage=alert.outage, since_ms=alert.since_ms, sent=alert.sent)

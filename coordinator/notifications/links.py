@@ -1,0 +1,15 @@
+"""The address of the console, for links in messages."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.rpc.backend import Backend
+
+
+def console_url(backend: Backend) -> str:
+    """Without a final slash. Empty if the coordinator serves no console, and none is configured."""
+    config = backend.config
+    if config.notifications.console_url or not config.listen.http:
+        return config.notifications.console_url.rstrip("/")
+    names = (name for name in config.listen.names if "*" not in name and ":" not in name)
+    host = next(names, "") or backend.api_addresses[0].rpartition(":")[0]
+    return f"https://{host}:{config.listen.http.rpartition(':')[2]}"
