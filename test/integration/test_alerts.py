@@ -18,11 +18,11 @@ from cloudless.testing.network.web_server import Reply, web_server
 PENDING = "workload/shop/web/Down"
 
 
-async def ctl(coordinator: RunningCoordinator, command: str, *, code: int = 0) -> Any:
+async def ctl(coordinator: RunningCoordinator, command: str, *, fails: bool = False) -> Any:
     fabric = SimpleNamespace(context_file=coordinator.admin_context)
     with capture_logs():  # the coordinator shares this process's stdout
         done = await asyncio.to_thread(here, fabric, *command.split(), check=False)
-    assert done.returncode == code, done
+    assert bool(done.returncode) == fails, done
     return done
 
 
@@ -65,8 +65,4 @@ async def test_a_problem_is_held_by_a_silence_retried_sent_and_resolved(tmp_path
                 f"silence --comment {'x' * 201}": "at most 200",
                 "unsilence s-0": "silence s-0 does not exist",
             }.items():
-                done = await asyncio.to_thread(
-                    here, SimpleNamespace(context_file=c.admin_context), "notify", *arguments.split(), check=False
-                )
-                assert done.returncode != 0
-                assert cause in done.stderr
+                assert cause in (await ctl(c, f"notify {arguments}", fails=True)).stderr

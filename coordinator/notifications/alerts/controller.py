@@ -115,8 +115,7 @@ class AlertLoop(LeaderLoop):
                 await self._store.propose(RecordDelivery(name, failure=error.message), actor=ACTOR, term=term)
         else:
             log.info("alerts.delivered", channel=name, title=message.title)
-            marks = {key: mark for notice in notices for key, mark in notice.marks.items()}
-            await self._record(RecordDelivery(name, marks), term)
+            await self._record(RecordDelivery(name, routing.marks_of(notices)), term)
 
     async def _record(self, record: RecordDelivery, term: int) -> None:
         self._unrecorded[record.channel] = record

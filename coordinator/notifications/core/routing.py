@@ -43,6 +43,10 @@ class Notice:
         return {alert.id: RESOLVED if self.resolved else alert.severity for alert in self.alerts}
 
 
+def marks_of(notices: Sequence[Notice]) -> dict[str, str]:
+    return {key: mark for notice in notices for key, mark in notice.marks.items()}
+
+
 def is_routed(channel: NotificationChannel, alert: Alert) -> bool:
     spec = channel.spec
     selected = alert.namespace in spec.namespaces if alert.namespace else spec.fabric
@@ -88,7 +92,7 @@ def without_finished(
 ) -> dict[str, Alert]:
     """Drops the ended alerts that no channel waits for, and the marks of channels that take no problems any more."""
     names = {channel.name for channel in channels}
-    owed = {key for channel in channels for notice in due(channel, alerts, silences) for key in notice.marks}
+    owed = {key for channel in channels for key in marks_of(due(channel, alerts, silences))}
     kept = {}
     for key, alert in alerts.items():
         sent = {name: mark for name, mark in alert.sent.items() if name in names}

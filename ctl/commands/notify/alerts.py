@@ -7,8 +7,9 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import alert_pb2 as pb
+from cloudless.core.syntax.quantity import parse_age
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import positive_duration_ms, usage
+from cloudless.ctl.arguments import positive, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats, table
@@ -91,7 +92,7 @@ def silence(
         name=name,
         reason=reason,
         comment=comment,
-        duration_ms=positive_duration_ms(duration, "--for"),
+        duration_ms=positive(parse_age, duration, "--for"),
     )
     made = app.client.call("Alert", "CreateSilence", request, write=True).silence
     line = f"silence/{made.id} covers {_matches(made)} until {instant(made.ends_at_ms)}"

@@ -131,6 +131,7 @@ class SimCoordinator(Host):
             volume_loop(store, rng=rng).start()
         if isinstance(world.volumes, UpdateChecks):
             UpdateLoop(store, world.volumes.registry, rng=rng).start()
+        world.on_start(self, store)
 
         async def ready(is_ready: bool) -> None:
             world.note(f"{process} is {'ready' if is_ready else 'not ready'}")

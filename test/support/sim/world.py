@@ -55,6 +55,7 @@ class World:
         self.rng = random.Random(rng.getrandbits(64))
         self.profile = profile
         self.failures: list[BaseException] = []  # errors of checks and background tasks, which fail the run
+        self.on_start: Callable[[SimCoordinator, Any], None] = lambda coordinator, store: None  # starts more loops
         self._trace = trace
         self._closed = False
         self.session_config = SessionConfig(
