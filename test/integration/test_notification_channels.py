@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import psutil
 import pytest
 from standardwebhooks import Webhook, WebhookVerificationError
 from structlog.testing import capture_logs
 
 from cloudless.client import AsyncClient
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.notifications.channels import heartbeat
+from cloudless.coordinator.notifications.channels import heartbeat, sender
+from cloudless.coordinator.notifications.core import channel as channel_rules
 from cloudless.coordinator.notifications.core.channel import find_channel
 from cloudless.core.access.master_key import SealedKey
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.workflow import builtin_steps
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
 from cloudless.testing.ctl import here
 from cloudless.testing.network.receivers import Receivers, receivers
 from cloudless.testing.network.web_server import Reply
@@ -139,6 +142,37 @@ async def test_a_heartbeat_reports_its_failure_and_its_recovery(
     servers.answer("heartbeat", Reply(200))
     await eventually(lambda: not failure(), what="the recovery")
     assert {each.method for each in servers.web.requests} == {"GET"}
+
+
+@pytest.mark.slow
+async def test_the_heartbeat_outlives_its_leader_but_not_the_majority(
+    tmp_path: Path, servers: Receivers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(heartbeat, "PERIOD_S", 0.05)
+    monkeypatch.setattr(channel_rules, "HEARTBEAT_INTERVAL_MS_MIN", 1)
+    async with running_coordinators(tmp_path / "cluster") as cluster:
+        first = await cluster.leader()
+        await ctl(cluster.members["c1"], "notify", "add", "alive", servers.url("heartbeat"), "--heartbeat", "50ms")
+        await eventually(lambda: servers.web.requests, what="a heartbeat")
+        await cluster.kill(first.config.id)
+        second = await cluster.leader()
+        count = len(servers.web.requests)
+        await eventually(lambda: len(servers.web.requests) > count + 1, what="the new leader's heartbeats")
+        await cluster.kill(next(name for name in cluster.members if name != second.config.id))
+        count = len(servers.web.requests)
+        await eventually(lambda: not second.store.leading, what="the end of its term")
+        assert len(servers.web.requests) <= count + 1  # one may have passed its barrier before
+
+
+async def test_an_attempt_ends_and_leaves_no_process_if_the_server_never_answers(
+    coordinator: RunningCoordinator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sender, "TIMEOUT_S", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        for name in ("ntfy", "http"):
+            await ctl(coordinator, "notify", "add", name, f"{name}://127.0.0.1:{silent.getsockname()[1]}/s3cr3t")
+        assert (await ctl(coordinator, "notify", "test", code=1)).stderr.count("did not answer in time") == 2
+    assert not [each for each in psutil.Process().children() if "apprise_process" in " ".join(each.cmdline())]
 
 
 def workflow(namespace: str, channel: str) -> dict[str, Any]:

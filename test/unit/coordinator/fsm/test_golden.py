@@ -83,6 +83,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
     declared = {name for name, field in stored_fields.inventory().items() if field.schema > LAST_BY_FUNCTION}
     found = {"json:Origin.utc_offset_ms", "json:Header.undelivered"}
     found |= {"workflow:WorkloadSpec.share_process_namespace", "workflow:Rollout.on_delete"}  # a job step refuses them
+    found.add("workflow:StepNotification.channel")  # entries carry a workflow's spec as bytes
     found.add("Upgrade.metadata")  # the only record has a fixed name
     found.add("json:Header.format")  # only format 0 exists, which is the default
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
