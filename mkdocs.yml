@@ -75,6 +75,7 @@ nav:
           - Use the web console: console.md
           - Use the terminal dashboard: dashboard.md
           - Find problems: problems.md
+          - Get notifications: notifications.md
           - Configure and troubleshoot nodes: operations.md
           - See what is backed up: backups.md
           - Recover from a disaster: disasters.md
