@@ -54,6 +54,7 @@ nav:
           - Update, roll back and drain: rollouts.md
           - Scale automatically: autoscaling.md
           - Debug a replica: debugging.md
+          - Keep and search logs: logs.md
       - Connect them:
           - Reach a service: services.md
           - Publish with a host name and HTTPS: ingress.md

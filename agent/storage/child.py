@@ -72,7 +72,8 @@ class Child:
     async def call(self, request: bytes) -> bytes:
         """The answer to a `ChunkCall`. Raises CloudlessError."""
         number = next(self._numbers)
-        answered = self._calls[number] = asyncio.get_running_loop().create_future()
+        answered: asyncio.Future[Report] = asyncio.get_running_loop().create_future()
+        self._calls[number] = answered
         try:
             async with self._calling:  # one request at a time waits in the buffer
                 with contextlib.suppress(OSError):

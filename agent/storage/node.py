@@ -100,9 +100,9 @@ class StorageNode:
         call = ChunkCall.FromString(request)
         await self._view.known.wait()
         if call.HasField("get"):
-            return ChunkAnswer(chunk=await self._reader.fetch(call.get)).SerializeToString()
+            return bytes(ChunkAnswer(chunk=await self._reader.fetch(call.get)).SerializeToString())
         ticket, holders = await self._writer.put(call.put, call.replication_factor)
-        return ChunkAnswer(ticket=ticket, holders=holders).SerializeToString()
+        return bytes(ChunkAnswer(ticket=ticket, holders=holders).SerializeToString())
 
     async def run(self) -> None:
         """Runs until it is cancelled or one of its parts fails."""

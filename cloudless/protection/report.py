@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import backup_status_pb2 as pb
 from cloudless.api.v1 import volume_pb2
+from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts
 from cloudless.protection.data import CONTROL_PLANE, Bucket, ControlPlane, Data, Loss, ObjectStore, Volume
 from cloudless.protection.machines import Machines, machines_of, together
@@ -25,7 +26,7 @@ def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespac
     plane and the machines."""
     control_plane, machines = ControlPlane(facts.coordinators), machines_of(facts)
     store = ObjectStore.of(facts, control_plane)
-    shared: list[Data] = [control_plane, *(Bucket(each, store) for each in facts.buckets)]
+    shared: list[Data] = [control_plane, *(Bucket(each, store) for each in facts.buckets if _needs_copies(each))]
     on_node: dict[str, list[Data]] = defaultdict(list)
     for node_id, volume in _volumes(facts, store):
         on_node[node_id].append(volume)
@@ -52,6 +53,11 @@ def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespac
         response.omitted_machines = len(costs[MACHINES_MAX:])
         response.all_machines.CopyFrom(_cost("all machines", _losses(data, together(machines)), facts.now_ms))
     return response
+
+
+def _needs_copies(bucket: Any) -> bool:
+    """The log archive counts only if an administrator has asked for its snapshots."""
+    return (bucket.metadata.namespace, bucket.metadata.name) != LOG_ARCHIVE or bool(bucket.spec.HasField("snapshots"))
 
 
 def _volumes(facts: Facts, store: ObjectStore) -> Iterator[tuple[str, Volume]]:

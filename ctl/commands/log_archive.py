@@ -84,6 +84,8 @@ def _show(app: App, archive: Any, format: str) -> None:
     if archive.quota_bytes or archive.objects:
         quota = f" of {rough_bytes(archive.quota_bytes)}" if archive.quota_bytes else ""
         app.print(pair("Size", f"{rough_bytes(archive.size_bytes)}{quota}, in {counted(archive.objects, 'object')}"))
+    if archive.failure:
+        app.note(f"warning: new lines cannot be stored: {archive.failure}")
     if archive.enabled and not archive.holders:
         app.note("warning: no node lends disk space, so the archive holds only 16 MiB")
         app.note("hint: on a node, run `cloudless-agent owner set --object-disk 5Gi`")

@@ -67,6 +67,7 @@ def test_lines_outlive_their_node_and_their_workload(fabric: LocalFabric) -> Non
     fabric.wait_for(lambda: size(fabric) > 30_000, what="the lines in the archive")
     whole = fabric.ctl("logs", replica).stdout
     assert fabric.ctl("logs", "workload/talk").stdout == whole, "the node and the archive have each line"
+    assert "cloudless-logs" not in fabric.ctl("backup", "status", check=False).stdout
 
     fabric.kill("agent-n2")
     assert fabric.ctl("logs", "workload/talk").stdout == whole

@@ -188,7 +188,7 @@ class GetStorageStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetStorageStatusResponse(_message.Message):
-    __slots__ = ("buckets", "holders", "work", "waiting", "surveyed_at_ms", "current", "paused", "collection_suspended", "collected_at_ms", "next_collection_at_ms", "sealed_repositories")
+    __slots__ = ("buckets", "holders", "work", "waiting", "surveyed_at_ms", "current", "paused", "collection_suspended", "collected_at_ms", "next_collection_at_ms", "sealed_repositories", "log_archive_failure")
     BUCKETS_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
     WORK_FIELD_NUMBER: _ClassVar[int]
@@ -200,6 +200,7 @@ class GetStorageStatusResponse(_message.Message):
     COLLECTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     NEXT_COLLECTION_AT_MS_FIELD_NUMBER: _ClassVar[int]
     SEALED_REPOSITORIES_FIELD_NUMBER: _ClassVar[int]
+    LOG_ARCHIVE_FAILURE_FIELD_NUMBER: _ClassVar[int]
     buckets: _containers.RepeatedCompositeFieldContainer[BucketHealth]
     holders: _containers.RepeatedCompositeFieldContainer[HolderStatus]
     work: _containers.RepeatedCompositeFieldContainer[ChunkCount]
@@ -211,7 +212,8 @@ class GetStorageStatusResponse(_message.Message):
     collected_at_ms: int
     next_collection_at_ms: int
     sealed_repositories: int
-    def __init__(self, buckets: _Optional[_Iterable[_Union[BucketHealth, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[HolderStatus, _Mapping]]] = ..., work: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., surveyed_at_ms: _Optional[int] = ..., current: bool = ..., paused: bool = ..., collection_suspended: bool = ..., collected_at_ms: _Optional[int] = ..., next_collection_at_ms: _Optional[int] = ..., sealed_repositories: _Optional[int] = ...) -> None: ...
+    log_archive_failure: str
+    def __init__(self, buckets: _Optional[_Iterable[_Union[BucketHealth, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[HolderStatus, _Mapping]]] = ..., work: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., surveyed_at_ms: _Optional[int] = ..., current: bool = ..., paused: bool = ..., collection_suspended: bool = ..., collected_at_ms: _Optional[int] = ..., next_collection_at_ms: _Optional[int] = ..., sealed_repositories: _Optional[int] = ..., log_archive_failure: _Optional[str] = ...) -> None: ...
 
 class GetBucketHealthRequest(_message.Message):
     __slots__ = ("namespace", "name")

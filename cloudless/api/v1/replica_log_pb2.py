@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import object_pb2 as cloudless_dot_api_dot_v1_dot_object__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/api/v1/replica_log.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/object.proto\"\x9e\x01\n\x0eReplicaLogLine\x12\x0f\n\x07time_ms\x18\x01 \x01(\x03\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x12\n\nreplica_id\x18\x03 \x01(\t\x12\x11\n\tcontainer\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\x0c\n\x04text\x18\x06 \x01(\t\x12\x10\n\x08position\x18\x07 \x01(\x03\x12\x11\n\tnamespace\x18\x08 \x01(\t\"\xe2\x01\n\x0fReadLogsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03\x61pp\x18\x02 \x01(\t\x12\x10\n\x08workload\x18\x03 \x01(\t\x12\x12\n\nreplica_id\x18\x04 \x01(\t\x12\x11\n\tcontainer\x18\x05 \x01(\t\x12\x15\n\rsince_time_ms\x18\x06 \x01(\x03\x12\x15\n\runtil_time_ms\x18\x07 \x01(\x03\x12\x10\n\x08\x63ontains\x18\x08 \x01(\t\x12\x17\n\ntail_lines\x18\t \x01(\x05H\x00\x88\x01\x01\x12\x0e\n\x06\x66ollow\x18\n \x01(\x08\x42\r\n\x0b_tail_lines\"R\n\x06LogGap\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x12\n\nincomplete\x18\x04 \x01(\x08\"~\n\x10ReadLogsResponse\x12/\n\x05lines\x18\x01 \x03(\x0b\x32 .cloudless.api.v1.ReplicaLogLine\x12&\n\x04gaps\x18\x02 \x03(\x0b\x32\x18.cloudless.api.v1.LogGap\x12\x11\n\tcaught_up\x18\x03 \x01(\x08\"\xa1\x01\n\nLogArchive\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x02 \x01(\x03\x12\x13\n\x0bquota_bytes\x18\x03 \x01(\x03\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x05 \x01(\t\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x0f\n\x07objects\x18\x07 \x01(\x03\x12\x0f\n\x07holders\x18\x08 \x01(\x05\"\x16\n\x14GetLogArchiveRequest\"F\n\x15GetLogArchiveResponse\x12-\n\x07\x61rchive\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.LogArchive\"R\n\x14SetLogArchiveRequest\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x02 \x01(\x03\x12\x13\n\x0bquota_bytes\x18\x03 \x01(\x03\"F\n\x15SetLogArchiveResponse\x12-\n\x07\x61rchive\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.LogArchive\"\x87\x01\n\x08LogBlock\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x12\n\nreplica_id\x18\x03 \x01(\t\x12\x11\n\tcontainer\x18\x04 \x01(\t\x12\x0f\n\x07time_ms\x18\x05 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\x12\x10\n\x08position\x18\x07 \x01(\x03\"?\n\x11\x41ppendLogsRequest\x12*\n\x06\x62locks\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.LogBlock\"\x14\n\x12\x41ppendLogsResponse\"g\n\tChunkCall\x12\r\n\x03put\x18\x01 \x01(\x0cH\x00\x12\'\n\x03get\x18\x02 \x01(\x0b\x32\x18.cloudless.api.v1.ExtentH\x00\x12\x1a\n\x12replication_factor\x18\x03 \x01(\x05\x42\x06\n\x04\x63\x61ll\"=\n\x0b\x43hunkAnswer\x12\x0e\n\x06ticket\x18\x01 \x01(\x03\x12\x0f\n\x07holders\x18\x02 \x03(\t\x12\r\n\x05\x63hunk\x18\x03 \x01(\x0c\x32\xfe\x02\n\nLogService\x12S\n\x08ReadLogs\x12!.cloudless.api.v1.ReadLogsRequest\x1a\".cloudless.api.v1.ReadLogsResponse0\x01\x12`\n\rGetLogArchive\x12&.cloudless.api.v1.GetLogArchiveRequest\x1a\'.cloudless.api.v1.GetLogArchiveResponse\x12`\n\rSetLogArchive\x12&.cloudless.api.v1.SetLogArchiveRequest\x1a\'.cloudless.api.v1.SetLogArchiveResponse\x12W\n\nAppendLogs\x12#.cloudless.api.v1.AppendLogsRequest\x1a$.cloudless.api.v1.AppendLogsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/api/v1/replica_log.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/object.proto\"\x9e\x01\n\x0eReplicaLogLine\x12\x0f\n\x07time_ms\x18\x01 \x01(\x03\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x12\n\nreplica_id\x18\x03 \x01(\t\x12\x11\n\tcontainer\x18\x04 \x01(\t\x12\x0f\n\x07node_id\x18\x05 \x01(\t\x12\x0c\n\x04text\x18\x06 \x01(\t\x12\x10\n\x08position\x18\x07 \x01(\x03\x12\x11\n\tnamespace\x18\x08 \x01(\t\"\xe2\x01\n\x0fReadLogsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03\x61pp\x18\x02 \x01(\t\x12\x10\n\x08workload\x18\x03 \x01(\t\x12\x12\n\nreplica_id\x18\x04 \x01(\t\x12\x11\n\tcontainer\x18\x05 \x01(\t\x12\x15\n\rsince_time_ms\x18\x06 \x01(\x03\x12\x15\n\runtil_time_ms\x18\x07 \x01(\x03\x12\x10\n\x08\x63ontains\x18\x08 \x01(\t\x12\x17\n\ntail_lines\x18\t \x01(\x05H\x00\x88\x01\x01\x12\x0e\n\x06\x66ollow\x18\n \x01(\x08\x42\r\n\x0b_tail_lines\"R\n\x06LogGap\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x12\n\nincomplete\x18\x04 \x01(\x08\"~\n\x10ReadLogsResponse\x12/\n\x05lines\x18\x01 \x03(\x0b\x32 .cloudless.api.v1.ReplicaLogLine\x12&\n\x04gaps\x18\x02 \x03(\x0b\x32\x18.cloudless.api.v1.LogGap\x12\x11\n\tcaught_up\x18\x03 \x01(\x08\"\xb2\x01\n\nLogArchive\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x02 \x01(\x03\x12\x13\n\x0bquota_bytes\x18\x03 \x01(\x03\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x05 \x01(\t\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12\x0f\n\x07objects\x18\x07 \x01(\x03\x12\x0f\n\x07holders\x18\x08 \x01(\x05\x12\x0f\n\x07\x66\x61ilure\x18\t \x01(\t\"\x16\n\x14GetLogArchiveRequest\"F\n\x15GetLogArchiveResponse\x12-\n\x07\x61rchive\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.LogArchive\"R\n\x14SetLogArchiveRequest\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x02 \x01(\x03\x12\x13\n\x0bquota_bytes\x18\x03 \x01(\x03\"F\n\x15SetLogArchiveResponse\x12-\n\x07\x61rchive\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.LogArchive\"\x87\x01\n\x08LogBlock\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x12\n\nreplica_id\x18\x03 \x01(\t\x12\x11\n\tcontainer\x18\x04 \x01(\t\x12\x0f\n\x07time_ms\x18\x05 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\x12\x10\n\x08position\x18\x07 \x01(\x03\"?\n\x11\x41ppendLogsRequest\x12*\n\x06\x62locks\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.LogBlock\"\x14\n\x12\x41ppendLogsResponse\"g\n\tChunkCall\x12\r\n\x03put\x18\x01 \x01(\x0cH\x00\x12\'\n\x03get\x18\x02 \x01(\x0b\x32\x18.cloudless.api.v1.ExtentH\x00\x12\x1a\n\x12replication_factor\x18\x03 \x01(\x05\x42\x06\n\x04\x63\x61ll\"=\n\x0b\x43hunkAnswer\x12\x0e\n\x06ticket\x18\x01 \x01(\x03\x12\x0f\n\x07holders\x18\x02 \x03(\t\x12\r\n\x05\x63hunk\x18\x03 \x01(\x0c\x32\xfe\x02\n\nLogService\x12S\n\x08ReadLogs\x12!.cloudless.api.v1.ReadLogsRequest\x1a\".cloudless.api.v1.ReadLogsResponse0\x01\x12`\n\rGetLogArchive\x12&.cloudless.api.v1.GetLogArchiveRequest\x1a\'.cloudless.api.v1.GetLogArchiveResponse\x12`\n\rSetLogArchive\x12&.cloudless.api.v1.SetLogArchiveRequest\x1a\'.cloudless.api.v1.SetLogArchiveResponse\x12W\n\nAppendLogs\x12#.cloudless.api.v1.AppendLogsRequest\x1a$.cloudless.api.v1.AppendLogsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,25 +41,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_READLOGSRESPONSE']._serialized_start=561
   _globals['_READLOGSRESPONSE']._serialized_end=687
   _globals['_LOGARCHIVE']._serialized_start=690
-  _globals['_LOGARCHIVE']._serialized_end=851
-  _globals['_GETLOGARCHIVEREQUEST']._serialized_start=853
-  _globals['_GETLOGARCHIVEREQUEST']._serialized_end=875
-  _globals['_GETLOGARCHIVERESPONSE']._serialized_start=877
-  _globals['_GETLOGARCHIVERESPONSE']._serialized_end=947
-  _globals['_SETLOGARCHIVEREQUEST']._serialized_start=949
-  _globals['_SETLOGARCHIVEREQUEST']._serialized_end=1031
-  _globals['_SETLOGARCHIVERESPONSE']._serialized_start=1033
-  _globals['_SETLOGARCHIVERESPONSE']._serialized_end=1103
-  _globals['_LOGBLOCK']._serialized_start=1106
-  _globals['_LOGBLOCK']._serialized_end=1241
-  _globals['_APPENDLOGSREQUEST']._serialized_start=1243
-  _globals['_APPENDLOGSREQUEST']._serialized_end=1306
-  _globals['_APPENDLOGSRESPONSE']._serialized_start=1308
-  _globals['_APPENDLOGSRESPONSE']._serialized_end=1328
-  _globals['_CHUNKCALL']._serialized_start=1330
-  _globals['_CHUNKCALL']._serialized_end=1433
-  _globals['_CHUNKANSWER']._serialized_start=1435
-  _globals['_CHUNKANSWER']._serialized_end=1496
-  _globals['_LOGSERVICE']._serialized_start=1499
-  _globals['_LOGSERVICE']._serialized_end=1881
+  _globals['_LOGARCHIVE']._serialized_end=868
+  _globals['_GETLOGARCHIVEREQUEST']._serialized_start=870
+  _globals['_GETLOGARCHIVEREQUEST']._serialized_end=892
+  _globals['_GETLOGARCHIVERESPONSE']._serialized_start=894
+  _globals['_GETLOGARCHIVERESPONSE']._serialized_end=964
+  _globals['_SETLOGARCHIVEREQUEST']._serialized_start=966
+  _globals['_SETLOGARCHIVEREQUEST']._serialized_end=1048
+  _globals['_SETLOGARCHIVERESPONSE']._serialized_start=1050
+  _globals['_SETLOGARCHIVERESPONSE']._serialized_end=1120
+  _globals['_LOGBLOCK']._serialized_start=1123
+  _globals['_LOGBLOCK']._serialized_end=1258
+  _globals['_APPENDLOGSREQUEST']._serialized_start=1260
+  _globals['_APPENDLOGSREQUEST']._serialized_end=1323
+  _globals['_APPENDLOGSRESPONSE']._serialized_start=1325
+  _globals['_APPENDLOGSRESPONSE']._serialized_end=1345
+  _globals['_CHUNKCALL']._serialized_start=1347
+  _globals['_CHUNKCALL']._serialized_end=1450
+  _globals['_CHUNKANSWER']._serialized_start=1452
+  _globals['_CHUNKANSWER']._serialized_end=1513
+  _globals['_LOGSERVICE']._serialized_start=1516
+  _globals['_LOGSERVICE']._serialized_end=1898
 # @@protoc_insertion_point(module_scope)

@@ -74,7 +74,7 @@ class ReadLogsResponse(_message.Message):
     def __init__(self, lines: _Optional[_Iterable[_Union[ReplicaLogLine, _Mapping]]] = ..., gaps: _Optional[_Iterable[_Union[LogGap, _Mapping]]] = ..., caught_up: bool = ...) -> None: ...
 
 class LogArchive(_message.Message):
-    __slots__ = ("enabled", "retention_ms", "quota_bytes", "namespace", "bucket", "size_bytes", "objects", "holders")
+    __slots__ = ("enabled", "retention_ms", "quota_bytes", "namespace", "bucket", "size_bytes", "objects", "holders", "failure")
     ENABLED_FIELD_NUMBER: _ClassVar[int]
     RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -83,6 +83,7 @@ class LogArchive(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     OBJECTS_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
     enabled: bool
     retention_ms: int
     quota_bytes: int
@@ -91,7 +92,8 @@ class LogArchive(_message.Message):
     size_bytes: int
     objects: int
     holders: int
-    def __init__(self, enabled: bool = ..., retention_ms: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., size_bytes: _Optional[int] = ..., objects: _Optional[int] = ..., holders: _Optional[int] = ...) -> None: ...
+    failure: str
+    def __init__(self, enabled: bool = ..., retention_ms: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., size_bytes: _Optional[int] = ..., objects: _Optional[int] = ..., holders: _Optional[int] = ..., failure: _Optional[str] = ...) -> None: ...
 
 class GetLogArchiveRequest(_message.Message):
     __slots__ = ()

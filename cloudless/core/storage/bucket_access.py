@@ -10,6 +10,7 @@ from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.core.violations import Violation
 
 GATEWAY_LABEL: Final = "storage.cloudless.io/gateway"
+LOG_ARCHIVE: Final = ("cloudless-system", "cloudless-logs")  # the namespace and the name of its bucket
 REGION: Final = "us-east-1"  # gateways accept any region; every client knows this one
 REPLICA_KEY_PREFIX: Final = "CLR-"  # followed by the replica's id
 STEP_KEY_PREFIX: Final = "CLS-"  # followed by the replica's id; for storing a workflow step's logs and files

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import counted
 
@@ -25,6 +26,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
         cause = f"since a restore, nothing is deleted from {repositories}, which may hold newer snapshots"
         step = "if no newer backup will be restored: `cloudlessctl storage resume --delete-newer-snapshots`"
         yield Problem(Severity.WARNING, "storage", "", "PruningSuspended", cause, step)
+    if status.log_archive_failure:
+        cause = f"the log archive cannot store new lines: {status.log_archive_failure}"
+        step = "nodes buffer their lines meanwhile; see `cloudlessctl log-archive status`"
+        yield Problem(Severity.WARNING, "storage", "", "LogArchiveFailing", cause, step)
     if not status.buckets:
         return
     yield from filter(None, map(_of_bucket, status.buckets))
@@ -55,7 +60,7 @@ def _of_bucket(health: Any) -> Problem | None:
         reason, step = "DataLost", "bring back a removed node or a replaced disk, or upload the affected objects again"
     elif health.unavailable:
         reason, step = "Unavailable", f"bring back the absent nodes that {_STATUS} lists"
-    elif health.degraded:
+    elif health.degraded and (health.namespace, health.name) != LOG_ARCHIVE:  # logs do not call for a third node
         severity, reason, step = Severity.WARNING, "Degraded", f"repair is working on it: {_STATUS}"
         cause += f"; {counted(health.degraded, 'chunk')} degraded"
         if not health.pending:

@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.core.state import State
+from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.resources.bucket.model import Bucket
 
-NAMESPACE: Final = "cloudless-system"
-BUCKET: Final = "cloudless-logs"
+NAMESPACE, BUCKET = LOG_ARCHIVE
 LABEL: Final = "cloudless.dev/log-archive"
 
 
 def archive_bucket(state: State) -> Bucket | None:
     """Also while the archive is disabled, because its lines stay readable."""
-    bucket = state.table(Bucket).get((NAMESPACE, BUCKET))
+    bucket = state.table(Bucket).get(LOG_ARCHIVE)
     return bucket if bucket is not None and LABEL in bucket.metadata.labels else None
 
 

@@ -72,7 +72,7 @@ class Logs(BaseHandlers):
                 yield response
 
     async def GetLogArchive(self, request: pb.GetLogArchiveRequest, context: Any) -> pb.GetLogArchiveResponse:
-        return pb.GetLogArchiveResponse(archive=_described(self._backend.state))
+        return pb.GetLogArchiveResponse(archive=_described(self._backend))
 
     async def SetLogArchive(self, request: pb.SetLogArchiveRequest, context: Any) -> pb.SetLogArchiveResponse:
         backend = self._backend
@@ -86,7 +86,7 @@ class Logs(BaseHandlers):
         await backend.store.read_barrier()
         if request.enabled or log_archive.archive_bucket(backend.state) is not None:
             await sealing.write_sealed(backend, lambda state: self._put(state, request))
-        return pb.SetLogArchiveResponse(archive=_described(backend.state))
+        return pb.SetLogArchiveResponse(archive=_described(backend))
 
     def _put(self, state: State, request: pb.SetLogArchiveRequest) -> Command:
         bucket = log_archive.archive_bucket(state)
@@ -118,7 +118,8 @@ class Logs(BaseHandlers):
         return pb.AppendLogsResponse()
 
 
-def _described(state: State) -> pb.LogArchive:
+def _described(backend: Backend) -> pb.LogArchive:
+    state = backend.state
     if (bucket := log_archive.archive_bucket(state)) is None:
         return pb.LogArchive()
     enabled, retention_ms = log_archive.is_archiving(state), log_archive.retention_ms(bucket)
@@ -127,7 +128,7 @@ def _described(state: State) -> pb.LogArchive:
     if current().caller.may(Role.VIEWER, NAMESPACE):
         usage = usage_of(state, bucket)
         archive.quota_bytes, archive.size_bytes = bucket.spec.quota_bytes, usage.size_bytes
-        archive.objects = usage.objects
+        archive.objects, archive.failure = usage.objects, parts_of(backend).intake.failure()
     return archive
 
 

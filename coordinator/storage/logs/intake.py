@@ -34,6 +34,8 @@ WAITING_BYTES_MAX: Final = 8 * 2**20
 _HOURLY_PARTS: Final = 4  # in an hour, one workload may write this part of the quota, before compression
 _BUDGETS_MAX: Final = 10_000
 _ATTEMPTS: Final = 3
+_REPORTED_AFTER_S: Final = 120.0
+_RETRIED_WITHIN_S: Final = 300.0
 _BACKLOG_BYTES: Final = 512 * 1024
 _PERIOD_S_MIN: Final = 1.0
 _NOTICE: Final = (
@@ -122,6 +124,14 @@ class Intake:
         self._callers: list[asyncio.Future[None]] = []
         self._wanted = asyncio.Event()
         self._hurried = asyncio.Event()  # a node has a backlog, and its next lines wait for this write
+        self._failure: CloudlessError | None = None  # of the last write
+        self._failing_s = self._failed_s = 0.0  # the first and the last of the present failures
+
+    def failure(self) -> str:
+        """Why writes have kept failing; empty if they have not, or if agents no longer retry."""
+        recent = asyncio.get_running_loop().time() - self._failed_s < _RETRIED_WITHIN_S
+        lasting = self._failure is not None and recent and self._failed_s - self._failing_s >= _REPORTED_AFTER_S
+        return str(self._failure) if lasting else ""
 
     async def append(self, blocks: list[Block]) -> None:
         """Returns when the lines are stored. They are also stored if the caller is cancelled, as when its node loses
@@ -140,7 +150,7 @@ class Intake:
         await stored
 
     async def run(self) -> None:
-        loop, failing = asyncio.get_running_loop(), ""
+        loop = asyncio.get_running_loop()
         while True:
             await self._wanted.wait()
             self._wanted.clear()
@@ -151,9 +161,11 @@ class Intake:
             LINES.add(sum(each.line_count for each in blocks), "failed" if failure else "stored")
             if failure is not None:
                 self._budgets.refund(blocks)
-                if failure.reason != failing:
+                self._failed_s = loop.time()
+                if self._failure is None:
+                    self._failing_s = self._failed_s
                     log.warning("logs.not_archived", reason=failure.reason, cause=failure.message)
-            failing = failure.reason if failure else ""
+            self._failure = failure and failure.copy()
             for caller in (each for each in callers if not each.done()):
                 caller.set_exception(failure.copy()) if failure else caller.set_result(None)
             del blocks, callers

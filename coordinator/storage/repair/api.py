@@ -20,6 +20,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.core.storage_nodes import holders
+from cloudless.coordinator.storage.logs.api import parts_of
 from cloudless.coordinator.storage.repair.fleet import Availability, Fleet, Member, basis_of, fleet_of
 from cloudless.coordinator.storage.repair.holder_calls import HolderCalls
 from cloudless.coordinator.storage.repair.records import BucketHealth, batch_of, health_of
@@ -52,6 +53,7 @@ class Repair:
             paused=fleet.paused,
             collection_suspended=suspended,
             sealed_repositories=sealed,
+            log_archive_failure=parts_of(self._backend).intake.failure(),
             collected_at_ms=record.marked_at_ms,
             next_collection_at_ms=due_ms if record.garbage and not suspended else 0,
         )

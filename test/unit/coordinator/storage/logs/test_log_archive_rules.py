@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.agent.logs.files import stamp
-from cloudless.api.v1 import object_pb2, session_pb2
+from cloudless.api.v1 import object_pb2, repair_pb2, session_pb2
 from cloudless.api.v1.replica_log_pb2 import LogBlock, ReadLogsRequest
 from cloudless.coordinator.apps.definitions.state import TABLE as APPS
 from cloudless.coordinator.core.persistent import Map
@@ -32,6 +32,8 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, Metadata, WorkloadSpec, WorkloadType
 from cloudless.core.syntax.labels import APP
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.problems.model import Facts
+from cloudless.problems.rules.storage import problems
 from cloudless.repository.cipher import name_of
 from cloudless.resources.app.model import App
 from cloudless.resources.bucket.model import BucketSpec, ExpiryRule
@@ -243,10 +245,15 @@ async def test_a_line_is_stored_within_the_period_though_its_node_and_the_holder
 @story()
 async def test_a_failed_write_is_reported_to_the_node_and_loses_nothing(world):
     world.holders_down, block = True, world.prints("web-a", *noise(800))
-    with pytest.raises(Unavailable):
-        await world.send(block)
+    for reported in (False, False, True):
+        with pytest.raises(Unavailable):
+            await world.send(block)
+        status = repair_pb2.GetStorageStatusResponse(log_archive_failure=world.intake.failure())
+        assert [each.reason for each in problems(Facts(0, storage=status))] == ["LogArchiveFailing"] * reported
+        await asyncio.sleep(60)
     world.holders_down = False
     await world.send(block)
+    assert world.intake.failure() == ""
     world.holders_down = True
     with pytest.raises(Unavailable):
         await world.compact()
@@ -383,6 +390,13 @@ def test_the_stored_format_stays_readable_and_other_objects_are_refused() -> Non
         with pytest.raises(Corrupt):
             segments.unpack(data)
     assert segments.parse_key("default/web/notes.txt", 10) is None
+
+
+def test_a_small_fabric_gets_no_warning_about_the_copies_of_its_logs() -> None:
+    status = repair_pb2.GetStorageStatusResponse(holders=[{"node_id": "n1"}])
+    status.buckets.add(namespace=NAMESPACE, name=BUCKET, chunks=1, degraded=1)
+    status.buckets.add(namespace="default", name="photos", chunks=1, degraded=1)
+    assert [each.name for each in problems(Facts(0, storage=status))] == ["photos"]
 
 
 def test_a_masked_line_is_not_repeated() -> None:
