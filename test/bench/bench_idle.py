@@ -62,6 +62,12 @@ def built(commit: str) -> Path:
     return tree
 
 
+def compile_tree(top: Path) -> None:
+    """Compiling bytecode at startup would add megabytes of resident memory."""
+    packages = [str(top / name) for name in ("cloudless", "agent", "coordinator")]
+    subprocess.run([sys.executable, "-m", "compileall", "-q", *packages], check=True)
+
+
 def start_released(fabric: LocalFabric, plan: AgentPlan, tree: Path) -> None:
     """Starts the released agent with the fabric's flags that it supports."""
     environment, spawn = {"PYTHONPATH": str(tree)}, fabric.spawn
@@ -85,9 +91,8 @@ def main() -> None:
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
     tree, old = built(release), AgentPlan(name="old", index=2)
-    for top in (tree, ROOT):  # compiling bytecode at startup would add megabytes of resident memory
-        packages = [str(top / name) for name in ("cloudless", "agent", "coordinator")]
-        subprocess.run([sys.executable, "-m", "compileall", "-q", *packages], check=True)
+    for top in (tree, ROOT):
+        compile_tree(top)
     report = Report("idle", "Idle cost, one coordinator and agents with one running replica each")
     with (
         tempfile.TemporaryDirectory() as scratch,
