@@ -98,6 +98,7 @@ class UsageSamples:
 
         async def work() -> None:
             for key in waiting:
+                await asyncio.sleep(0)  # without cgroups, each reading scans /proc and blocks
                 try:
                     async with asyncio.timeout(_READ_TIMEOUT_S):
                         found[key] = await self.runtime.stats(*key)

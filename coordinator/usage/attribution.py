@@ -17,7 +17,7 @@ from cloudless.core.syntax import labels
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.resources.volume.model import PersistentVolume
 
-_VALUE_MAX: Final = 2**50  # so that no sum overflows
+_VALUE_MAX: Final = 2**50
 _MEASURED: Final = Values._fields[:5]
 
 

@@ -90,6 +90,7 @@ class UsageCollector:
         self._newest_ms = {node_id: at_ms for node_id, at_ms in self._newest_ms.items() if node_id in known}
         nodes = sorted(node_id for node_id, usage in self._hub.usages().items() if usage.sampled)
         if not nodes:
+            self._history.complete_minute = minute
             return
         waiting = iter(nodes)
 
@@ -150,7 +151,7 @@ class UsageCollector:
             if not tiers.has_sample(db, node_id, minute):
                 tiers.add(db, minute, attribution.of(sample))
                 self._added.add(minute)
-        if tiers.used_bytes(db) > self._history.bytes_max:
+        if tiers.used_bytes(db) > self._history.room_bytes():
             self._finish(db)
 
     def _finish(self, db: sqlite3.Connection) -> None:

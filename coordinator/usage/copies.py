@@ -16,6 +16,7 @@ from cloudless.coordinator.usage.model import MINUTE_MS, TIERS, Series
 Fetch = Callable[[str, pb.CopyUsageHistoryRequest], AsyncGenerator[pb.CopyUsageHistoryResponse, None]]
 
 _ROWS_AT_ONCE: Final = 1000
+_VALUE_MAX: Final = 2**62  # SQLite turns a sum that overflows into a float
 
 
 async def parts(history: UsageHistory, *, start_minute: int) -> AsyncIterator[pb.CopyUsageHistoryResponse]:
@@ -46,7 +47,7 @@ async def fill_from(history: UsageHistory, coordinator_id: str, fetch: Fetch, *,
 
 def _encoded(db: sqlite3.Connection, *, step: int, minute: int) -> list[pb.CopyUsageHistoryResponse]:
     rows = [
-        pb.UsageRow(series=series, values=[-1 if value is None else value for value in values])
+        pb.UsageRow(series=series, values=[-1 if value is None else min(value, _VALUE_MAX) for value in values])
         for series, values in tiers.rows_at(db, step, minute)
     ]
     return [

@@ -25,6 +25,7 @@ T = TypeVar("T")
 
 FILE: Final = "usage.db"
 _CACHE_KIB: Final = 1024
+_ROOM_BYTES_MIN: Final = 8 * 2**20  # the history must show how a disk filled
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 log = structlog.get_logger(__name__)
@@ -41,6 +42,7 @@ class UsageHistory:
         self.failures = 0
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="usage-history")
         self._db: sqlite3.Connection | None = None  # the thread only
+        self._frozen_bytes = 0  # the thread only: the size when the disk became nearly full; 0: it is not
 
     async def run(self, work: Callable[[sqlite3.Connection], T]) -> T:
         """Runs `work` in the thread. Raises Unavailable (UsageHistoryFailed); uncommitted changes are then lost."""
@@ -49,7 +51,7 @@ class UsageHistory:
     async def commit(self) -> None:
         """Raises as `run`."""
         if self._db is not None:
-            await self.run(_commit)
+            await self.run(self._commit)
 
     async def close(self) -> None:
         with contextlib.suppress(Unavailable):
@@ -58,9 +60,18 @@ class UsageHistory:
         self._thread.shutdown(wait=False)
 
     def room_bytes(self) -> int:
-        """The size limit of the rows. The file does not grow into the space that is reserved for the log. Blocks."""
+        """The size limit of the rows. The file stops growing while the disk is nearly full. Blocks."""
         disk = shutil.disk_usage(self.path.parent)
-        return min(self.bytes_max, self.path.stat().st_size + max(0, disk.free - disk_room.reserve_bytes(disk.total)))
+        if not disk_room.nearly_full(free_bytes=disk.free, total_bytes=disk.total):
+            self._frozen_bytes = 0
+            return self.bytes_max
+        self._frozen_bytes = self._frozen_bytes or max(self.path.stat().st_size, _ROOM_BYTES_MIN)
+        return min(self.bytes_max, self._frozen_bytes)
+
+    def _commit(self, db: sqlite3.Connection) -> None:
+        db.execute("COMMIT")
+        if self.path.stat().st_size > self.bytes_max:
+            db.executescript("PRAGMA incremental_vacuum")
 
     def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
         try:
@@ -85,7 +96,7 @@ class UsageHistory:
         self.path.touch(0o600)
         db = self._db = sqlite3.connect(self.path, isolation_level=None, cached_statements=24)
         db.executescript(
-            "PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = TRUNCATE; PRAGMA temp_store = MEMORY;"
+            "PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = TRUNCATE; PRAGMA temp_store = MEMORY;"
             f"PRAGMA cache_size = -{_CACHE_KIB}; BEGIN; {tiers.SCHEMA}"
         )
         return db
@@ -94,7 +105,3 @@ class UsageHistory:
         if self._db is not None:
             self._db.close()
             self._db = None
-
-
-def _commit(db: sqlite3.Connection) -> None:
-    db.execute("COMMIT")

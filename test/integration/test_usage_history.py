@@ -8,11 +8,19 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1 import usage_pb2 as pb
 from cloudless.api.v1.usage_pb2_grpc import UsageServiceStub
 from cloudless.core.model import Role
 from cloudless.testing import ctl, usage_history
-from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import (
+    RunningCoordinator,
+    eventually,
+    failure_of,
+    running_coordinator,
+    running_coordinators,
+)
+from cloudless.testing.load.agents import LoadAgent
 
 REPLICAS = (
     usage_history.replica("shop", "store", "web", "web-1", "n1"),
@@ -56,7 +64,7 @@ async def test_a_coordinator_without_a_history_says_so(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-async def test_a_new_coordinator_gets_the_past(tmp_path: Path) -> None:
+async def test_a_coordinator_gets_the_past_and_the_samples_of_nodes_connected_elsewhere(tmp_path: Path) -> None:
     async with running_coordinators(tmp_path, 2) as cluster:
         await fill(cluster.members["c1"])
         await cluster.members["c2"].coordinator.usage_collector.copy()
@@ -67,6 +75,18 @@ async def test_a_new_coordinator_gets_the_past(tmp_path: Path) -> None:
                 answers.append(await UsageServiceStub(channel).GetNodeUsageHistory(request))
         assert [len(series.points) for series in answers[0].history.series] == [60, 60]
         assert answers[0] == answers[1]
+
+        c1, c2 = cluster.members.values()
+        device = types_pb2.DeviceInfo(device_class=types_pb2.DEVICE_CLASS_SERVER, arch="amd64", os="linux")
+        agent = await LoadAgent.connect("pi", c1.api_address, await c1.node("pi"), device)
+        try:
+            await eventually(lambda: "pi" in c2.hub.usages(), what="the node's heartbeat")
+            await c2.coordinator.usage_collector.collect()
+        finally:
+            agent.close()
+        async with c2.channel() as channel:
+            answer = await UsageServiceStub(channel).GetNodeUsageHistory(pb.GetNodeUsageHistoryRequest(names=["pi"]))
+        assert {point.memory_bytes for point in answer.history.series[0].points} == {2**27}
 
 
 @pytest.mark.slow

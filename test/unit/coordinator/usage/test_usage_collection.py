@@ -16,7 +16,7 @@ from cloudless.agent.runtime_api import ContainerStats
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1 import usage_pb2 as pb
 from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.coordinator.usage import collector, copies, query, tiers
+from cloudless.coordinator.usage import collector, copies, history, query, tiers
 from cloudless.coordinator.usage.attribution import Attribution
 from cloudless.coordinator.usage.history import UsageHistory
 from cloudless.core.model import NodeUsage, VolumeAttachment
@@ -100,14 +100,12 @@ class World:
 
     def coordinator(self, name="c1", *others):
         (self.directory / name).mkdir(exist_ok=True)
-        history = self.histories[name] = UsageHistory(self.directory / name, bytes_max=64 * MIB)
+        kept = self.histories[name] = UsageHistory(self.directory / name, bytes_max=64 * MIB)
 
         def fetch(other, request):
             return copies.parts(self.histories[other], start_minute=request.start_ms // 60_000)
 
-        return collector.UsageCollector(
-            history, self, lambda: self.fabric.state, self, others=lambda: others, fetch=fetch
-        )
+        return collector.UsageCollector(kept, self, lambda: self.fabric.state, self, others=lambda: others, fetch=fetch)
 
     async def minutes(self, count, *collectors):
         for _ in range(count):
@@ -134,8 +132,8 @@ async def world(tmp_path, monkeypatch):
     for node in made.nodes.values():
         await node.samples.measure()
     yield made
-    for history in made.histories.values():
-        await history.close()
+    for each in made.histories.values():
+        await each.close()
 
 
 async def test_replicas_add_up_to_workloads_and_apps_and_each_sample_is_sent_once(world):
@@ -247,6 +245,27 @@ async def test_changes_that_a_full_disk_rolled_back_are_fetched_again(world):
         await world.histories["c1"].run(fail)
     await world.minutes(1, c1)
     assert await world.read("app") == {"shop": [128 * MIB] * 6}
+
+
+@pytest.mark.slow
+async def test_a_nearly_full_disk_stops_the_growth_and_a_lower_limit_shrinks_the_file(world, monkeypatch):
+    c1, kept = world.coordinator(), world.histories["c1"]
+    await world.minutes(300)
+    await c1.collect()
+    await kept.commit()
+    size_bytes = kept.path.stat().st_size
+    monkeypatch.setattr(history, "_ROOM_BYTES_MIN", 0)
+    monkeypatch.setattr(history.shutil, "disk_usage", lambda path: SimpleNamespace(free=2**20, total=2**40))
+    for _ in range(20):
+        await world.minutes(10)
+        await c1.collect()
+        await kept.commit()
+    assert size_bytes <= kept.path.stat().st_size <= size_bytes * 1.25
+    assert len((await world.read("app"))["shop"]) == 60
+    kept.bytes_max = size_bytes * 2 // 3
+    await world.minutes(1, c1)
+    await kept.commit()
+    assert kept.path.stat().st_size <= kept.bytes_max
 
 
 def attributed(state, node_id, sample, field):
