@@ -14,7 +14,8 @@ api_calls    `/v1`
 account      the session's user, permissions and namespaces
 joining      the join command and its QR code
 recovery     makes a recovery key
-manifests    plans and applies pasted manifests
+manifests    plans and applies the files that `pasted` has parsed; `app_source` and `project_files` hold them
+apps         the source of an app's revisions, their `diffs`, and following a repository
 objects      lists, uploads and downloads objects, through `s3`
 sockets      what the WebSockets `streams` and `terminal` share
 """

@@ -1,146 +1,182 @@
-"""Parses pasted text. It has the variables that the user typed, and no file of the server or of the user."""
+"""Parses the files that a user pasted, dropped or edited, and reports what the console cannot apply."""
 
 from __future__ import annotations
 
-import errno
-import os
-import re
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
-from functools import cache
-from pathlib import Path
-from typing import Final
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from typing import Annotated, Any, Final
 
-from cloudless.compose_settings import ComposeSettings
+import msgspec
+
+from cloudless.console import app_source
+from cloudless.console.app_source import SHELL, Revision
 from cloudless.console.exchange import Form
-from cloudless.core.syntax.labels import (
-    BIND_DIRECTORY,
-    BIND_FILE,
-    COMPOSE_CONTENT,
-    COMPOSE_PROJECT,
-    COMPOSE_SERVICE,
-    COMPOSE_UNNAMED,
-)
+from cloudless.console.project_files import ProjectFiles
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, COMPOSE_SERVICE
+from cloudless.core.translated.compose_names import dns_label
 from cloudless.deployed import Deployed, compose_apps
-from cloudless.deployed.compose_projects import PASTED_DIRECTORY
 from cloudless.deployed.compose_requests import as_apps
 from cloudless.manifest import Parsed, Source, parse
+from cloudless.manifest.built_images import deployed_images, using
 from cloudless.manifest.compose_model import ComposeModel
-from cloudless.manifest.workstation import Workstation
+from cloudless.manifest.foreign.compose.files.dotenv import DotenvError
+from cloudless.manifest.local_work import Holds
 from cloudless.wording import listed
 from cloudless.yamlfile.problem import Problem
 
 USE_THE_CLI: Final = "apply it with `cloudlessctl apply -f`"
-_FILE: Final = "manifest"
-_ENV_FILE: Final = Path(PASTED_DIRECTORY, ".env")
-_VARIABLE: Final = re.compile(r"[\w.-]+")
-_NAMES_A_FILE: Final = re.compile(r"\.(?!d$)[A-Za-z][A-Za-z0-9]{0,9}$|.file$")  # as nginx.conf and Caddyfile do
+USE_COMPOSE: Final = "run `cloudlessctl compose up -d` in the project's directory"
+NoFiles: Final = ProjectFiles  # the released name
 _FROM_FILES: Final = ("seed-", "directory-", "file-", BIND_FILE)  # the prefixes of volumes that `binds` makes of files
+_Path = Annotated[str, msgspec.Meta(min_length=1, max_length=1000, pattern=r"\A[^\x00]*\Z")]
+_FILES: Final = msgspec.Meta(max_length=2000)
 
 
 class Pasted(Form, frozen=True):
-    text: str
+    # Each replaces that of the revision, and None removes it.
+    files: Annotated[dict[_Path, Annotated[bytes, msgspec.Meta(max_length=2**20)] | None], _FILES] = {}
+    omitted: Annotated[list[_Path], _FILES] = []  # files of a dropped directory that were too large or too many
     namespace: str = ""
-    project: str = ""
-    variables: dict[str, str] = {}
+    name: Annotated[str, msgspec.Meta(max_length=253)] = ""  # of the app. Manifests without one become no app.
+    revision: int = 0  # that is edited; 0: the app is new
     erase: bool = False  # protected data
 
 
-@dataclass(frozen=True, slots=True)
-class NoFiles(Workstation):
-    """The project's directory has only `.env`, with the typed variables. Its subdirectories do not exist yet."""
-
-    def status(self, path: Path) -> os.stat_result | None:
-        if self.directory not in path.parents or _NAMES_A_FILE.search(path.name):
-            raise _no_files()
-        return None
-
-    def is_file(self, path: Path) -> bool:
-        return path == _ENV_FILE and bool(self.environment)
-
-    def read(self, path: Path) -> bytes:
-        if self.is_file(path):  # a name without a value takes it from the environment, so nothing needs quoting
-            return "".join(f"{name}\n" for name in self.environment if _VARIABLE.fullmatch(name)).encode()
-        if path == _ENV_FILE:
-            raise OSError(errno.EACCES, "the console makes it from the variables that you enter, and there are none")
-        raise _no_files()
-
-    def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
-        raise _no_files()
+@dataclass(slots=True)
+class Reading:
+    local: ProjectFiles
+    sources: list[Source] = field(default_factory=list)
+    parsed: Parsed = field(default_factory=lambda: Parsed.from_documents((), ()))
+    problems: list[Problem] = field(default_factory=list)
+    warnings: list[Problem] = field(default_factory=list)
 
 
-def _no_files() -> OSError:
-    return OSError(errno.EACCES, "the console has only the pasted text, so this needs `cloudlessctl apply -f`")
+def problem(line: int, message: str, remedy: str = "", file: str = "") -> Problem:
+    return Problem(file, line, 0, "", message, remedy)
 
 
-def problem(line: int, message: str, remedy: str = "") -> Problem:
-    return Problem(_FILE, line, 0, "", message, remedy)
+def _at(place: str, message: str, remedy: str = "") -> Problem:
+    file, _, line = place.rpartition(":")
+    return problem(int(line), message, remedy, file)
 
 
-def _workstation(pasted: Pasted, namespace: str, deployed: Deployed | None) -> Workstation:
-    local = NoFiles(Path(PASTED_DIRECTORY), pasted.variables, ComposeSettings(project_name=pasted.project))
-    if deployed is None:
-        return local
-
-    def app_names(model: ComposeModel) -> dict[str, str] | None:
-        app = compose_apps.find_app(deployed, namespace, model.name) if model.is_named else None
-        is_app = compose_apps.is_app_of(app, model.name)
-        return compose_apps.adopted_names(deployed, namespace, model, app) if is_app else None
+def _asking(local: ProjectFiles, namespace: str, deployed: Deployed | None) -> ProjectFiles:
+    def app_names(model: ComposeModel) -> dict[str, str]:
+        if deployed is None:
+            return {}
+        app = compose_apps.find_app(deployed, namespace, model.name)
+        return compose_apps.adopted_names(deployed, namespace, model, app)
 
     @cache
     def recorded() -> dict[str, str]:
-        volumes = deployed.listed("Volume", [(namespace, "")], "")
+        volumes = deployed.listed("Volume", [(namespace, "")], "") if deployed is not None else ()
         return {each.metadata.name: each.metadata.annotations.get(COMPOSE_CONTENT, "") for each in volumes}
 
-    return replace(local, app_names=app_names, volume_content=lambda name: recorded().get(name))
+    # The console cannot import data, so the manifests carry a small directory even if it looks like data.
+    return replace(local, app_names=app_names, volume_content=lambda name: recorded().get(name, Holds.UNRECORDED))
 
 
-def read(
-    pasted: Pasted, namespace: str, deployed: Deployed | None = None
-) -> tuple[Parsed, list[Problem], list[Problem]]:
-    """The documents, the problems and the warnings. Blocks on `deployed`. Raises CloudlessError."""
-    workstation, sources = _workstation(pasted, namespace, deployed), [Source(_FILE, pasted.text)]
-    parsed = parse(sources, namespace=namespace, workstation=workstation)
-    problems, warnings = list(parsed.problems), list(parsed.warnings)
-    problems += [problem(each.line, "the console does not apply Node manifests", USE_THE_CLI) for each in parsed.nodes]
+def read(pasted: Pasted, namespace: str, deployed: Deployed | None = None, base: Revision | None = None) -> Reading:
+    """Blocks on `deployed`. Raises CloudlessError."""
+    base = base or Revision()
+    try:
+        reading = Reading(app_source.opened(base, pasted.files, pasted.omitted, pasted.name))
+    except DotenvError as error:
+        return Reading(app_source.opened(base, {}), problems=[problem(error.line, error.message, error.remedy, SHELL)])
+    try:
+        reading.sources = app_source.sources_of(base, reading.local)
+    except OSError as error:
+        return replace(reading, problems=[problem(0, f"a file of the project cannot be read: {error.strerror}")])
+    reading.parsed = parse(
+        reading.sources, namespace=namespace, workstation=_asking(reading.local, namespace, deployed)
+    )
+    reading.problems += reading.parsed.problems
+    reading.warnings += reading.parsed.warnings
+    if not reading.problems:
+        reading.problems += _obstacles(reading.parsed, pasted, base)
+    if not reading.problems:
+        ours = [each.key for each in reading.parsed.manifests if COMPOSE_SERVICE in each.metadata.labels]
+        records = deployed.listed("Workload", ours, COMPOSE_SERVICE) if deployed is not None else ()
+        stored = {(each.metadata.namespace, each.metadata.name): each.spec for each in records}
+        _keep_images(reading, stored)
+        _check_uploads(reading, pasted, base)
+        _compare(reading, stored, is_edit=bool(pasted.revision))
+        parsed = as_apps(reading.parsed, reading.sources, reading.local)
+        # The revision would record relative names as if they were in the server's working directory.
+        models = (replace(e, sources=tuple(str(reading.local.resolve(n)) for n in e.sources)) for e in parsed.projects)
+        reading.parsed = replace(parsed, projects=tuple(models))
+    return reading
+
+
+def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Problem]:
+    for each in parsed.nodes:
+        yield problem(each.line, "the console does not apply Node manifests", USE_THE_CLI, each.file)
+    if not parsed.nodes and not parsed.manifests and not parsed.others:
+        yield problem(0, "there is no manifest to apply")
+    if pasted.revision and bool(parsed.projects) != (base.source.type == "compose"):
+        yield problem(0, "an app cannot change between a Compose project and manifests", "create a new app")
+    if parsed.projects[1:]:
+        yield problem(0, "these files are separate projects, with different names", "give the files of one project")
+    for model in parsed.projects:
+        if not model.is_named and not base.is_local:
+            yield problem(0, "the app needs a name", "enter one, or add `name:` at the top of the file")
+        elif pasted.revision and dns_label(model.name) != pasted.name:
+            yield problem(0, f"the name {model.name!r} would make this another app, without the data", "restore it")
+
+
+def _keep_images(reading: Reading, stored: dict[tuple[str, str], Any]) -> None:
+    parsed, names = reading.parsed, {each.image for each in reading.parsed.builds}
+    pinned = {each.key: deployed_images(each, stored.get(each.key), names) for each in parsed.manifests}
+    reading.parsed = replace(parsed, manifests=tuple(using(each, pinned[each.key]) for each in parsed.manifests))
     for build in parsed.builds:
-        line = int(build.at.rpartition(":")[2])
-        if build.may_pull:
-            warnings.append(problem(line, f"the console builds nothing, so nodes pull {build.image}"))
+        note = partial(_at, build.at)
+        if any(build.image in each for each in pinned.values()):
+            reading.warnings.append(note(f"the console builds nothing, so {build.service} keeps its image"))
+        elif build.may_pull:
+            reading.warnings.append(note(f"the console builds nothing, so nodes pull {build.image}"))
         else:
-            problems.append(problem(line, f"the console cannot build the image of {build.service}", USE_THE_CLI))
-    # Without a directory to name them after, all projects would share their volumes.
-    if any(COMPOSE_UNNAMED in each.metadata.annotations for each in parsed.manifests) and any(
-        each.kind.name == "Volume" and COMPOSE_PROJECT in each.metadata.labels for each in parsed.others
-    ):
-        problems.append(problem(0, "a Compose project with volumes needs a name", "add `name:` at the top of the file"))
-    if not problems and not parsed.manifests and not parsed.others:
-        problems.append(problem(0, "there is no manifest to apply"))
-    if problems:
-        return parsed, problems, warnings
-    _compare(deployed, parsed, problems, warnings)
-    return as_apps(parsed, sources, workstation), problems, warnings
+            remedy = f"deploy it from a git repository, or {USE_COMPOSE}"
+            reading.problems.append(note(f"the console cannot build the image of {build.service}", remedy))
 
 
-def _compare(deployed: Deployed | None, parsed: Parsed, problems: list[Problem], warnings: list[Problem]) -> None:
+def _check_uploads(reading: Reading, pasted: Pasted, base: Revision) -> None:
+    """Only the CLI copies into a volume what the manifests cannot carry."""
+    given = [reading.local.resolve(name) for name in (*pasted.files, *pasted.omitted)]
+    for each in reading.parsed.uploads:
+        if each.is_small or not any(path.is_relative_to(each.directory) for path in given):
+            continue
+        shown, before = reading.local.shown(each.directory), base.resources.get(("volume", each.volume))
+        if before is not None and before.metadata.annotations.get(COMPOSE_CONTENT) == Holds.DATA:
+            reading.warnings.append(_at(each.at, f"{shown} is not copied: volume/{each.volume} already has its data"))
+        else:
+            what = f"the console cannot copy {shown} into a volume: it is data, or has more than 256 files or 700 KiB"
+            reading.problems.append(_at(each.at, what, f"{USE_COMPOSE}, with --import-data"))
+
+
+def _compare(reading: Reading, stored: dict[tuple[str, str], Any], *, is_edit: bool) -> None:
     """Reports what a service would lack because the user's files are not here."""
-    ours = {each.key: each for each in parsed.manifests if COMPOSE_SERVICE in each.metadata.labels}
-    records = deployed.listed("Workload", ours, COMPOSE_SERVICE) if deployed is not None else ()
-    stored = {(each.metadata.namespace, each.metadata.name): each.spec for each in records}
-    for key, mine in ours.items():
-        before, name = stored.get(key), f"workload/{key[1]}"
-        uploaded = {
-            BIND_DIRECTORY + each.name.removeprefix(prefix)
-            for each in (before.volumes if before else ())
+    for mine in (each for each in reading.parsed.manifests if COMPOSE_SERVICE in each.metadata.labels):
+        before, name = stored.get(mine.key), f"workload/{mine.key[1]}"
+        had = {each.name: each for each in (before.volumes if before else ())}
+        now = {each.name: each for each in mine.spec.volumes}
+        lacking = {
+            BIND_DIRECTORY + each.removeprefix(prefix)
+            for each in had.keys() - now.keys()
             for prefix in _FROM_FILES
-            if each.name.startswith(prefix)
+            if each.startswith(prefix) and f"seed-{each.removeprefix(prefix)}" not in now
         }
-        empty = {each.name for each in mine.spec.volumes if each.ephemeral and each.name.startswith("directory-")}
+        lacking |= {
+            key
+            for key, each in now.items()
+            if each.ephemeral and key.startswith("directory-") and not (key in had and had[key].HasField("ephemeral"))
+        }
         for mount in (each for container in mine.spec.containers for each in container.volume_mounts):
-            if mount.name in uploaded or mount.name in empty:
+            if mount.name in lacking:
                 what = f"{mount.mount_path} of {name} needs files from your machine"
-                problems.append(problem(mine.line, f"{what}, and the console has only the pasted text", USE_THE_CLI))
+                reading.problems.append(problem(mine.line, what, "drop the project's directory", mine.file))
         names = {each.name for container in mine.spec.containers for each in container.env}
-        if lost := sorted({each.name for one in (before.containers if before else ()) for each in one.env} - names):
-            remedy = "if they came from .env, enter them as variables"
-            warnings.append(problem(mine.line, f"{name} loses the variables {listed(lost)}", remedy))
+        lost = sorted({each.name for one in (before.containers if before else ()) for each in one.env} - names)
+        if lost and not is_edit:
+            remedy = "if they came from .env, add that file"
+            reading.warnings.append(problem(mine.line, f"{name} loses the variables {listed(lost)}", remedy, mine.file))

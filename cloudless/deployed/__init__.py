@@ -6,6 +6,7 @@ compose_requests    builds the request that applies a project as an app
 compose_routes      finds the ingresses that a project no longer has
 compose_updates     protects a project's data
 kubernetes_kinds    keeps one Kubernetes kind from replacing another
+versions            gives the two sides of a diff
 """
 
 from __future__ import annotations

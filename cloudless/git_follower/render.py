@@ -16,6 +16,7 @@ from cloudless.git_follower.checkout import Checkout
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_model import ComposeModel
+from cloudless.resources.app import git
 
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
 _PROBLEMS_SHOWN: Final = 5
@@ -45,6 +46,7 @@ def render(
         raise FailedPrecondition(what, remedy="copy it into the image, or import it into a named volume")
     files = {each.name: each.data for each in sources}
     files |= {os.path.relpath(path, directory): data for each in parsed.projects for path, data in each.files.items()}
+    files |= {git.ENV_FILE: env} if env else {}
     flags = [*(("-f", each.name) for each in sources), *(("--profile", each) for each in source.profiles)]
     return parsed, app_pb2.AppSource(
         type="compose" if parsed.projects else "manifests",

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Any, Final
 
+from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.manifest.documents import Manifest
 
 ARCH: Final = "arch"  # the node label
@@ -30,3 +31,15 @@ def using(manifest: Manifest, pinned: Mapping[str, PinnedImage]) -> Manifest:
     selector = {**spec.placement.node_selector, **({ARCH: used[0].architecture} if used[0].architecture else {})}
     placement = replace(spec.placement, node_selector=selector)
     return replace(manifest, spec=replace(spec, containers=containers, placement=placement))
+
+
+def deployed_images(manifest: Manifest, stored: Any | None, names: Collection[str]) -> dict[str, PinnedImage]:
+    """What was last built for the images `names`. `stored` is the spec of the deployed workload."""
+    if stored is None:
+        return {}
+    wanted = {container.name: container.image for container in manifest.spec.containers if container.image in names}
+    return {
+        wanted[container.name]: PinnedImage(container.image, stored.placement.node_selector.get(ARCH, ""))
+        for container in stored.containers
+        if container.name in wanted and container.image.startswith(f"{BUILT_REGISTRY}/")
+    }

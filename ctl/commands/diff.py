@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from cloudless.compose_settings import ComposeSettings
-from cloudless.core.syntax.labels import APP
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -17,10 +15,10 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
+from cloudless.deployed.versions import as_stored
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
-    from cloudless.manifest import Manifest
     from cloudless.resources.document import Document
 
 
@@ -79,31 +77,10 @@ def _lines(before: dict[str, Any], after: dict[str, Any], document: Document) ->
 
 def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[str, Any], dict[str, Any]]:
     """The stored manifest, empty if there is none, and the one that `apply` would store."""
-    from cloudless.manifest import Manifest, encode
-
     assert resource.stub is not None
     assert resource.to_manifest is not None
     try:
         stored = resource.stub.get(app, *document.key)
     except NotFound:
         stored = None
-    if stored is not None and document.kind.name == "Volume" and APP in stored.metadata.labels:
-        # A Compose volume with `name:` belongs to the app that used it first.
-        labels = {**document.metadata.labels, APP: stored.metadata.labels[APP]}
-        document = replace(document, metadata=replace(document.metadata, labels=labels))
-    after = _workload(document, stored) if isinstance(document, Manifest) else document.with_defaults()
-    return {} if stored is None else resource.to_manifest(stored), encode.document(after)
-
-
-def _workload(document: Manifest, stored: Any | None) -> Manifest:
-    """The workload with its defaults. A stored workload keeps the defaults that it was created with."""
-    from cloudless.api.v1.convert import from_proto
-    from cloudless.core import stored_defaults
-    from cloudless.core.rules import defaults
-    from cloudless.core.spec import Metadata, WorkloadSpec
-
-    metadata, spec = defaults.apply(document.metadata, document.spec)
-    if stored is not None:
-        before, its_metadata = from_proto(stored.spec, WorkloadSpec), from_proto(stored.metadata, Metadata)
-        spec = stored_defaults.kept(metadata, spec, asked=document.spec, stored=before, stored_metadata=its_metadata)
-    return replace(document, metadata=metadata, spec=spec)
+    return {} if stored is None else resource.to_manifest(stored), as_stored(document, stored)

@@ -15,7 +15,7 @@ from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Resource, default_namespace
 from cloudless.ctl.resources.stub import Stub
-from cloudless.resources import Kind
+from cloudless.deployed.versions import to_manifest as to_manifest
 
 if TYPE_CHECKING:
     from cloudless.resources.document import Document
@@ -56,16 +56,6 @@ def standard(
         delete=lambda app, namespace, name, _force: stub.delete(app, namespace, name),
         to_manifest=partial(to_manifest, kind),
     )
-
-
-def to_manifest(kind: Kind, item: Any) -> dict[str, Any]:
-    from cloudless.api.v1.convert import from_proto
-    from cloudless.manifest import documents, encode
-    from cloudless.resources.document import field_types
-
-    cls = documents.CLASSES[kind.name]
-    values = {name: from_proto(getattr(item, name), field_types(cls)[name]) for name in ("metadata", "spec")}
-    return encode.document(cls("", 0, **values))
 
 
 def with_revision(manifest: dict[str, Any], item: Any) -> dict[str, Any]:

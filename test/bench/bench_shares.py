@@ -41,7 +41,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
-from cloudless.testing.console_client import console_client
+from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.network.pebble import Pebble, running_pebble
 from cloudless.testing.storage.storage_fabric import REGION, AccessKey, StorageFabric
@@ -54,7 +54,7 @@ HOST = "shop.example.org"
 EXPRESSION = "=count(for a in 1..1000, b in 1..1000 return a * b)"
 XML = f'<Delete xmlns="{"u" * 50_000}">{"<Object/>" * 30_000}</Delete>'.encode()
 EXPECTED = {"expressions": "evaluated", "runs": "TooManyRuns", "xml": "400", "viewer": "403", "operator": "200"}
-PASTED = {"text": f"services: [{'1,' * 100_000}1]", "namespace": "busy"}
+PASTED = pasted(f"services: [{'1,' * 100_000}1]", namespace="busy")
 
 
 def manifest(kind: str, name: str, **spec: Any) -> dict[str, Any]:

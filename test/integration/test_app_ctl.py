@@ -142,7 +142,7 @@ async def test_revisions_are_listed_compared_rolled_back_and_exported(fabric, tm
 
 
 def test_exported_variables_are_read_back_as_they_were():
-    from cloudless.ctl.commands.app.export import dotenv
+    from cloudless.manifest.foreign.compose.files.dotenv import dotenv
 
     variables = {"A": "a\"b\\n$HOME ${X} #c\n\r'", "B": "", "C": " \\"}
     assert {name: value for name, (value, _) in parse_dotenv(dotenv(variables), lambda _: None).items()} == variables

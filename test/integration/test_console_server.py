@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import shutil
 import ssl
 import threading
 
@@ -15,7 +16,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.console import local, manifests, streams
 from cloudless.core.model import Role
 from cloudless.identity.tls import MutualTls
-from cloudless.testing.console_client import console_client
+from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.coordinator import running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
 
@@ -150,16 +151,16 @@ async def test_a_viewer_is_refused_before_a_large_body_is_read(coordinator, host
 async def test_a_parse_of_one_namespace_does_not_hold_up_another(coordinator, monkeypatch):
     began, finish, read = threading.Event(), threading.Event(), manifests.read
 
-    def slow_in_busy(pasted, namespace, deployed):
+    def slow_in_busy(form, namespace, *rest):
         if namespace == "busy":
             began.set()
             finish.wait()
-        return read(pasted, namespace, deployed)
+        return read(form, namespace, *rest)
 
     async def plan(namespace):
         token = await coordinator.api_token((Role.OPERATOR, namespace))
         async with logged_in(coordinator, "coordinator", token) as user:
-            return await user.json("POST", "/console/manifests:plan", {"text": COMPOSE, "namespace": namespace})
+            return await user.json("POST", "/console/manifests:plan", pasted(COMPOSE, name="a", namespace=namespace))
 
     monkeypatch.setattr(manifests, "read", slow_in_busy)
     busy = asyncio.gather(*(plan("busy") for _ in range(work_pool.THREADS + 1)))
@@ -208,62 +209,129 @@ async def test_one_socket_carries_many_streams_up_to_a_limit_until_logout(consol
             await asyncio.gather(console.json("POST", "/console/logout"), drained())
 
 
-async def test_a_pasted_project_that_is_an_app_is_applied_as_that_app(coordinator, console, tmp_path, monkeypatch):
+SHOP = """\
+services:
+  web:
+    image: web:${TAG:-1}
+    user: "1000"
+    env_file: .env
+    secrets: [key]
+    volumes: [./data:/data, ./settings:/settings, ./site.conf:/etc/site.conf:ro, /etc/localtime:/etc/localtime:ro]
+  proxy:
+    image: proxy:1
+    volumes: [./conf:/conf:ro]
+secrets: {key: {file: ./key.txt}}
+"""
+SHOP_FILES = {
+    "compose.yaml": SHOP,
+    ".env": "PASSWORD=one\nMODE=fast\n",
+    "key.txt": "s3cr3t",
+    "site.conf": "listen 80\n",
+    "settings/a.ini": "a=1",
+    **{f"conf/{name}": name for name in ("z", "a/one", "a/deep/two", "b/three", "private")},
+}
+
+
+@pytest.fixture
+async def shop(coordinator, tmp_path, monkeypatch):
+    """An app from `compose up`, with each kind of mounted file. Returns a function that gives the workloads' specs."""
     monkeypatch.setattr("cloudless.ctl.commands.compose.started.wait", lambda *_, **__: None)  # there is no node
-    text = "name: shop\n" + COMPOSE + "    env_file: .env\n    volumes: [./data:/data]\n"
-    other = "  proxy: {image: 'proxy:1', volumes: ['./conf:/conf:ro']}\n"
-    (project := tmp_path / "shop").mkdir()
-    (project / "conf").mkdir()
-    (project / "conf/site").write_text("listen 80")
-    (project / ".env").write_text("PASSWORD=one\nMODE=fast")
-    (project / "compose.yaml").write_text(text + other)
-    up = ("compose", "-f", str(project / "compose.yaml"), "up", "-d")
-    assert (done := await in_thread(coordinator.admin_context, *up)).code == 0, done
-
-    def specs():
-        return {name: each.spec for (_, name), each in coordinator.state.workloads.items()}
-
-    before, pasted = specs(), {"text": text, "variables": {"PASSWORD": "one", "TAG": "2"}}
-    refused = await console.json("POST", "/console/manifests:apply", {**pasted, "text": text + other})
-    assert "/conf of workload/shop-proxy needs files" in refused["problems"][0]["message"]
-    moved = {**pasted, "text": text.replace("./data", "./other")}
-    assert (await console.json("POST", "/console/manifests:apply", moved, status=409))["reason"] == "DataDetached"
-    planned = await console.json("POST", "/console/manifests:plan", pasted)
-    changes = {(each["kind"], each["changed"]) for each in planned["resources"]}
-    assert changes >= {("App", "updated"), ("Workload", "updated"), ("Volume", "unchanged")}
-    assert "loses the variables MODE" in str(planned["warnings"])
-    assert "shop-proxy is an orphan" in str(planned["warnings"])
-    assert specs() == before
-    await console.json("POST", "/console/manifests:apply", pasted)
-    after = specs()
-    assert (sorted(after), after["shop-proxy"]) == (["shop-proxy", "shop-web"], before["shop-proxy"])
-    assert after["shop-web"].volumes == before["shop-web"].volumes
-    assert after["shop-web"].containers[0].image.endswith("web:2")
-    assert "console" in (await in_thread(coordinator.admin_context, "app", "history", "shop")).out
-
-
-async def test_pasted_text_is_planned_and_applied_with_its_own_variables(coordinator, console, monkeypatch):
+    monkeypatch.setattr("cloudless.ctl.commands.compose.deploying.upload", lambda *_: None)
+    monkeypatch.setenv("TAG", "7")
+    for name, text in SHOP_FILES.items():
+        (path := tmp_path / "shop" / name).parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        path.chmod({"conf/private": 0o600, "site.conf": 0o600, "conf/z": 0o755}.get(name, 0o644))
+    done = await in_thread(coordinator.admin_context, "compose", "-f", str(tmp_path / "shop/compose.yaml"), "up", "-d")
+    assert done.code == 0, done
+    shutil.rmtree(tmp_path / "shop")
     monkeypatch.setenv("TAG", "of-the-server")
-    pasted = {"text": "name: shop\n" + COMPOSE + "    volumes: [data:/data]\nvolumes: {data: }\n"}
-    planned = await console.json("POST", "/console/manifests:plan", pasted)
-    assert {(each["kind"], each["changed"]) for each in planned["resources"]} >= {
-        ("Volume", "created"),
-        ("Workload", "created"),
+    return lambda: {name: each.spec for (_, name), each in coordinator.state.workloads.items()}
+
+
+async def test_an_app_from_a_directory_is_edited_without_that_directory(console, shop):
+    named, before = {"namespace": "default", "name": "shop"}, shop()
+
+    async def send(verb, files, *, revision=1, status=200):
+        body = pasted(None, files, **named, revision=revision)
+        return await console.json("POST", f"/console/manifests:{verb}", body, status=status)
+
+    def lines(found):
+        return {each["name"]: [line for line in each["lines"] if line[0] in "+-"] for each in found}
+
+    source = await console.json("POST", "/console/app:source", named)
+    assert not source["readOnly"]
+    assert {each["name"]: each["text"] for each in source["files"]}.items() >= SHOP_FILES.items()
+    same = await send("plan", {})
+    assert {each["changed"] for each in same["resources"] if each["kind"] != "App"} == {"unchanged"}, same
+    assert not same["diffs"]
+
+    edits = {".env": "PASSWORD=two\nMODE=fast\n", "site.conf": "listen 81\n"}
+    planned, expected = await send("plan", edits), {".env": ["-PASSWORD=one", "+PASSWORD=two"]}
+    expected["site.conf"] = ["-listen 80", "+listen 81"]
+    assert lines(planned["diffs"]) == expected
+    assert [each.split()[-1] for each in lines(planned["resourceDiffs"])["workload/shop-web"]] == ["one", "two"]
+    assert shop() == before
+    await send("apply", edits)
+    assert shop()["shop-proxy"] == before["shop-proxy"]
+    assert shop()["shop-web"].volumes == before["shop-web"].volumes
+    assert shop()["shop-web"].containers[0].image == before["shop-web"].containers[0].image
+    assert lines((await console.json("POST", "/console/app:diff", {**named, "before": 1}))["diffs"]) == expected
+
+    stale = await send("apply", {".env": "A=b"})
+    assert stale["resources"][0]["error"]["reason"] == "RevisionMismatch"
+    moved = {"compose.yaml": SHOP.replace("./data", "./other")}
+    assert (await send("apply", moved, revision=2, status=409))["reason"] == "DataDetached"
+    assert "another app" in str((await send("apply", {"compose.yaml": "name: blog\n" + SHOP}, revision=2))["problems"])
+    again = await console.json("POST", "/console/manifests:apply", pasted(COMPOSE, name="shop"), status=409)
+    assert "already has an app shop" in again["message"]
+    smaller = {
+        "compose.yaml": SHOP.replace("  proxy:\n", "  proxy:\n    profiles: [off]\n").replace("proxy:\n", "x:\n")
     }
+    assert ("shop-proxy", "deleted") in [
+        (each["name"], each["changed"]) for each in (await send("plan", smaller, revision=2))["resources"]
+    ]
+
+
+async def test_pasted_files_become_an_app_and_manifests_without_a_name_do_not(coordinator, console, monkeypatch):
+    monkeypatch.setenv("TAG", "of-the-server")
+    text = COMPOSE + "    volumes: [data:/data]\nvolumes: {data: }\n"
+    planned = await console.json("POST", "/console/manifests:plan", pasted(text, name="shop"))
+    assert {each["kind"] for each in planned["resources"] if each["changed"] == "created"} >= {"App", "Volume"}
     assert [change["change"] for change in planned["plan"]["changes"]] == ["pending"]
     assert not coordinator.state.workloads
-    for variables, image in (({}, "web:1"), ({"TAG": "2"}, "web:2")):
-        await console.json("POST", "/console/manifests:apply", {**pasted, "variables": variables})
-        assert coordinator.state.workloads["default", "web"].spec.containers[0].image.endswith(image)
-    other = await console.json("POST", "/console/manifests:apply", {**pasted, "project": "blog"}, status=409)
-    assert other["reason"] == "OtherProject"
-    owned = "{name: own, labels: {com.docker.compose.project: shop}}"
+    for revision, files in enumerate(({"compose.yaml": text}, {".env": "TAG=2"})):
+        await console.json("POST", "/console/manifests:apply", pasted(None, files, name="shop", revision=revision))
+        assert coordinator.state.workloads["default", "shop-web"].spec.containers[0].image.endswith(f":{revision + 1}")
+
+    def manifest(metadata, body):
+        return f"{{apiVersion: cloudless.dev/v1, metadata: {metadata}, {body}}}"
+
+    owned = "{name: own, labels: {com.docker.compose.project: blog}}"
     for body in ("kind: Secret, stringData: {a: b}", "kind: ConfigMap, spec: {}", "kind: Volume, spec: {}",
                  "kind: NetworkPolicy, spec: {selector: {}, ingress: {allow: []}}"):  # fmt: skip
         for metadata, status in ((owned, 200), ("{name: own}", 409)):
-            text = f"{{apiVersion: cloudless.dev/v1, metadata: {metadata}, {body}}}"
-            await console.json("POST", "/console/manifests:apply", {"text": text}, status=status)
-    await console.json("POST", "/console/manifests:plan", {"text": "#" * 2**20}, status=413)
+            await console.json("POST", "/console/manifests:apply", pasted(manifest(metadata, body)), status=status)
+    one, two = ({"a.yaml": manifest("{name: c}", f"kind: ConfigMap, spec: {{data: {{a: {x}}}}}")} for x in "xy")
+    await console.json("POST", "/console/manifests:apply", pasted(None, one, name="plain"))
+    planned = await console.json("POST", "/console/manifests:plan", pasted(None, two, name="plain", revision=1))
+    assert [each["name"] for each in planned["diffs"] + planned["resourceDiffs"]] == ["a.yaml", "configmap/c"]
+    await console.json("POST", "/console/manifests:plan", pasted("#" * (2**20 + 1)), status=400)
+
+
+async def test_an_app_follows_a_repository_with_a_new_deploy_key(console):
+    asked = {"namespace": "default", "name": "shop", "url": "git@127.0.0.1:shop.git", "variables": "A=b", "isNew": True}
+    await console.json("POST", "/console/app:follow", {**asked, "path": "../up"}, status=400)
+    assert not (await console.json("GET", "/v1/secrets"))["secrets"]
+    assert (await console.json("POST", "/console/app:follow", asked))["deployKey"].startswith("ssh-ed25519 ")
+    await console.json("POST", "/console/app:follow", asked, status=409)
+    before = (await console.json("GET", "/v1/apps/shop"))["app"]
+    assert not (await console.json("POST", "/console/app:follow", {**asked, "variables": "", "isNew": False}))[
+        "deployKey"
+    ]
+    after = (await console.json("GET", "/v1/apps/shop"))["app"]
+    assert after["spec"] == before["spec"]
+    assert after["git"]["envVersion"] != before["git"]["envVersion"]
 
 
 async def test_a_key_logs_in_once_and_a_session_ends_with_its_logout(coordinator):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import base64
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -54,3 +55,12 @@ async def console_client(origin: str, *, tls: Any = True) -> AsyncIterator[Conso
     connector, timeout = aiohttp.TCPConnector(ssl=tls), aiohttp.ClientTimeout(total=120)
     async with aiohttp.ClientSession(connector=connector, timeout=timeout, cookie_jar=aiohttp.DummyCookieJar()) as http:
         yield ConsoleClient(http, origin)
+
+
+def pasted(text: str | None = None, files: Mapping[str, str | None] | None = None, **fields: Any) -> dict[str, Any]:
+    """The body of a plan or an apply. `text` is compose.yaml."""
+    given = {**({} if text is None else {"compose.yaml": text}), **(files or {})}
+    return {
+        "files": {name: each and base64.b64encode(each.encode()).decode() for name, each in given.items()},
+        **fields,
+    }

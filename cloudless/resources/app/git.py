@@ -28,6 +28,7 @@ USERNAME: Final = "username"
 SSH_KEY: Final = "ssh-privatekey"
 ENV: Final = ".env"
 WEBHOOK: Final = "webhook"
+ENV_FILE: Final = ".env.follow"  # in a revision's source: the part of .env that came from the secret
 
 INTERVAL_MS: Final = 60_000
 NOTIFY_GAP_MS: Final = 10_000  # between two webhook calls that cause a poll

@@ -1,7 +1,7 @@
 // A live log. It follows the end until the reader scrolls away, and then holds still.
 import "./logs.css";
 import { ArrowDownToLine, Download, Pause } from "lucide-react";
-import { type ReactNode, type UIEvent, useEffect, useLayoutEffect, useMemo, useRef, useState } from "react";
+import { memo, type ReactNode, type UIEvent, useEffect, useLayoutEffect, useMemo, useRef, useState } from "react";
 import { type ApiError, backoffMs, isRetryable } from "@/api/client";
 import { openStream } from "@/api/streams";
 import type { Input } from "@/api/types";
@@ -22,13 +22,13 @@ interface Chunk {
   note?: string;
 }
 
-interface Log extends LogLines {
+export interface Log extends LogLines {
   state: "opening" | "open" | "retrying" | "ended";
   error?: ApiError;
 }
 
-const OPENING: Log = { lines: [], dropped: 0, state: "opening" };
-const PUBLISH_MS = 150;
+export const OPENING: Log = { lines: [], dropped: 0, state: "opening" };
+export const PUBLISH_MS = 150;
 // A stream of an empty log may send nothing.
 const QUIET_MS = 1500;
 
@@ -112,19 +112,40 @@ interface LogViewProps<Name extends LogRpc> {
 }
 
 export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogViewProps<Name>) {
-  const log = useLog(rpc, input as object);
+  return <LogFrame log={useLog(rpc, input as object)} name={name} toolbar={toolbar} />;
+}
+
+/** Ends the time and the source with which each line of a merged log begins. */
+export const PREFIX_END = " │ ";
+
+const Prefixed = memo(({ text }: { text: string }) =>
+  text.split(/(?<=\n)/).map((line, index) => {
+    const end = line.indexOf(PREFIX_END);
+    return end < 0 ? line : [<i key={index}>{line.slice(0, end + PREFIX_END.length)}</i>, line.slice(end + PREFIX_END.length)];
+  }),
+);
+
+interface LogFrameProps extends Pick<LogViewProps<LogRpc>, "name" | "toolbar"> {
+  log: Log;
+  /** For a merged log, which the server searches. */
+  search?: [string, (query: string) => void];
+  children?: ReactNode;
+}
+
+export function LogFrame({ log, name, toolbar, search, children }: LogFrameProps) {
   const [held, setHeld] = useState<LogLines>();
-  const [query, setQuery] = useState("");
+  const filter = useState("");
+  const [query, setQuery] = search ?? filter;
+  const word = filter[0].toLowerCase();
   const [wrap, setWrap] = useState(true);
   const scroller = useRef<HTMLPreElement>(null);
   const lastTop = useRef(0);
-  if (held && log === OPENING) setHeld(undefined);
+  if (held && log.state === "opening") setHeld(undefined);
 
   const source = held ?? log;
   const shown = useMemo(() => {
-    const word = query.toLowerCase();
     return word ? { lines: source.lines.filter((line) => line.toLowerCase().includes(word)), dropped: 0 } : source;
-  }, [source, query]);
+  }, [source, word]);
   const blocks = useMemo(() => blocksOf(shown), [shown]);
 
   useLayoutEffect(() => {
@@ -145,7 +166,7 @@ export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogV
   const save = () => saveText(`${name}.log`, `${shown.lines.join("\n")}\n`, "text/plain");
   const renderContent = () => {
     if (log.state === "opening") return <Loading />;
-    if (!source.lines.length) return log.error ? <ErrorState error={log.error} /> : <Empty title="No output" />;
+    if (!source.lines.length) return log.error ? <ErrorState error={log.error} /> : <Empty title={search?.[0] ? "No lines match the search" : "No output"} />;
     if (!shown.lines.length) return <Empty title="No lines match the filter" />;
     return (
       <pre
@@ -159,24 +180,25 @@ export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogV
         onScroll={onScroll}
       >
         {blocks.map(([key, text]) => (
-          <span key={key}>{text}</span>
+          <span key={key}>{search ? <Prefixed text={text} /> : text}</span>
         ))}
       </pre>
     );
   };
 
-  const [tone, word]: [Tone, string] = held && log.state === "open" ? ["info", "Paused"] : STATES[log.state];
+  const [tone, state]: [Tone, string] = held && log.state === "open" ? ["info", "Paused"] : STATES[log.state];
   return (
     <div className="log">
       <div className="toolbar">
         {toolbar}
-        <SearchInput label="Filter lines" value={query} onChange={setQuery} />
+        <SearchInput label={search ? "Search lines" : "Filter lines"} value={query} onChange={setQuery} />
         <Checkbox label="Wrap" checked={wrap} onChange={setWrap} />
       </div>
+      {children}
       {source.lines.length > 0 && <ErrorNotice error={log.error} />}
       <div className="log-frame">
         <div className="log-status">
-          <Badge tone={tone}>{word}</Badge>
+          <Badge tone={tone}>{state}</Badge>
           <span className="hint grow truncate">
             {plural(shown.lines.length, "line")}
             {source.dropped > 0 && "; older ones were dropped"}

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 
@@ -16,8 +15,6 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.app import contents
 from cloudless.errors import AlreadyExists, FailedPrecondition
-
-_ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "$": "\\$", "\n": "\\n", "\r": "\\r"})
 
 
 @command("export")
@@ -38,6 +35,8 @@ def export(
     cloudlessctl app export shop
     cloudlessctl app apply shop -n staging -f shop/resources.yaml
     """
+    from cloudless.manifest.foreign.compose.files.dotenv import dotenv
+
     found, root = contents.fetch(app, name, revision), Path(directory or name)
     source = found.content.source
     files = {_inside(path): data for path, data in sorted(source.files.items())}
@@ -56,10 +55,6 @@ def export(
     if source.arguments and source.type == "compose":  # those of a chart may hold passwords
         said.append(f"it was applied with: {shlex.join(source.arguments)}")
     formats.print_result(app, format, result, *said)
-
-
-def dotenv(variables: Mapping[str, str]) -> bytes:
-    return "".join(f'{key}="{value.translate(_ESCAPES)}"\n' for key, value in sorted(variables.items())).encode()
 
 
 def _inside(path: str) -> PurePosixPath:

@@ -9,8 +9,8 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import app_git_pb2, app_pb2, secret_pb2
+from cloudless.client import _app_git as app_git
 from cloudless.core.syntax.labels import GIT_OF
-from cloudless.core.translated.compose_names import digest
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, read_input, usage
 from cloudless.ctl.cli import options
@@ -19,7 +19,6 @@ from cloudless.ctl.commands.app.revisions import Name
 from cloudless.ctl.commands.app.sync import Wait, settle
 from cloudless.ctl.resources.app.resource import STUB
 from cloudless.errors import NotFound
-from cloudless.git_follower.names import NAME
 from cloudless.resources.app import git
 
 _FILE_BYTES_MAX: Final = 256 * 2**10
@@ -75,10 +74,8 @@ def follow(
     source = request.spec.git
     if not (url or source.url):
         raise usage(f"app {name} follows no repository yet", "give the repository's URL")
-    address = git.parse_url(url or source.url)
-    if source.url and git.parse_url(source.url).origin != address.origin:  # a credential is for one server
-        source.credentials_secret, source.host_keys[:] = "", []
-    source.url, source.path = url or source.url, path or source.path
+    address = app_git.move(source, url or source.url)
+    source.path = path or source.path
     source.builder_image = builder_image or source.builder_image
     source.branch, source.tag = (branch, tag) if branch or tag else (source.branch, source.tag)
     for given, field in ((files, source.files), (profiles, source.profiles), (host_keys, source.host_keys)):
@@ -86,16 +83,8 @@ def follow(
     if interval:
         source.interval_ms = positive_duration_ms(interval, "--interval")
 
-    written: dict[str, dict[str, bytes]] = {}
-    credentials, public_key = _credentials(address, deploy_key, token_file, username), ""
-    if address.scheme == "ssh" and not credentials and not source.credentials_secret:
-        credentials, public_key = _new_key()
-    if credentials:
-        source.credentials_secret = f"{name}-git-{digest(address.origin)}"
-        written[source.credentials_secret] = credentials
-    if env_file:
-        source.env_secret = f"{name}-git-env"
-        written[source.env_secret] = {git.ENV: _read(env_file)}
+    credentials = _credentials(address, deploy_key, token_file, username)
+    written, public_key = app_git.secrets_for(name, source, credentials, _read(env_file) if env_file else None)
     if webhook is not None:
         source.webhook_secret = f"{name}-git-webhook" if webhook else ""
         written |= {source.webhook_secret: {git.WEBHOOK: secrets.token_hex(24).encode()}} if webhook else {}
@@ -156,9 +145,7 @@ def _write(app: App, item: Any, request: Any, written: dict[str, dict[str, bytes
     if foreign := [each for each in written if _is_own(app, name, each) is False]:
         raise usage(f"secret {foreign[0]} exists, and `app follow` did not create it", "rename it, or the app")
     for secret, data in written.items():
-        metadata = {"namespace": app.namespace, "name": secret, "labels": {GIT_OF: name}}
-        put = secret_pb2.PutSecretRequest(metadata=metadata, type="Opaque", data=data, audiences=[NAME])
-        app.client.call("Secret", "PutSecret", put, write=True)
+        app.client.call("Secret", "PutSecret", app_git.secret_request(item.metadata, secret, data), write=True)
     app.client.call("App", "PutApp", request, write=True)
     for secret in _secrets(item.spec.git) - _secrets(request.spec.git):
         if _is_own(app, name, secret):
@@ -200,20 +187,5 @@ def _checked_key(data: bytes) -> bytes:
 
     for load in (serialization.load_ssh_private_key, serialization.load_pem_private_key):
         with suppress(ValueError, TypeError, UnsupportedAlgorithm):
-            return _serialized(load(data, None))
+            return app_git.serialized_key(load(data, None))
     raise usage("--deploy-key is not a private key without a passphrase", "leave it out, to get a new key")
-
-
-def _new_key() -> tuple[dict[str, bytes], str]:
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-
-    key = Ed25519PrivateKey.generate()
-    public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
-    return {git.SSH_KEY: _serialized(key)}, public.decode()
-
-
-def _serialized(key: Any) -> bytes:
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
-    return bytes(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))

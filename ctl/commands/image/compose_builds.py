@@ -20,7 +20,7 @@ from cloudless.ctl.commands.image import source as image_source
 from cloudless.ctl.commands.image.transfer import NODES_AT_ONCE, lister, ready_nodes, send
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
-from cloudless.manifest.built_images import ARCH, PinnedImage, using
+from cloudless.manifest.built_images import PinnedImage, deployed_images, using
 
 if TYPE_CHECKING:
     from cloudless.manifest import Manifest, Parsed
@@ -54,19 +54,13 @@ def without_building(app: App, parsed: Parsed) -> Parsed:
 
 
 def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, PinnedImage]:
-    wanted = {container.name: container.image for container in manifest.spec.containers if container.image in names}
     assert WORKLOAD.stub is not None
-    try:
-        stored = WORKLOAD.stub.get(app, *manifest.key).spec if wanted else None
-    except NotFound:
-        stored = None
-    if stored is None:
+    if names.isdisjoint(container.image for container in manifest.spec.containers):
         return {}
-    return {
-        wanted[container.name]: PinnedImage(container.image, stored.placement.node_selector.get(ARCH, ""))
-        for container in stored.containers
-        if container.name in wanted and container.image.startswith(f"{BUILT_REGISTRY}/")
-    }
+    try:
+        return deployed_images(manifest, WORKLOAD.stub.get(app, *manifest.key).spec, names)
+    except NotFound:
+        return {}
 
 
 def _distribute(

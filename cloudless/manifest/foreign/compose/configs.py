@@ -6,7 +6,7 @@ import posixpath
 import re
 import stat
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from cloudless.manifest.foreign.compose import fields, uploads
 from cloudless.manifest.foreign.compose.contents import content_of
@@ -16,6 +16,9 @@ from cloudless.manifest.foreign.compose.project import Project, digest, dns_labe
 from cloudless.manifest.foreign.compose.values import at_of, external_name, file_mode, native, octal
 from cloudless.manifest.foreign.reading import Reader
 from cloudless.yamlfile.loader import Mapping
+
+# A small file is part of the source that a revision records, from which the console renders the project again.
+_RECORDED_BYTES_MAX: Final = 32 * 2**10
 
 
 def granted(mounter: Mounter, project: Project) -> None:
@@ -101,6 +104,8 @@ def _files(definition: Reader, project: Project, key: str, *, is_secret: bool) -
         definition.warn("file", f"{project.shown(path)} {state}, {waiting}", "create it and apply again")
     else:
         is_file = not stat.S_ISDIR(status.st_mode)
+        if sum(len(each.data) for each in content.files) <= _RECORDED_BYTES_MAX:
+            project.files |= {path if is_file else path / each.path: each.data for each in content.files}
         return [
             replace(each, path=key if is_file else each.path, mode=each.mode & 0o555 | 0o444) for each in content.files
         ]

@@ -2,6 +2,7 @@ import { Camera, Trash2 } from "lucide-react";
 import { useMemo, useState } from "react";
 import { Can, call, type Schema, useLive, useNamespace } from "@/api";
 import {
+  Button,
   type Column,
   Confirm,
   capitalize,
@@ -20,6 +21,7 @@ import {
   type Tone,
 } from "@/ui";
 import { CREATED, keyOf, NAME, NAMESPACE, nameOf, type ResourceName, type Status, statusColumn } from "@/ui/resource";
+import { RestoreDialog, suggestedName, takeSnapshot } from "./restore";
 
 export type Snapshot = Schema<"VolumeSnapshot">;
 
@@ -63,6 +65,7 @@ const VOLUME: Column<Snapshot> = {
 
 export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; ofOneVolume?: boolean }) {
   const [deleting, setDeleting] = useState<ResourceName>();
+  const [restoring, setRestoring] = useState<Snapshot>();
   const columns = useMemo(
     (): Column<Snapshot>[] => [
       { ...NAME, cell: (row) => <NameAndNote snapshot={row} />, wrap: true },
@@ -82,6 +85,14 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
         header: "",
         cell: (row) =>
           !row.deleting && (
+            <>
+            {row.status?.phase === "SNAPSHOT_PHASE_READY" && (
+              <Can rpc="TransferVolume" namespace={row.metadata?.namespace}>
+                <Button small aria-label={`Restore ${row.metadata?.name}`} onClick={() => setRestoring(row)}>
+                  Restore
+                </Button>
+              </Can>
+            )}
             <Can rpc="DeleteVolumeSnapshot" namespace={row.metadata?.namespace}>
               <IconButton
                 icon={Trash2}
@@ -89,8 +100,9 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
                 onClick={() => setDeleting(nameOf(row))}
               />
             </Can>
+</>
           ),
-        width: 44,
+        width: 120,
       },
     ],
     [ofOneVolume],
@@ -110,6 +122,7 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
           </Empty>
         }
       />
+      {restoring && <RestoreDialog snapshot={restoring} onClose={() => setRestoring(undefined)} />}
       {deleting && (
         <Confirm
           title={`Delete ${deleting.name}?`}
@@ -134,12 +147,6 @@ export function SnapshotsPage() {
   );
 }
 
-/** The name that `cloudlessctl volume snapshot` would choose. */
-function suggestedName(volume: string): string {
-  const stamp = new Date().toISOString().slice(0, 19).replace(/[-:]/g, "").replace("T", "-");
-  return `${volume.slice(0, 200).replace(/[.-]+$/, "")}.${stamp}`;
-}
-
 export function SnapshotDialog({ volume, onClose }: { volume: ResourceName; onClose(): void }) {
   const [name, setName] = useState(() => suggestedName(volume.name));
   return (
@@ -148,14 +155,7 @@ export function SnapshotDialog({ volume, onClose }: { volume: ResourceName; onCl
       action="Take snapshot"
       done="Taking the snapshot"
       onClose={onClose}
-      onConfirm={() =>
-        call("PutVolumeSnapshot", {
-          name,
-          metadata: { name, namespace: volume.namespace },
-          spec: { volume: volume.name },
-          expectedRevision: "0",
-        })
-      }
+      onConfirm={() => takeSnapshot(volume, name)}
     >
       <TextField label="Name" required value={name} onChange={setName} />
       <p className="muted">

@@ -46,13 +46,13 @@ const TONES: Record<string, Tone> = {
   Lost: "danger",
 };
 
-function volumeStatus({ status, deleting }: Volume): Status {
+export function volumeStatus({ status, deleting }: Volume): Status {
   const phase = deleting ? "Deleting" : enumLabel(status?.phase, "VOLUME_PHASE_");
   if (phase === "Restoring" && Number(status?.sync?.standbyFor)) return ["neutral", "Standby"];
   return [TONES[phase] ?? "neutral", phase];
 }
 
-function Usage({ volume: { status, spec } }: { volume: Volume }) {
+export function Usage({ volume: { status, spec } }: { volume: Volume }) {
   const size = Number(status?.sizeBytes) || Number(spec?.sizeBytes);
   if (!size) return <span className="muted">No size yet</span>;
   const used = Number(status?.usedBytes);
@@ -116,6 +116,20 @@ function TransferNotice({ transfer }: { transfer: Schema<"VolumeTransfer"> }) {
   );
 }
 
+export function VolumeNotices({ volume }: { volume: Volume }) {
+  const { status } = volume;
+  return (
+    <>
+      {status?.message && (
+        <Notice tone={volumeStatus(volume)[0] === "danger" ? "danger" : "warn"}>
+          <Message text={status.message} />
+        </Notice>
+      )}
+      {status?.transfer && <TransferNotice transfer={status.transfer} />}
+    </>
+  );
+}
+
 function VolumeView({ volume }: { volume: Volume }) {
   const { namespace, name } = nameOf(volume);
   const { spec, status } = volume;
@@ -130,12 +144,7 @@ function VolumeView({ volume }: { volume: Volume }) {
   const failoverMs = Number(spec?.failover?.afterMs);
   return (
     <>
-      {status?.message && (
-        <Notice tone={volumeStatus(volume)[0] === "danger" ? "danger" : "warn"}>
-          <Message text={status.message} />
-        </Notice>
-      )}
-      {status?.transfer && <TransferNotice transfer={status.transfer} />}
+      <VolumeNotices volume={volume} />
       <div className="columns">
         <Card title="Volume">
           <KeyValue

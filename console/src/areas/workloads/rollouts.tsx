@@ -84,6 +84,34 @@ export function UndoDialog({ workload, to, onClose }: { workload: Workload; to?:
   );
 }
 
+const CHANGES_MAX = 4;
+
+/** Each value by its path. An item of a list is known by its name if it has one, as a variable does. */
+function leavesOf(value: unknown, path = ""): [string, string][] {
+  if (typeof value !== "object" || value === null) return value ? [[path, String(value)]] : [];
+  if (Array.isArray(value) && typeof value[0] !== "object") return leavesOf(value.join(" "), path);
+  return Object.entries(value).flatMap(([key, each]) => {
+    if (!Array.isArray(value)) return key === "name" && path.endsWith("]") ? [] : leavesOf(each, path ? `${path}.${key}` : key);
+    return leavesOf(each, `${path}[${each.name || key}]`);
+  });
+}
+
+/** How its spec differs from that of the revision before. */
+function changesOf(revision: Revision, all: Revision[]): string {
+  const number = ({ generation }: Revision) => Number(generation);
+  const earlier = all.filter((each) => number(each) < number(revision)).sort((a, b) => number(b) - number(a))[0];
+  if (!earlier) return "";
+  const [before, after] = [new Map(leavesOf(earlier.spec)), new Map(leavesOf(revision.spec))];
+  const changes = [...new Set([...before.keys(), ...after.keys()])]
+    .filter((path) => before.get(path) !== after.get(path))
+    .map((path) => {
+      const [old, now] = [before, after].map((each) => each.get(path)?.slice(0, 100) ?? "none");
+      return `${path.replace(/^containers\[.*?\]\.|\.value$/g, "")}: ${old} → ${now}`;
+    });
+  const more = changes.length > CHANGES_MAX ? [`${changes.length - CHANGES_MAX} more`] : [];
+  return [...changes.slice(0, CHANGES_MAX), ...more].join("; ");
+}
+
 export function Revisions({ workload }: { workload: Workload }) {
   const target = nameOf(workload);
   const { data, error, refetch } = useApi("ListRevisions", target, { everyMs: false });
@@ -104,8 +132,9 @@ export function Revisions({ workload }: { workload: Workload }) {
         ),
         width: 110,
       },
-      { header: "Image", value: (revision) => sourcesOf(revision.spec) },
-      { header: "Cause", value: (revision) => revision.changeCause, hide: "phone" },
+      { header: "Image", value: (revision) => sourcesOf(revision.spec), hide: "phone" },
+      { header: "Changes", value: (revision) => changesOf(revision, data?.revisions ?? []), wrap: true },
+      { header: "Cause", value: (revision) => revision.changeCause, hide: "tablet" },
       timeColumn("Rolled out", (revision) => revision.completedAtMs, { width: 96, value: undefined }),
       CREATED,
       {
@@ -122,7 +151,7 @@ export function Revisions({ workload }: { workload: Workload }) {
         width: 48,
       },
     ],
-    [generation, mayUndo],
+    [generation, mayUndo, data],
   );
   return (
     <>

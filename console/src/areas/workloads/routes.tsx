@@ -1,7 +1,6 @@
 import "./workloads.css";
 import { Route, Switch } from "wouter";
 import { NotFound } from "@/ui";
-import { DeployPage } from "./deploy";
 import { IngressesPage, IngressPage } from "./ingresses";
 import { ReplicaPage, ReplicasPage } from "./replica";
 import { ServicePage, ServicesPage } from "./services";
@@ -19,7 +18,6 @@ export default function Routes() {
       <Route path="/services/:namespace/:name">{(params) => <ServicePage {...params} />}</Route>
       <Route path="/ingresses" component={IngressesPage} />
       <Route path="/ingresses/:namespace/:name">{(params) => <IngressPage {...params} />}</Route>
-      <Route path="/deploy" component={DeployPage} />
       <Route component={NotFound} />
     </Switch>
   );

@@ -17,9 +17,10 @@ import {
   useParam,
 } from "@/ui";
 import { EventTable, newestFirst, useEvents } from "@/ui/events";
+import { MergedLogs } from "@/ui/merged-logs";
 import { nameOf, oneOf, type ResourceName, StatusBadge } from "@/ui/resource";
 import { Placement, WhyPending } from "./placement";
-import { ReplicaChoice, ReplicaLogs, ReplicaTerminal } from "./replica-access";
+import { ReplicaChoice, ReplicaTerminal } from "./replica-access";
 import { ReplicaTable } from "./replica-table";
 import { Revisions, RolloutNotice, Runs } from "./rollouts";
 import { WorkloadDetails } from "./spec";
@@ -86,9 +87,9 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
   const [tone] = workloadStatus(workload);
   const pending = replicas.data?.find(isPending);
   const message = workload.status?.message;
-  const withChoice = (View: typeof ReplicaLogs) => (
+  const terminal = (
     <ReplicaChoice of={replicas} none={<Empty title="No replica is on a node" />}>
-      {(replica, choice) => <View replica={replica} toolbar={choice} />}
+      {(replica, choice) => <ReplicaTerminal replica={replica} toolbar={choice} />}
     </ReplicaChoice>
   );
   return (
@@ -112,8 +113,8 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
               </>
             ),
           },
-          useCan("Logs", namespace) && { label: "Logs", content: withChoice(ReplicaLogs) },
-          useCan("Exec", namespace) && { label: "Terminal", content: withChoice(ReplicaTerminal) },
+          useCan("ReadLogs", namespace) && { label: "Logs", content: <MergedLogs of={{ namespace, workload: name }} name={name} /> },
+          useCan("Exec", namespace) && { label: "Terminal", content: terminal },
           hasRuns(workload) && { label: "Runs", content: <Runs workload={workload} /> },
           { label: "Revisions", content: <Revisions workload={workload} /> },
           {

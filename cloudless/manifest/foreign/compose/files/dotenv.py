@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import codecs
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from cloudless.manifest.foreign.compose.files.variables import InterpolationError, Lookup, interpolate
@@ -18,6 +18,7 @@ _KEY: Final = re.compile(rf"(?:export[{_SPACE}]++)?([\w.\-\[\]{_SPACE}]*+)(?:([=
 _QUOTED: Final = {quote: re.compile(rf"{quote}((?:[^{quote}\\]|\\.)*+){quote}", re.DOTALL) for quote in "'\""}
 _ESCAPE: Final = re.compile(r"\\(0[0-7]{3}|.)", re.DOTALL)
 _ESCAPED: Final = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+_QUOTING: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "$": "\\$", "\n": "\\n", "\r": "\\r"})
 
 
 class DotenvError(Exception):
@@ -52,6 +53,11 @@ def parse_dotenv(
         if value is not None:
             found[name] = value, line
     return found
+
+
+def dotenv(variables: Mapping[str, str]) -> bytes:
+    """A file from which `parse_dotenv` reads these variables."""
+    return "".join(f'{key}="{value.translate(_QUOTING)}"\n' for key, value in sorted(variables.items())).encode()
 
 
 def _decoded(data: bytes) -> str:

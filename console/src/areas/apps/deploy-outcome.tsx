@@ -17,11 +17,13 @@ import {
   type Tone,
 } from "@/ui";
 import { hrefIn, keyOf, NAME, pageOf, type Status, statusColumn } from "@/ui/resource";
-import { type Workload, workloadStatus } from "./status";
-import { READY } from "./workload-list";
+import { type Workload, workloadStatus } from "../workloads/status";
+import { READY } from "../workloads/workload-list";
+import { type Difference, Diffs } from "./diff";
 
-interface Problem {
-  /** 0: the whole text. */
+export interface Problem {
+  file: string;
+  /** 0: the whole file. */
   line: number;
   message: string;
   remedy: string;
@@ -39,6 +41,9 @@ export interface Outcome {
   problems: Problem[];
   warnings: Problem[];
   resources: ResourceResult[];
+  /** Of the files of an edited app. */
+  diffs: Difference[];
+  resourceDiffs?: Difference[];
   plan?: Schema<"PlanWorkloadsResponse">;
 }
 
@@ -52,23 +57,23 @@ function ProblemList({
   tone,
   noun,
   problems,
-  onLine,
+  onShow,
 }: {
   tone: Tone;
   noun: string;
   problems: Problem[];
-  onLine(line: number): void;
+  onShow(problem: Problem): void;
 }) {
   if (!problems.length) return null;
   return (
     <Notice tone={tone} title={plural(problems.length, noun)}>
       <ul className="problems">
-        {problems.map(({ line, message, remedy }, index) => (
+        {problems.map(({ file, line, message, remedy }, index) => (
           <li key={index}>
             <p>
               {line > 0 && (
-                <button type="button" onClick={() => onLine(line)}>
-                  Line {line}
+                <button type="button" onClick={() => onShow({ file, line, message, remedy })}>
+                  {file}:{line}
                 </button>
               )}
               <Prose text={message} />
@@ -81,10 +86,10 @@ function ProblemList({
   );
 }
 
-export function Problems({ outcome, onLine }: { outcome: Outcome; onLine(line: number): void }) {
+export function Problems({ outcome, onShow }: { outcome: Outcome; onShow(problem: Problem): void }) {
   return (
     <>
-      <ProblemList tone="danger" noun="error" problems={outcome.problems} onLine={onLine} />
+      <ProblemList tone="danger" noun="error" problems={outcome.problems} onShow={onShow} />
       {outcome.resources.map(
         (resource) =>
           resource.error && (
@@ -93,7 +98,7 @@ export function Problems({ outcome, onLine }: { outcome: Outcome; onLine(line: n
             </Notice>
           ),
       )}
-      <ProblemList tone="warn" noun="warning" problems={outcome.warnings} onLine={onLine} />
+      <ProblemList tone="warn" noun="warning" problems={outcome.warnings} onShow={onShow} />
     </>
   );
 }
@@ -106,6 +111,8 @@ function resourceColumns(applied: boolean): Column<ResourceResult>[] {
   const status = ({ changed, error }: ResourceResult): Status => {
     if (error) return ["danger", "Refused"];
     if (changed === "created") return ["ok", applied ? "Created" : "Create"];
+    if (changed === "deleted") return ["danger", applied ? "Deleted" : "Delete"];
+    if (changed === "kept") return ["warn", "Data is kept"];
     return changed === "updated" ? ["info", applied ? "Updated" : "Update"] : ["neutral", "Unchanged"];
   };
   const cell = ({ kind, namespace, name, error }: ResourceResult) => {
@@ -141,8 +148,9 @@ const CHANGES: Column<Change>[] = [
   },
 ];
 
-export function Plan({ outcome: { resources, plan }, action }: { outcome: Outcome; action: ReactNode }) {
+export function Plan({ outcome: { resources, plan, diffs, resourceDiffs = [] }, action }: { outcome: Outcome; action: ReactNode }) {
   if (!resources.length) return null;
+  const changed = resources.filter(({ kind, changed }) => changed !== "unchanged" && (kind !== "App" || changed !== "updated"));
   const erased = plan?.data.filter((volume) => volume.effect === "erased") ?? [];
   const changes = plan?.changes.map((change, index) => ({ ...change, index })) ?? [];
   const places = new Set(erased.map((volume) => `${volume.name || "image volumes"} of ${volume.workloads.join(", ")}`));
@@ -161,15 +169,30 @@ export function Plan({ outcome: { resources, plan }, action }: { outcome: Outcom
           {[...places].slice(0, 20).join("; ")}. Only persistent volumes keep data.
         </Notice>
       )}
-      <TableCard
-        title="Plan"
-        actions={action}
-        label="resources"
-        rows={resources}
-        columns={PLANNED}
-        rowKey={resultKey}
-        param="plan-"
-      />
+      <Card title="Plan" actions={action} flush>
+        {diffs.length + resourceDiffs.length > 0 && (
+          <div className="card-body stack">
+            <Diffs of={diffs.length ? diffs : resourceDiffs} />
+            {diffs.length > 0 && resourceDiffs.length > 0 && (
+              <details className="plan-details">
+                <summary>What that changes in {plural(resourceDiffs.length, "resource")}</summary>
+                <div className="stack">
+                  <Diffs of={resourceDiffs} />
+                </div>
+              </details>
+            )}
+          </div>
+        )}
+        <Table
+          label="resources"
+          of={{ data: changed }}
+          columns={PLANNED}
+          rowKey={resultKey}
+          filter={false}
+          param="plan-"
+          empty={<p className="card-body muted">No resource would change.</p>}
+        />
+      </Card>
       {plan && (
         <Card title="Replicas" flush={changes.length > 0}>
           {changes.length ? (
@@ -233,14 +256,14 @@ export function Applied({ outcome }: { outcome: Outcome }) {
   if (!outcome.resources.length) return null;
   return (
     <>
-      {isRefused(outcome) && (
+      {isRefused(outcome) && outcome.resources.some(({ error }) => !error) && (
         <Notice tone="danger" title="The manifest was applied only in part">
           Resources that are not listed below were not applied.
         </Notice>
       )}
       {workloads.length > 0 && <Progress written={workloads} />}
       <TableCard
-        title="Applied"
+        title={isRefused(outcome) ? "Result" : "Applied"}
         label="resources"
         rows={outcome.resources}
         columns={APPLIED}

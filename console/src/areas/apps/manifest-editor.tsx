@@ -8,22 +8,18 @@ export interface EditorHandle {
 
 interface EditorProps {
   ref: Ref<EditorHandle>;
+  label: string;
+  placeholder: string;
   value: string;
-  onChange(value: string): void;
+  /** Absent: it is read-only. */
+  onChange?(value: string): void;
   marks: { line: number; tone: "danger" | "warn" }[];
 }
 
-// Also in workloads.css.
+// Also in apps.css.
 const LINE_HEIGHT = 20;
 
-const PLACEHOLDER = `# Paste or drop a manifest,
-# a Compose file or Kubernetes YAML.
-services:
-  web:
-    image: nginx:alpine
-    ports: ["8080:80"]`;
-
-export function ManifestEditor({ ref, value, onChange, marks }: EditorProps) {
+export function ManifestEditor({ ref, label, placeholder, value, onChange, marks }: EditorProps) {
   const area = useRef<HTMLTextAreaElement>(null);
   const gutter = useRef<HTMLDivElement>(null);
   const count = value.split("\n").length;
@@ -31,7 +27,7 @@ export function ManifestEditor({ ref, value, onChange, marks }: EditorProps) {
   useImperativeHandle(ref, () => ({
     show(line) {
       if (!area.current) return;
-      const lines = value.split("\n");
+      const lines = area.current.value.split("\n");
       const start = lines.slice(0, line - 1).reduce((sum, text) => sum + text.length + 1, 0);
       area.current.focus();
       area.current.setSelectionRange(start, start + (lines[line - 1]?.length ?? 0));
@@ -49,14 +45,15 @@ export function ManifestEditor({ ref, value, onChange, marks }: EditorProps) {
       </div>
       <textarea
         ref={area}
-        aria-label="Manifest"
-        placeholder={PLACEHOLDER}
+        aria-label={label}
+        placeholder={placeholder}
+        readOnly={!onChange}
         wrap="off"
         spellCheck={false}
         autoCapitalize="off"
         autoCorrect="off"
         value={value}
-        onChange={(event) => onChange(event.target.value)}
+        onChange={(event) => onChange?.(event.target.value)}
         onScroll={({ currentTarget }) =>
           gutter.current?.style.setProperty("translate", `0 ${-currentTarget.scrollTop}px`)
         }

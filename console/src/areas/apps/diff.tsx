@@ -1,0 +1,29 @@
+import { Tag } from "@/ui";
+
+/** As cloudless/console/diffs.py makes it. */
+export interface Difference {
+  name: string;
+  change: "added" | "removed" | "changed";
+  lines: string[];
+}
+
+function Line({ text }: { text: string }) {
+  if (text.startsWith("+")) return <ins>{text}</ins>;
+  if (text.startsWith("-")) return <del>{text}</del>;
+  return text.startsWith("@") ? <span className="diff-place">{text.slice(3)}</span> : <span>{text}</span>;
+}
+
+export function Diffs({ of }: { of: Difference[] }) {
+  return of.map(({ name, change, lines }) => (
+    <figure key={name} className="diff" aria-label={`Changes of ${name}`}>
+      <figcaption>
+        <span className="strong">{name}</span> {change !== "changed" && <Tag>{change}</Tag>}
+      </figcaption>
+      <pre>
+        {lines.map((line, index) => (
+          <Line key={index} text={line} />
+        ))}
+      </pre>
+    </figure>
+  ));
+}

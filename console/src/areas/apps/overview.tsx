@@ -1,0 +1,134 @@
+// Why an app's services fail, where it answers, and what it runs.
+import { useCan, useLive } from "@/api";
+import { Card, type Column, enumLabel, KeyValue, Link, Message, Notice, path, plural, Table, Time, withParams } from "@/ui";
+import { EventList } from "@/ui/events";
+import { LastLines } from "@/ui/merged-logs";
+import { hrefIn, keyOf, nameOf, StatusBadge, statusColumn } from "@/ui/resource";
+import { type App, updateOf, useAppFacts } from "../home/app-facts";
+import { WhyPending } from "../workloads/placement";
+import {
+  isPending,
+  type Replica,
+  replicaStatus,
+  restartsOf,
+  sourcesOf,
+  type Workload,
+  workloadStatus,
+} from "../workloads/status";
+import { READY } from "../workloads/workload-list";
+import { GitCard } from "./git";
+import { serviceOf, useWorkloads } from "./members";
+
+const EXPLAINED_MAX = 4;
+
+const COLUMNS: Column<Workload>[] = [
+  { header: "Service", value: serviceOf },
+  { header: "Image", value: (workload) => sourcesOf(workload.spec), hide: "phone" },
+  statusColumn(workloadStatus, 126),
+  READY,
+];
+
+function causeOf(replica: Replica): string {
+  const containers = replica.status?.containers ?? [];
+  const container = containers.find((each) => each.state !== "running" && each.reason !== "Completed") ?? containers[0];
+  const exited = container?.state === "exited";
+  const [reason, code] = exited ? [container.reason, container.exitCode] : [container?.lastReason, container?.lastExitCode];
+  const end = reason === "OOMKilled" ? "it exceeded its memory limit" : code ? `it exited with status ${code}` : "";
+  const restarts = restartsOf(replica) ? plural(restartsOf(replica), "restart") : "";
+  return [end || container?.message || replica.status?.message, restarts].filter(Boolean).join("; ");
+}
+
+function Trouble({ workload }: { workload: Workload }) {
+  const { namespace, name } = nameOf(workload);
+  const replicas = useLive("WatchReplicas", { namespace, workload: name, omitScores: true }).data ?? [];
+  const mayRead = useCan("ReadLogs", namespace);
+  const failing = replicas.findLast((each) => replicaStatus(each)[0] === "danger");
+  // Between two crashes a replica looks healthy.
+  const replica = failing ?? (workloadStatus(workload)[0] === "danger" ? replicas.findLast(restartsOf) : undefined);
+  const pending = replicas.find(isPending);
+  if (pending && !replica) return <WhyPending replica={pending} />;
+  if (!replica && workloadStatus(workload)[0] === "info") return null;
+  return (
+    <Notice tone={replica ? "danger" : "warn"} title={`${serviceOf(workload)} ${replica ? "is failing" : "is not ready"}`}>
+      <Message text={(replica && causeOf(replica)) || workload.status?.message || ""} />
+      {replica && mayRead && (
+        <>
+          <LastLines of={{ namespace, replicaId: replica.id }} version={restartsOf(replica)} />
+          <Link href={withParams({ tab: "logs", service: name })}>All logs of {serviceOf(workload)}</Link>
+        </>
+      )}
+      {replica && !mayRead && <Link href={path`/replicas/${namespace}/${replica.id}`}>{replica.id}</Link>}
+    </Notice>
+  );
+}
+
+function Facts({ app }: { app: App }) {
+  const { addresses, protection } = useAppFacts(nameOf(app).namespace)(app);
+  const [current, update, latest] = [app.history.at(-1), updateOf(app), app.update?.updates.at(-1)];
+  const links = addresses?.map(({ text, url }) =>
+    url ? (
+      <a key={text} href={url} target="_blank" rel="noreferrer">
+        {text}
+      </a>
+    ) : (
+      <span key={text}>{text}</span>
+    ),
+  );
+  const source = current?.origin.startsWith("/console") ? "console" : current?.origin;
+  return (
+    <Card title="App">
+      <KeyValue
+        items={[
+          ["Address", links?.length ? <span key="links" className="route-links">{links}</span> : ""],
+          protection && ["Data", <StatusBadge key="data" status={protection} />],
+          update && ["Images", <StatusBadge key="update" status={update} />],
+          latest && ["Latest update", [enumLabel(latest.phase, "APP_UPDATE_PHASE_"), latest.cause || latest.message].filter(Boolean).join(": ")],
+          current && ["Source", `${current.sourceType}, from ${source}`],
+          current && [
+            "Revision",
+            <span key="revision">
+              {current.number}, <Time ms={current.createdAtMs} />
+            </span>,
+          ],
+        ]}
+      />
+    </Card>
+  );
+}
+
+export function AppOverview({ app }: { app: App }) {
+  const { namespace, name } = nameOf(app);
+  const workloads = useWorkloads(app);
+  const rank = (workload: Workload) => ["danger", "warn", "info"].indexOf(workloadStatus(workload)[0]);
+  const unwell = workloads.data?.filter((each) => rank(each) >= 0).sort((a, b) => rank(a) - rank(b)) ?? [];
+  return (
+    <>
+      {!unwell.length && app.status?.message && (
+        <Notice tone={app.status.phase === "Degraded" ? "danger" : "info"}>
+          <Message text={app.status.message} />
+        </Notice>
+      )}
+      {unwell.slice(0, EXPLAINED_MAX).map((workload) => (
+        <Trouble key={keyOf(workload)} workload={workload} />
+      ))}
+      <div className="columns">
+        <Card title="Services" flush>
+          <Table
+            label="services"
+            of={workloads}
+            columns={COLUMNS}
+            rowKey={keyOf}
+            href={hrefIn("workloads")}
+            sort="Service"
+            filter={false}
+          />
+        </Card>
+        <Facts app={app} />
+      </div>
+      {app.spec?.git?.url && <GitCard app={app} />}
+      <Card title="Events" flush>
+        <EventList namespace={namespace} resource={`app/${namespace}/${name}`} limit={20} filter={false} />
+      </Card>
+    </>
+  );
+}

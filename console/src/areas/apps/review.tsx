@@ -1,0 +1,109 @@
+// The editor of a project beside its plan: nothing is applied that the user has not seen.
+import { useMutation } from "@tanstack/react-query";
+import { ClipboardList } from "lucide-react";
+import { type ComponentProps, type FormEvent, type ReactNode, useRef, useState } from "react";
+import { refresh, request } from "@/api";
+import { Button, Card, Checkbox, Empty, ErrorNotice, Loading } from "@/ui";
+import { Applied, isRefused, type Outcome, Plan, type Problem, Problems } from "./deploy-outcome";
+import { ProjectEditor, type ProjectHandle } from "./project-editor";
+import { encoded, type Project } from "./project-files";
+
+export interface Change extends Project {
+  namespace: string;
+  name: string;
+  /** The edited one; 0 for a new app. */
+  revision: number;
+}
+
+interface ReviewProps {
+  /** Keep its identity until it is edited: a plan is valid only for the change that it was made from. */
+  change: Change;
+  editor: Omit<ComponentProps<typeof ProjectEditor>, "ref" | "marks">;
+  /** Warnings that the revision already had. */
+  known?: Problem[];
+  ready: boolean;
+  fields?: ReactNode;
+  onDiscard?(): void;
+  onApplied(outcome: Outcome): void;
+}
+
+export function Review({ change, editor, known = [], ready, fields, onDiscard, onApplied }: ReviewProps) {
+  const project = useRef<ProjectHandle>(null);
+  const results = useRef<HTMLDivElement>(null);
+  const [erases, setErases] = useState<Change>();
+  const erase = erases === change;
+  const step = useMutation({
+    mutationFn: (asked: { verb: "plan" | "apply"; change: Change; erase: boolean }) =>
+      request<Outcome>("POST", `/console/manifests:${asked.verb}`, {
+        body: { ...asked.change, ...encoded(asked.change), erase: asked.erase },
+      }),
+    onSettled(outcome, _error, { verb }) {
+      results.current?.focus();
+      if (verb !== "apply") return;
+      refresh();
+      if (outcome && !isRefused(outcome)) onApplied(outcome);
+    },
+  });
+  const submit = (event: FormEvent) => {
+    event.preventDefault();
+    step.mutate({ verb: "plan", change, erase });
+  };
+  const { verb } = step.variables ?? {};
+  const isAnswer = step.variables?.change === change || (verb === "apply" && !onDiscard);
+  const isNew = ({ message }: Problem) => !known.some((each) => each.message === message);
+  const outcome = isAnswer && step.data ? { ...step.data, warnings: step.data.warnings.filter(isNew) } : undefined;
+  const applicable = outcome && verb === "plan" && !isRefused(outcome);
+  const marks = [
+    ...(outcome?.warnings ?? []).map((each) => ({ ...each, tone: "warn" as const })),
+    ...(outcome?.problems ?? []).map((each) => ({ ...each, tone: "danger" as const })),
+  ];
+  const apply = applicable && (
+    <Button variant="primary" onClick={() => step.mutate({ verb: "apply", change, erase })}>
+      Apply
+    </Button>
+  );
+  return (
+    <div className="columns">
+      <div className="stack">
+        <ProjectEditor ref={project} {...editor} marks={marks} />
+        <form className="stack" onSubmit={submit}>
+          {fields}
+          <div className="row">
+            <Button type="submit" variant={applicable ? "default" : "primary"} disabled={!ready || step.isPending}>
+              Show plan
+            </Button>
+            {onDiscard && <Button onClick={onDiscard}>Discard changes</Button>}
+          </div>
+        </form>
+      </div>
+      <div ref={results} className="stack deploy-results" tabIndex={-1}>
+        {isAnswer && <ErrorNotice error={step.error} />}
+        {(step.isPending || !isAnswer) && (
+          <Card>
+            {step.isPending ? (
+              <Loading />
+            ) : (
+              <Empty icon={ClipboardList} title="No plan yet">
+                The plan shows what would change, and on which nodes replicas would start. Nothing changes until you
+                apply it.
+              </Empty>
+            )}
+          </Card>
+        )}
+        {outcome && verb === "apply" && <Applied outcome={outcome} />}
+        {outcome && <Problems outcome={outcome} onShow={(problem) => project.current?.show(problem)} />}
+        {outcome && (erase || outcome.resources.some(({ error }) => error?.reason === "DataAtStake")) && (
+          <Checkbox
+            label="Erase the data that the plan names"
+            checked={erase}
+            onChange={(on) => {
+              setErases(on ? change : undefined);
+              step.mutate({ verb: "plan", change, erase: on });
+            }}
+          />
+        )}
+        {outcome && verb === "plan" && <Plan outcome={outcome} action={apply} />}
+      </div>
+    </div>
+  );
+}
