@@ -94,15 +94,14 @@ def apply(fabric: LocalFabric, kind: str, name: str, spec: dict[str, Any], **met
 def test_a_compose_file_is_deployed_and_then_operated(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/workloads", user="olga")
     page.get_by_role("link", name="Deploy").click()
-    manifest = page.get_by_label("Manifest")
-    page.get_by_text("Compose variables").click()
+    manifest = page.get_by_label("Source")
     page.get_by_label("Variables").fill("WHO=world")
 
     manifest.fill(COMPOSE.replace("COUNT", json.dumps(MARKUP)))
     button(page, "Show plan").click()
     expect_as_text(page.get_by_role("alert"))
     expect(button(page, "Apply")).to_have_count(0)
-    button(page, "Line 9").click()
+    button(page, "compose.yaml:9").click()
     assert "replicas" in manifest.evaluate("(area) => area.value.slice(area.selectionStart, area.selectionEnd)")
 
     page.evaluate(DROP, [manifest.element_handle(), COMPOSE.replace("COUNT", "1")])
@@ -110,16 +109,17 @@ def test_a_compose_file_is_deployed_and_then_operated(fabric: LocalFabric, visit
     button(page, "Show plan").click()
     expect(rows(page, "resources").filter(has_text="Workload")).to_contain_text("Create")
     expect(rows(page, "changes").filter(has_text="guestbook")).to_contain_text("Starts")
-    expect(page.get_by_role("listitem").filter(has_text="mem_swappiness")).to_contain_text("Line 7")
+    expect(page.get_by_role("listitem").filter(has_text="mem_swappiness")).to_contain_text("compose.yaml:7")
     assert not axe_violations(page)
-    assert fabric.ctl("get", "workload", "guestbook", check=False).returncode != 0
+    assert fabric.ctl("get", "app", "guestbook", check=False).returncode != 0
 
-    with removed_afterwards(fabric, "workload/guestbook", "service/guestbook"):
+    with removed_afterwards(fabric, "app/guestbook"):
         button(page, "Apply").click()
-        expect(page.get_by_text("All workloads are ready")).to_be_visible()
-        rows(page, "workloads").get_by_role("link").click()
+        expect(rows(page, "services")).to_contain_text("Available")
+        rows(page, "services").get_by_role("link").click()
+        expect(page.get_by_role("tab", name="Terminal")).to_be_visible()
         open_tab(page, "Logs")
-        expect(page.get_by_role("log")).to_have_text("hello world")
+        expect(page.get_by_role("log")).to_contain_text("│ hello world")
 
         open_tab(page, "Terminal")
         connect(page)
@@ -158,15 +158,16 @@ def test_logs_are_bounded_and_users_text_stays_text(fabric: LocalFabric, visit: 
     spec = {"containers": containers, "termination": {"gracePeriod": "1s"}, "disruption": {"offlineGrace": "10m"}}
     with removed_afterwards(fabric, "workload/noisy"):
         apply(fabric, "Workload", "noisy", spec, annotations={"cloudless.dev/change-cause": MARKUP})
-        page = visit("/workloads/default/noisy?tab=logs&container=first")
+        page = visit("/workloads/default/noisy?tab=logs")
         log = page.get_by_role("log")
         expect_as_text(log)
-        expect(log).to_contain_text("red shown\u240dhidden")
+        expect(log).to_contain_text("/first │ red shown\u240dhidden")
 
+        replica = re.findall(r"noisy-\w+", log.inner_text())[0]
+        go(page, f"/replicas/default/{replica}?tab=logs")
         page.get_by_label("Container").select_option("second")
         expect(log).to_have_text("waiting")
         button(page, "Pause").click()
-        replica = page.get_by_label("Replica", exact=True).input_value()
         fabric.wait_for(
             lambda: fabric.ctl("exec", replica, "-c", "second", "--", "/bin/sh", "-c", "echo > /dev/shm/go"),
             what="the flood to start",
@@ -177,7 +178,7 @@ def test_logs_are_bounded_and_users_text_stays_text(fabric: LocalFabric, visit: 
         expect(log.locator("span").last).to_contain_text("20000")
         assert (log.text_content() or "").split() == [str(number) for number in range(15_001, 20_001)]
 
-        open_tab(page, "Revisions")
+        go(page, "/workloads/default/noisy?tab=revisions")
         expect_as_text(rows(page, "revisions"))
         open_tab(page, "Details")
         expect_as_text(page.locator("dd .tags").last)
@@ -197,6 +198,18 @@ def test_a_failed_start_is_explained_as_text_and_can_be_undone(fabric: LocalFabr
         button(page, "Return to revision 1").click()
         confirm(page, "Undo")
         expect(rows(page, "revisions").first).to_contain_text("undone to 1")
+
+
+def test_revisions_and_a_plan_show_a_changed_variable(fabric: LocalFabric, visit: Visit) -> None:
+    page = visit("/workloads/default/api?tab=revisions")
+    expect(rows(page, "revisions").first).to_contain_text("env[RELEASE]: 1.4 → 1.5")
+    go(page, "/deploy")
+    page.get_by_label("Source").fill(
+        fabric.ctl("get", "workload", "api", "-o", "yaml").stdout.replace('"1.5"', '"1.6"')
+    )
+    button(page, "Show plan").click()
+    changed = page.get_by_role("figure", name="Changes of workload/api").locator("del, ins")
+    expect(changed).to_contain_text(['"1.5"', '"1.6"'])
 
 
 def test_placement_shows_the_scores_and_what_would_fit(fabric: LocalFabric, visit: Visit) -> None:

@@ -6,7 +6,7 @@ import io
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -72,6 +72,7 @@ def running_fabric(
     isolated: bool = False,
     in_process_ctl: bool = False,
     programs: Path | None = None,
+    before_agents: Callable[[LocalFabric], None] = lambda _: None,
 ) -> Iterator[LocalFabric]:
     """Coordinators and agents as real processes, ready; everything is removed at the end. `isolated`: no agent finds
     another's images in containerd. `in_process_ctl`: see `InProcessCtlFabric`; the set-up always runs that way.
@@ -99,6 +100,7 @@ def running_fabric(
         local.programs = programs or local.programs
         stack.callback(lambda: local.stop_together([local.coordinator_process(each) for each in local.coordinators()]))
         local.start_coordinators(coordinators)
+        before_agents(local)
         stack.callback(_purge, local, agents)
         stack.callback(local.stop_together, [f"agent-{plan.name}" for plan in agents])
         for plan in agents:

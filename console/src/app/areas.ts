@@ -3,9 +3,10 @@ import { lazy } from "react";
 
 export const AREAS = [
   { segments: ["", "problems"], Routes: lazy(() => import("@/areas/home/routes")) },
+  { segments: ["apps", "deploy"], Routes: lazy(() => import("@/areas/apps/routes")) },
   { segments: ["nodes", "network", "events"], Routes: lazy(() => import("@/areas/fabric/routes")) },
   {
-    segments: ["workloads", "replicas", "services", "ingresses", "deploy"],
+    segments: ["workloads", "replicas", "services", "ingresses"],
     Routes: lazy(() => import("@/areas/workloads/routes")),
   },
   { segments: ["volumes", "snapshots", "buckets", "backups"], Routes: lazy(() => import("@/areas/storage/routes")) },

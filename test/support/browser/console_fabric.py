@@ -16,6 +16,7 @@ from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import FailedPrecondition
+from cloudless.testing import usage_history
 from cloudless.testing.browser.console_workflows import seed_workflows
 from cloudless.testing.fabric import WEB, InProcessCtlFabric, require_containerd, running_fabric
 
@@ -134,6 +135,7 @@ def console_fabric(directory: Path, *, tag: str, subnet_prefix: str, coordinator
         coordinators=coordinators,
         coordinator_settings=_settings(subnet_prefix),
         in_process_ctl=True,
+        before_agents=_seed_usage,
     ) as fabric:
         (fabric.coordinator_data() / recovery_key.FILE).unlink()  # as its user would
         _seed(fabric)
@@ -161,6 +163,15 @@ def _agents(directory: Path) -> list[AgentPlan]:
         AgentPlan("pi", 2, zone="kitchen", settings={"device-class": "gateway", "owner-memory": "1Gi"}),
         AgentPlan("laptop", 3, zone="study", settings=laptop),
     ]
+
+
+def _seed_usage(fabric: LocalFabric) -> None:
+    """The last hour of the app `notes`, which a test deploys."""
+    replicas = [
+        usage_history.replica("default", "notes", name, f"{name}-0", "nas") for name in ("notes-web", "notes-db")
+    ]
+    for each in fabric.coordinators():
+        usage_history.seed(fabric.coordinator_data(each), replicas, minutes=60)
 
 
 def _seed(fabric: LocalFabric) -> None:

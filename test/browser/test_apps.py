@@ -1,0 +1,166 @@
+"""The everyday jobs with an app, each in at most five steps from the home page."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+from playwright.sync_api import Locator, Page, expect
+
+from cloudless.dev.fabric import LocalFabric
+from cloudless.errors import FailedPrecondition
+from cloudless.testing.browser.console_browser import axe_violations, overflows
+from cloudless.testing.browser.console_fabric import IMAGE
+
+Visit = Callable[..., Page]
+MARKUP = "<img src=x onerror=alert(1)>"
+
+COMPOSE = f"""\
+services:
+  web:
+    image: {IMAGE}
+    entrypoint: [/bin/sh, -c, 'echo "$$GREETING"; [ $$MODE = good ] || {{ echo "no mode $$MODE" >&2; exit 3; }};
+      exec sleep 999999']
+    env_file: .env
+    restart: always
+    stop_grace_period: 1s
+  db:
+    image: {IMAGE}
+    entrypoint: [/bin/sh, -c, 'echo "has $$(cat /data/note)"; exec sleep 999999']
+    volumes: [./data:/data]
+    stop_grace_period: 1s
+"""
+ENV = f"GREETING='{MARKUP}'\nMODE=good\n"
+
+
+def button(within: Page | Locator, name: str) -> Locator:
+    return within.get_by_role("button", name=name, exact=True)
+
+
+def from_home(page: Page, *steps: Callable[[], object]) -> None:
+    """A step is one click, or one entry in a field."""
+    assert len(steps) <= 5
+    page.evaluate("history.pushState(null, '', '/')")
+    for step in steps:
+        step()
+
+
+def test_the_everyday_jobs_take_at_most_five_steps(fabric: LocalFabric, visit: Visit, tmp_path: Path) -> None:
+    for name, text in {"compose.yaml": COMPOSE, ".env": ENV, "data/note": "first", ".git/HEAD": "main"}.items():
+        (path := tmp_path / "notes" / name).parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+    page = visit("/", user="olga")
+    try:
+        do_the_jobs(fabric, page, tmp_path / "notes")
+    finally:
+        fabric.ctl("app", "delete", "notes", "--volumes", check=False)
+        for name in re.findall(r"volumesnapshot/notes-\S+", fabric.ctl("get", "volumesnapshots", "-o", "name").stdout):
+            fabric.ctl("delete", name, check=False)
+
+
+def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
+    main, dialog = page.get_by_role("main"), page.get_by_role("dialog")
+    app = page.get_by_role("list", name="Apps").get_by_role("link", name="notes", exact=True).click
+    state, variables = page.locator(".page-heading .badge"), page.get_by_label("Variables")
+
+    def tab(name: str) -> Callable[[], None]:
+        return page.get_by_role("tab", name=name).click
+
+    def in_db(script: str) -> str:
+        def run() -> str:
+            return fabric.ctl("compose", "-p", "notes", "exec", "-T", "db", "/bin/sh", "-c", script).stdout
+
+        return str(fabric.wait_for(run, what="an answer of db", retry=(FailedPrecondition,)))
+
+    from_home(
+        page,
+        main.get_by_role("link", name="New app").first.click,
+        lambda: page.locator("input[webkitdirectory]").set_input_files(directory),
+        button(page, "Show plan").click,
+        button(page, "Apply").click,
+    )
+    expect(state).to_have_text("Running")
+    assert in_db("cat /data/note") == "first"
+
+    def review() -> None:
+        page.go_back()
+        page.go_forward()
+        expect(variables).to_have_value(ENV.replace("good", "bad"))
+        button(page, "Show plan").click()
+        change = page.get_by_role("figure", name="Changes of .env")
+        expect(change.locator("del, ins")).to_have_text(["-MODE=good", "+MODE=bad"])
+        expect(page.get_by_role("table", name="resources").locator("tbody tr")).to_have_text([re.compile("^notes-web")])
+        assert not axe_violations(page)
+
+    from_home(
+        page,
+        app,
+        tab("Source"),
+        lambda: variables.fill(ENV.replace("good", "bad")),
+        review,
+        button(page, "Apply").click,
+    )
+    expect(page.get_by_role("tab", name="Overview")).to_have_attribute("aria-selected", "true")
+
+    from_home(page, app)
+    crash = page.get_by_role("alert").filter(has_text="web is failing")
+    expect(crash).to_contain_text("exited with status 3")
+    expect(crash).to_contain_text("no mode bad")
+    tab("Logs")()
+    log = page.get_by_role("log")
+    expect(log).to_contain_text(re.compile(r"\d\d:\d\d:\d\d db-\S+ │ has first"))
+    expect(log).to_contain_text(MARKUP)
+    assert page.locator("main img").count() == 0
+    page.get_by_label("Search lines").fill("NO MODE")
+    expect(log).not_to_contain_text("has first")
+    expect(log).to_contain_text("no mode bad")
+
+    from_home(page, app, tab("Usage"))
+    expect(page.get_by_label("Period")).to_have_value("1h")
+    expect(page.get_by_role("figure", name="Memory")).to_contain_text(re.compile(r"notes-web.*\d [KM]iB"))
+
+    def confirm_rollback() -> None:
+        expect(dialog.locator("del, ins")).to_have_text(["-MODE=bad", "+MODE=good"])
+        button(dialog, "Roll back").click()
+
+    from_home(page, app, tab("Revisions"), button(page, "Roll back to 1").click, confirm_rollback)
+    expect(page.get_by_role("list", name="Revisions")).to_contain_text("rollback to 1")
+    expect(state).to_have_text("Running")
+
+    tab("Volumes")()
+    button(page, "Take snapshot").click()
+    dialog.get_by_label("Name").fill("notes-good")
+    button(dialog, "Take snapshot").click()
+    expect(button(page, "Restore notes-good")).to_be_visible()
+    in_db("echo second | tee /data/note")
+    from_home(page, app, tab("Volumes"), button(page, "Restore notes-good").click, button(dialog, "Restore").click)
+    expect(dialog).to_have_count(0)
+    expect(page.get_by_role("row").filter(has_text="before-restore")).to_contain_text("Ready")
+    fabric.wait_for(lambda: in_db("cat /data/note") == "first", what="the restored file")
+
+    page.set_viewport_size({"width": 390, "height": 844})
+    assert not overflows(page)
+    button(page, "Stop").click()
+    button(dialog, "Stop").click()
+    expect(state).to_have_text("Stopped")
+    button(page, "Start").click()
+    expect(state).not_to_have_text("Stopped")
+    button(page, "More actions").click()
+    page.get_by_role("menuitem", name="Delete").click()
+    expect(dialog.locator("dl > div").filter(has_text="Kept")).to_contain_text("volume/notes-data")
+    dialog.get_by_label("Also destroy its volumes").check()
+    expect(button(dialog, "Delete")).to_be_disabled()
+    dialog.get_by_label("To confirm").fill("notes")
+    button(dialog, "Delete").click()
+    expect(page).to_have_url(re.compile("/$"))
+    assert fabric.ctl("get", "app", "notes", check=False).returncode != 0
+
+
+def test_a_git_url_names_the_app_and_may_have_no_password(fabric: LocalFabric, visit: Visit) -> None:
+    page = visit("/deploy?tab=git", user="olga")
+    page.get_by_label("Repository").and_(page.locator("input")).fill("https://user:secret@127.0.0.1/team/Blog.git")
+    expect(page.get_by_label("Name", exact=True)).to_have_value("blog")
+    button(page, "Deploy").click()
+    expect(page.get_by_role("alert")).to_contain_text("it has a password")
+    assert fabric.ctl("get", "app", "blog", check=False).returncode != 0
