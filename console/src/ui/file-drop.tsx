@@ -51,7 +51,9 @@ async function treeOf({ items, files }: DataTransfer): Promise<Dropped> {
   for (const entry of entries) {
     const path = entry.fullPath.slice(1);
     if (entry.isFile) {
-      const file = await new Promise<File | undefined>((done) => (entry as FileSystemFileEntry).file(done, () => done(undefined)));
+      const file = await new Promise<File | undefined>((done) =>
+        (entry as FileSystemFileEntry).file(done, () => done(undefined)),
+      );
       found.push([path, file]);
       continue;
     }

@@ -121,7 +121,9 @@ export const PREFIX_END = " │ ";
 const Prefixed = memo(({ text }: { text: string }) =>
   text.split(/(?<=\n)/).map((line, index) => {
     const end = line.indexOf(PREFIX_END);
-    return end < 0 ? line : [<i key={index}>{line.slice(0, end + PREFIX_END.length)}</i>, line.slice(end + PREFIX_END.length)];
+    return end < 0
+      ? line
+      : [<i key={index}>{line.slice(0, end + PREFIX_END.length)}</i>, line.slice(end + PREFIX_END.length)];
   }),
 );
 
@@ -166,7 +168,12 @@ export function LogFrame({ log, name, toolbar, search, children }: LogFrameProps
   const save = () => saveText(`${name}.log`, `${shown.lines.join("\n")}\n`, "text/plain");
   const renderContent = () => {
     if (log.state === "opening") return <Loading />;
-    if (!source.lines.length) return log.error ? <ErrorState error={log.error} /> : <Empty title={search?.[0] ? "No lines match the search" : "No output"} />;
+    if (!source.lines.length)
+      return log.error ? (
+        <ErrorState error={log.error} />
+      ) : (
+        <Empty title={search?.[0] ? "No lines match the search" : "No output"} />
+      );
     if (!shown.lines.length) return <Empty title="No lines match the filter" />;
     return (
       <pre

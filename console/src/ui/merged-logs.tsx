@@ -128,7 +128,12 @@ export function MergedLogs({ of, name, toolbar }: { of: Request; name: string; t
       {toolbar}
       <Select label="Time" value={range} options={RANGES} onChange={choose} />
       {range === "until" && (
-        <input type="datetime-local" aria-label="Up to" value={until} onChange={({ target }) => setUntil(target.value)} />
+        <input
+          type="datetime-local"
+          aria-label="Up to"
+          value={until}
+          onChange={({ target }) => setUntil(target.value)}
+        />
       )}
     </>
   );

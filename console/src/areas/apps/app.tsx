@@ -16,7 +16,9 @@ function AppLogs({ app }: { app: App }) {
   const { namespace, name } = nameOf(app);
   const [workload, choose] = useParam("service");
   const services = useWorkloads(app).data?.map((each): [string, string] => [nameOf(each).name, serviceOf(each)]) ?? [];
-  const choice = <Select label="Service" value={workload} options={[["", "All services"], ...services]} onChange={choose} />;
+  const choice = (
+    <Select label="Service" value={workload} options={[["", "All services"], ...services]} onChange={choose} />
+  );
   return <MergedLogs of={{ namespace, app: name, workload }} name={name} toolbar={choice} />;
 }
 

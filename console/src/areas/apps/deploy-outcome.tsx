@@ -148,9 +148,17 @@ const CHANGES: Column<Change>[] = [
   },
 ];
 
-export function Plan({ outcome: { resources, plan, diffs, resourceDiffs = [] }, action }: { outcome: Outcome; action: ReactNode }) {
+export function Plan({
+  outcome: { resources, plan, diffs, resourceDiffs = [] },
+  action,
+}: {
+  outcome: Outcome;
+  action: ReactNode;
+}) {
   if (!resources.length) return null;
-  const changed = resources.filter(({ kind, changed }) => changed !== "unchanged" && (kind !== "App" || changed !== "updated"));
+  const changed = resources.filter(
+    ({ kind, changed }) => changed !== "unchanged" && (kind !== "App" || changed !== "updated"),
+  );
   const erased = plan?.data.filter((volume) => volume.effect === "erased") ?? [];
   const changes = plan?.changes.map((change, index) => ({ ...change, index })) ?? [];
   const places = new Set(erased.map((volume) => `${volume.name || "image volumes"} of ${volume.workloads.join(", ")}`));

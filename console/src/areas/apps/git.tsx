@@ -36,7 +36,11 @@ interface Follow extends ResourceName {
 }
 
 function nameFrom(url: string): string {
-  const last = url.replace(/(\.git)?\/*$/, "").split(/[/:]/).at(-1) ?? "";
+  const last =
+    url
+      .replace(/(\.git)?\/*$/, "")
+      .split(/[/:]/)
+      .at(-1) ?? "";
   return last.toLowerCase().replace(/[^a-z0-9]+/g, "-");
 }
 
@@ -93,13 +97,20 @@ export function FollowForm({ app, variables }: { app?: App; variables?: string }
         />
         {!app && <NameFields value={form} onChange={edit} />}
         <div className="field-row">
-          <TextField label="Branch" placeholder="The default" value={form.branch} onChange={(branch) => edit({ branch })} />
+          <TextField
+            label="Branch"
+            placeholder="The default"
+            value={form.branch}
+            onChange={(branch) => edit({ branch })}
+          />
           <TextField label="Directory" placeholder="The top" value={form.path} onChange={(path) => edit({ path })} />
         </div>
         <TextField
           label="Access token"
           type="password"
-          hint={app?.spec?.git?.credentialsSecret ? "Empty: the credentials stay." : "For a private repository over HTTPS."}
+          hint={
+            app?.spec?.git?.credentialsSecret ? "Empty: the credentials stay." : "For a private repository over HTTPS."
+          }
           value={form.token}
           onChange={(token) => edit({ token })}
         />

@@ -11,7 +11,6 @@ export function useWorkloads(app: App) {
   const { data, error } = useLive("WatchWorkloads", { namespace });
   const isOwn = ({ metadata, deleting }: Workload) =>
     metadata?.labels[APP_LABEL] === name && !deleting && metadata.labels["com.docker.compose.oneoff"] !== "True";
-  // biome-ignore lint/correctness/useExhaustiveDependencies: `isOwn` depends only on the name
   return { data: useMemo(() => data?.filter(isOwn), [data, name]), error };
 }
 

@@ -12,7 +12,9 @@ const PASTED = "compose.yaml";
 
 function isNamed(files: Record<string, Content>): boolean {
   const naming = /^(name:|COMPOSE_PROJECT_NAME=)/m;
-  return Object.keys(files).some((name) => (name === ".env" || COMPOSE_FILE.test(name)) && naming.test(`${files[name]}`));
+  return Object.keys(files).some(
+    (name) => (name === ".env" || COMPOSE_FILE.test(name)) && naming.test(`${files[name]}`),
+  );
 }
 
 function FromFiles() {

@@ -1,6 +1,19 @@
 // Why an app's services fail, where it answers, and what it runs.
 import { useCan, useLive } from "@/api";
-import { Card, type Column, enumLabel, KeyValue, Link, Message, Notice, path, plural, Table, Time, withParams } from "@/ui";
+import {
+  Card,
+  type Column,
+  enumLabel,
+  KeyValue,
+  Link,
+  Message,
+  Notice,
+  path,
+  plural,
+  Table,
+  Time,
+  withParams,
+} from "@/ui";
 import { EventList } from "@/ui/events";
 import { LastLines } from "@/ui/merged-logs";
 import { hrefIn, keyOf, nameOf, StatusBadge, statusColumn } from "@/ui/resource";
@@ -32,7 +45,9 @@ function causeOf(replica: Replica): string {
   const containers = replica.status?.containers ?? [];
   const container = containers.find((each) => each.state !== "running" && each.reason !== "Completed") ?? containers[0];
   const exited = container?.state === "exited";
-  const [reason, code] = exited ? [container.reason, container.exitCode] : [container?.lastReason, container?.lastExitCode];
+  const [reason, code] = exited
+    ? [container.reason, container.exitCode]
+    : [container?.lastReason, container?.lastExitCode];
   const end = reason === "OOMKilled" ? "it exceeded its memory limit" : code ? `it exited with status ${code}` : "";
   const restarts = restartsOf(replica) ? plural(restartsOf(replica), "restart") : "";
   return [end || container?.message || replica.status?.message, restarts].filter(Boolean).join("; ");
@@ -49,7 +64,10 @@ function Trouble({ workload }: { workload: Workload }) {
   if (pending && !replica) return <WhyPending replica={pending} />;
   if (!replica && workloadStatus(workload)[0] === "info") return null;
   return (
-    <Notice tone={replica ? "danger" : "warn"} title={`${serviceOf(workload)} ${replica ? "is failing" : "is not ready"}`}>
+    <Notice
+      tone={replica ? "danger" : "warn"}
+      title={`${serviceOf(workload)} ${replica ? "is failing" : "is not ready"}`}
+    >
       <Message text={(replica && causeOf(replica)) || workload.status?.message || ""} />
       {replica && mayRead && (
         <>
@@ -79,10 +97,22 @@ function Facts({ app }: { app: App }) {
     <Card title="App">
       <KeyValue
         items={[
-          ["Address", links?.length ? <span key="links" className="route-links">{links}</span> : ""],
+          [
+            "Address",
+            links?.length ? (
+              <span key="links" className="route-links">
+                {links}
+              </span>
+            ) : (
+              ""
+            ),
+          ],
           protection && ["Data", <StatusBadge key="data" status={protection} />],
           update && ["Images", <StatusBadge key="update" status={update} />],
-          latest && ["Latest update", [enumLabel(latest.phase, "APP_UPDATE_PHASE_"), latest.cause || latest.message].filter(Boolean).join(": ")],
+          latest && [
+            "Latest update",
+            [enumLabel(latest.phase, "APP_UPDATE_PHASE_"), latest.cause || latest.message].filter(Boolean).join(": "),
+          ],
           current && ["Source", `${current.sourceType}, from ${source}`],
           current && [
             "Revision",

@@ -39,12 +39,26 @@ function AddFile({ onAdd, onClose }: { onAdd(path: string): void; onClose(): voi
   const onConfirm = async () => onAdd(path.trim().replace(/^(\.\/)+/, ""));
   return (
     <Confirm title="Add a file" action="Add" onConfirm={onConfirm} onClose={onClose}>
-      <TextField label="Path" hint="In the project, such as conf/nginx.conf." required value={path} onChange={setPath} />
+      <TextField
+        label="Path"
+        hint="In the project, such as conf/nginx.conf."
+        required
+        value={path}
+        onChange={setPath}
+      />
     </Confirm>
   );
 }
 
-export function ProjectEditor({ ref, files, omitted = [], hasVariables, marks = [], onChange, onDropped }: EditorProps) {
+export function ProjectEditor({
+  ref,
+  files,
+  omitted = [],
+  hasVariables,
+  marks = [],
+  onChange,
+  onDropped,
+}: EditorProps) {
   const paths = Object.keys(files).filter((path) => files[path] !== null && !(hasVariables && path === ENV));
   const [chosen, choose] = useState("");
   const [adding, setAdding] = useState(false);
@@ -100,7 +114,11 @@ export function ProjectEditor({ ref, files, omitted = [], hasVariables, marks = 
               label="More file actions"
               items={[
                 { label: "Add a file", icon: FilePlus2, onSelect: () => setAdding(true) },
-                paths.length > 1 && { label: `Remove ${path}`, icon: Trash2, onSelect: () => onChange({ [path]: null }) },
+                paths.length > 1 && {
+                  label: `Remove ${path}`,
+                  icon: Trash2,
+                  onSelect: () => onChange({ [path]: null }),
+                },
               ]}
             />
           </>

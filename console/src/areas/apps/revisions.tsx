@@ -68,12 +68,19 @@ export function AppRevisions({ app }: { app: App }) {
               <button type="button" className="grow" disabled={!mayRead} onClick={() => select(revision.number)}>
                 <span className="strong">Revision {revision.number}</span> {!position && <Tag>current</Tag>}
                 <span className="muted">
-                  {revision.commit?.id ? `${revision.commit.id.slice(0, 7)} ${revision.commit.subject}` : revision.cause}
+                  {revision.commit?.id
+                    ? `${revision.commit.id.slice(0, 7)} ${revision.commit.subject}`
+                    : revision.cause}
                   , by {revision.actor.replace(/^user\//, "")}, <Time ms={revision.createdAtMs} />
                 </span>
               </button>
               {mayReturn && position > 0 && (
-                <Button small icon={Undo2} aria-label={`Roll back to ${revision.number}`} onClick={() => setReturning(revision)}>
+                <Button
+                  small
+                  icon={Undo2}
+                  aria-label={`Roll back to ${revision.number}`}
+                  onClick={() => setReturning(revision)}
+                >
                   Roll back
                 </Button>
               )}

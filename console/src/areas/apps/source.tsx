@@ -103,7 +103,9 @@ export function AppSource({ app }: { app: App }) {
   if (!revision) return <Fixed app={app} source={undefined} />;
   return (
     <Async of={source}>
-      {(data) => (data.readOnly ? <Fixed app={app} source={data} /> : <Editable app={app} source={data} revision={revision} />)}
+      {(data) =>
+        data.readOnly ? <Fixed app={app} source={data} /> : <Editable app={app} source={data} revision={revision} />
+      }
     </Async>
   );
 }

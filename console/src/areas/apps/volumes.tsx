@@ -55,7 +55,10 @@ export function AppVolumes({ app }: { app: App }) {
               </div>
               <SnapshotTable
                 ofOneVolume
-                of={{ ...snapshots, data: snapshots.data?.filter(({ spec }) => spec?.volume === volume.metadata?.name) }}
+                of={{
+                  ...snapshots,
+                  data: snapshots.data?.filter(({ spec }) => spec?.volume === volume.metadata?.name),
+                }}
               />
             </Card>
           ))

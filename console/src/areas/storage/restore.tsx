@@ -39,7 +39,8 @@ export function RestoreDialog({ snapshot, onClose }: { snapshot: Schema<"VolumeS
   const running = useRef<AbortController>(undefined);
   useEffect(() => () => running.current?.abort(), []);
   const restore = async () => {
-    const { signal } = (running.current = new AbortController());
+    running.current = new AbortController();
+    const { signal } = running.current;
     const transfer = { ...volume, kind: "TRANSFER_KIND_RESTORE", snapshot: name } as const;
     await call("TransferVolume", { ...transfer, dryRun: true });
     if (keep) await kept(volume, signal, setWaiting).finally(() => setWaiting(""));

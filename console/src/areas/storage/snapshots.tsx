@@ -86,21 +86,21 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
         cell: (row) =>
           !row.deleting && (
             <>
-            {row.status?.phase === "SNAPSHOT_PHASE_READY" && (
-              <Can rpc="TransferVolume" namespace={row.metadata?.namespace}>
-                <Button small aria-label={`Restore ${row.metadata?.name}`} onClick={() => setRestoring(row)}>
-                  Restore
-                </Button>
+              {row.status?.phase === "SNAPSHOT_PHASE_READY" && (
+                <Can rpc="TransferVolume" namespace={row.metadata?.namespace}>
+                  <Button small aria-label={`Restore ${row.metadata?.name}`} onClick={() => setRestoring(row)}>
+                    Restore
+                  </Button>
+                </Can>
+              )}
+              <Can rpc="DeleteVolumeSnapshot" namespace={row.metadata?.namespace}>
+                <IconButton
+                  icon={Trash2}
+                  label={`Delete ${row.metadata?.name}`}
+                  onClick={() => setDeleting(nameOf(row))}
+                />
               </Can>
-            )}
-            <Can rpc="DeleteVolumeSnapshot" namespace={row.metadata?.namespace}>
-              <IconButton
-                icon={Trash2}
-                label={`Delete ${row.metadata?.name}`}
-                onClick={() => setDeleting(nameOf(row))}
-              />
-            </Can>
-</>
+            </>
           ),
         width: 120,
       },

@@ -91,7 +91,8 @@ function leavesOf(value: unknown, path = ""): [string, string][] {
   if (typeof value !== "object" || value === null) return value ? [[path, String(value)]] : [];
   if (Array.isArray(value) && typeof value[0] !== "object") return leavesOf(value.join(" "), path);
   return Object.entries(value).flatMap(([key, each]) => {
-    if (!Array.isArray(value)) return key === "name" && path.endsWith("]") ? [] : leavesOf(each, path ? `${path}.${key}` : key);
+    if (!Array.isArray(value))
+      return key === "name" && path.endsWith("]") ? [] : leavesOf(each, path ? `${path}.${key}` : key);
     return leavesOf(each, `${path}[${each.name || key}]`);
   });
 }

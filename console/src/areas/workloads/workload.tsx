@@ -113,7 +113,10 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
               </>
             ),
           },
-          useCan("ReadLogs", namespace) && { label: "Logs", content: <MergedLogs of={{ namespace, workload: name }} name={name} /> },
+          useCan("ReadLogs", namespace) && {
+            label: "Logs",
+            content: <MergedLogs of={{ namespace, workload: name }} name={name} />,
+          },
           useCan("Exec", namespace) && { label: "Terminal", content: terminal },
           hasRuns(workload) && { label: "Runs", content: <Runs workload={workload} /> },
           { label: "Revisions", content: <Revisions workload={workload} /> },
