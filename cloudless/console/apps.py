@@ -10,7 +10,6 @@ from aiohttp import web
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import app_pb2, convert
-from cloudless.client import _app_git as app_git
 from cloudless.console import app_source, diffs
 from cloudless.console.account import admit, ask
 from cloudless.console.app_source import Revision
@@ -20,6 +19,7 @@ from cloudless.console.pasted import USE_COMPOSE, Pasted, Reading, read
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax.labels import GIT_OF
 from cloudless.errors import AlreadyExists, InvalidArgument, NotFound
+from cloudless.git_follower import settings as app_git
 from cloudless.resources.app import git
 
 _FOLLOW_BYTES_MAX: Final = 256 * 2**10

@@ -7,6 +7,7 @@ remote      the git protocols; `ssh` is their transport with a pinned host key
 checkout    writes a commit's files, and confines the parser to them
 render      turns a checkout into the resources of an app
 api         the connection to the coordinators
+settings    the secrets that `app follow` and the console write for it
 names       what agents and coordinators need to know
 
 `agent.images.builtin_images` assembles their image, and `coordinator.apps.git` starts and serves them.

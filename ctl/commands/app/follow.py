@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import app_git_pb2, app_pb2, secret_pb2
-from cloudless.client import _app_git as app_git
 from cloudless.core.syntax.labels import GIT_OF
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, read_input, usage
@@ -19,6 +18,7 @@ from cloudless.ctl.commands.app.revisions import Name
 from cloudless.ctl.commands.app.sync import Wait, settle
 from cloudless.ctl.resources.app.resource import STUB
 from cloudless.errors import NotFound
+from cloudless.git_follower import settings as app_git
 from cloudless.resources.app import git
 
 _FILE_BYTES_MAX: Final = 256 * 2**10
