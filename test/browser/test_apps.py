@@ -69,7 +69,9 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
 
     def in_db(script: str) -> str:
         def run() -> str:
-            return fabric.ctl("compose", "-p", "notes", "exec", "-T", "db", "/bin/sh", "-c", script).stdout
+            return fabric.ctl(
+                "compose", "-p", "notes", "exec", "-T", "--interactive=false", "db", "/bin/sh", "-c", script
+            ).stdout
 
         return str(fabric.wait_for(run, what="an answer of db", retry=(FailedPrecondition,)))
 
