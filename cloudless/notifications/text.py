@@ -21,10 +21,11 @@ _UNPRINTABLE: Final = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u206
 _MENTION: Final = re.compile(r"(?<![A-Za-z0-9])@(?=[\w&!])|@(?=everyone|here)")
 # A plain URL is kept, because a backslash would become part of the link. It shows where it leads.
 _URL: Final = r"https?://(?:[A-Za-z0-9./?=&%#:+-]|(?<=[A-Za-z0-9])_(?=[A-Za-z0-9]))+"
-_MARKDOWN: Final = re.compile(rf"(?P<url>(?<!\S){_URL}(?!\S))|[\\`*_~|\[\]<>]|&(?=#?\w+;)|(?m:^) *[#+=-]")
+_MARKDOWN: Final = re.compile(rf"(?P<url>(?<!\S){_URL}(?!\S))|[\\`*_~|\[\]<>]|&(?=#?\w+;)|(?m:^)(?:[#+=-]|\d+[.)](?!\S))")
 
 
 def _markdown(text: str) -> str:
+    text = re.sub(r"(?m)^[ \t]+|[ \t]+$", "", text)  # an indented line would be code
     return _MARKDOWN.sub(lambda found: found["url"] or f"{found[0][:-1]}\\{found[0][-1]}", _unmentioned(text))
 
 
@@ -38,7 +39,7 @@ def _entities(text: str) -> str:
 
 def _adaptive_card(text: str) -> str:
     """`{{` starts a date function, and a single line break is dropped."""
-    return _markdown(text.replace("<", f"<{_BREAK}").replace("{", f"{{{_BREAK}")).replace("\n", "\n\n")
+    return _markdown(re.sub("[<{]", rf"\g<0>{_BREAK}", text)).replace("\n", "\n\n")
 
 
 def _google_chat(text: str) -> str:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import hashlib
 import hmac
+import importlib
 import json
 from collections.abc import Mapping
 from datetime import UTC, datetime
-
-import aiohttp
 
 from cloudless import __version__
 from cloudless.coordinator.notifications.channels.failures import cause_of_error, cause_of_status, not_delivered
@@ -46,6 +46,8 @@ async def ping(target: Target) -> None:
 
 async def _request(method: str, url: str, headers: Mapping[str, str], body: bytes | None) -> None:
     """A redirect is a failure: it usually leads to a login page, whose status 200 would look like a delivery."""
+    # Few coordinators need it otherwise, and its import would stall the event loop.
+    aiohttp = await asyncio.to_thread(importlib.import_module, "aiohttp")
     agent = {"user-agent": f"cloudless/{__version__}"}
     try:
         async with (

@@ -8,8 +8,7 @@ import os
 import re
 from dataclasses import asdict, dataclass
 from typing import Final
-
-from yarl import URL
+from urllib.parse import urlsplit
 
 from cloudless.coordinator.access.secrets import sealed_keys
 from cloudless.coordinator.access.secrets.encryption import Envelope
@@ -65,9 +64,9 @@ def service_name(url: str, *, heartbeat: bool) -> str:
 def host_of(url: str) -> str:
     """Of an HTTP URL. Raises InvalidArgument (BadChannelUrl)."""
     try:
-        if host := URL(url).host_port_subcomponent:
-            host.encode("idna")
-            return host
+        parts = urlsplit(url)
+        if parts.hostname and parts.port != 0:
+            return parts.hostname.encode("idna").decode()
     except ValueError:
         pass
     raise bad_url("the URL has no valid host and port", "use https://HOST/PATH")
