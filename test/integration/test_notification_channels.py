@@ -31,6 +31,8 @@ from cloudless.workflow.engine.graph import Retry
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")
 
+CONSOLE = "https://console.example"
+
 
 @pytest.fixture
 def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Receivers]:
@@ -43,7 +45,7 @@ def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Receive
 async def coordinator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[RunningCoordinator]:
     monkeypatch.setattr(heartbeat, "PERIOD_S", 0.05)
     monkeypatch.setattr(heartbeat, "RETRY_S", 0.01)
-    async with running_coordinator(tmp_path / "coordinator") as running:
+    async with running_coordinator(tmp_path / "coordinator", notifications__console_url=CONSOLE) as running:
         yield running
 
 
@@ -144,7 +146,6 @@ async def test_a_heartbeat_reports_its_failure_and_its_recovery(
     assert {each.method for each in servers.web.requests} == {"GET"}
 
 
-@pytest.mark.slow
 async def test_the_heartbeat_outlives_its_leader_but_not_the_majority(
     tmp_path: Path, servers: Receivers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -193,7 +194,7 @@ async def test_a_workflow_sends_to_a_channel_that_is_open_to_its_namespace(
     async with AsyncClient.from_context(config_file=coordinator.admin_context) as client:
         await client.apply(workflow("shop", "team"))
         refused = await client.runs.start("orders", input="6", namespace="other")
-        await client.runs.start("orders", input="7", namespace="shop")
+        run = await client.runs.start("orders", input="7", namespace="shop")
         await eventually(lambda: len(servers.web.requests) == 2, what="the second attempt")
         events = lambda: [each for each in coordinator.state.events if each.type == "workflow.not_delivered"]  # noqa: E731
         assert [each.namespace for each in await eventually(events, what="the refusal")] == ["other"]
@@ -207,4 +208,5 @@ async def test_a_workflow_sends_to_a_channel_that_is_open_to_its_namespace(
     first, second = servers.web.requests
     assert first.headers["webhook-id"] == second.headers["webhook-id"]
     assert (second.json["body"], second.json["data"]["step"]) == ("Order 7", "review")
+    assert second.json["link"] == f"{CONSOLE}/tasks/shop/{run.id}/{second.json['data']['token']}"
     assert not coordinator.state.workloads  # no built-in worker

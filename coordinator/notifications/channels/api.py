@@ -9,14 +9,11 @@ from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.notifications.channels import state as commands
 from cloudless.coordinator.notifications.channels import target as targets
 from cloudless.coordinator.notifications.channels.failures import NOT_DELIVERED
 from cloudless.coordinator.notifications.channels.sender import Sender
-from cloudless.coordinator.notifications.channels.state import (
-    DeleteNotificationChannel,
-    PutNotificationChannel,
-    no_channel,
-)
+from cloudless.coordinator.notifications.channels.state import no_channel
 from cloudless.coordinator.notifications.core.channel import (
     Message,
     NotificationChannel,
@@ -67,7 +64,9 @@ class Channels:
             signing_secret=target.signing_secret if target and target.url == url else "",
         )
 
-    def _put(self, state: State, wanted: NotificationChannel, url: str, expected: int | None) -> PutNotificationChannel:
+    def _put(
+        self, state: State, wanted: NotificationChannel, url: str, expected: int | None
+    ) -> commands.PutNotificationChannel:
         name, before = wanted.name, find_channel(state, wanted.name)
         if before is not None and expected == 0:
             remedy = "use another name, or `cloudlessctl notify set` to change it"
@@ -78,12 +77,12 @@ class Channels:
         if url and not (before and same_url and before.service == wanted.service):
             target = targets.Target(url, targets.new_signing_secret() if wanted.service == WEBHOOK else "")
             sealed = targets.seal(state, self._envelope, name, target)
-            return PutNotificationChannel(wanted, sealed, before.revision if before else 0)
+            return commands.PutNotificationChannel(wanted, sealed, before.revision if before else 0)
         if before is None:
             raise targets.bad_url(f"channel {name} does not exist, and a new one needs a URL", "")
         if (before.service == HEARTBEAT) != bool(wanted.spec.heartbeat_interval_ms):
             raise targets.bad_url("a change between a heartbeat and messages needs a URL", "give the URL again")
-        return PutNotificationChannel(replace(before, spec=wanted.spec), None, before.revision)
+        return commands.PutNotificationChannel(replace(before, spec=wanted.spec), None, before.revision)
 
     def _stored_target(self, state: State, name: str) -> targets.Target | None:
         try:
@@ -100,7 +99,7 @@ class Channels:
     async def DeleteNotificationChannel(
         self, request: pb.DeleteNotificationChannelRequest, context: Any
     ) -> pb.DeleteNotificationChannelResponse:
-        await self._backend.write(DeleteNotificationChannel(_checked(request.name)))
+        await self._backend.write(commands.DeleteNotificationChannel(_checked(request.name)))
         return pb.DeleteNotificationChannelResponse()
 
     async def TestNotificationChannel(

@@ -15,6 +15,7 @@ import structlog
 from cloudless.coordinator.notifications.channels.heartbeat import ACTOR
 from cloudless.coordinator.notifications.channels.sender import TIMEOUT_S, Sender
 from cloudless.coordinator.notifications.core.channel import Message, find_channel, refusal_of_workflows
+from cloudless.coordinator.notifications.links import console_url
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.runs.engine import engine_of
@@ -35,7 +36,7 @@ _RETRY_S: Final = 1.0
 
 class WorkflowMessages(LeaderLoop):
     def __init__(self, backend: Backend) -> None:
-        self._engine, self._sender = engine_of(backend), Sender(backend)
+        self._backend, self._engine, self._sender = backend, engine_of(backend), Sender(backend)
         super().__init__(backend.store, "workflow-messages", prepare=self._engine.index.settle)
         self._busy: set[str] = set()
         self._turns = asyncio.Semaphore(_NAMESPACES_AT_ONCE)
@@ -74,11 +75,13 @@ class WorkflowMessages(LeaderLoop):
             failure = Failure("ChannelUnavailable", refusal_of_workflows(name, namespace))
             return events.Fail(token.id, token.attempt, failure, retries=0)
         subject, text, facts = task_message(given)
+        console = console_url(self._backend)
         message = Message(
             id=leased.run.step_key(token),
             type="workflow",
             title=subject,
             body=text.removeprefix(f"{subject}."),
+            link=console and f"{console}/tasks/{namespace}/{leased.run.id}/{facts['token']}",
             data=facts,
         )
         try:

@@ -113,7 +113,8 @@ def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
     for name in sorted({step.ai.provider for _, _, step in walk(spec.steps) if step.ai} - declared):
         if (namespace, name) not in state.table(Service):
             yield f"provider {name!r} is not in spec.providers, and namespace {namespace} has no service of that name"
-    tasks = filter(None, (step.form or step.approval for _, _, step in walk(spec.steps)))
-    for name in sorted({each.channel for task in tasks for each in task.notify if each.channel}):
+    steps = [step for _, _, step in walk(spec.steps)]
+    notifications = [each for step in steps if (task := step.form or step.approval) for each in task.notify]
+    for name in sorted({each.channel for each in notifications if each.channel}):
         if (channel := find_channel(state, name)) is None or not channel.admits_workflows_of(namespace):
             yield refusal_of_workflows(name, namespace)
