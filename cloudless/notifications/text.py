@@ -21,7 +21,9 @@ _UNPRINTABLE: Final = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u206
 _MENTION: Final = re.compile(r"(?<![A-Za-z0-9])@(?=[\w&!])|@(?=everyone|here)")
 # A plain URL is kept, because a backslash would become part of the link. It shows where it leads.
 _URL: Final = r"https?://(?:[A-Za-z0-9./?=&%#:+-]|(?<=[A-Za-z0-9])_(?=[A-Za-z0-9]))+"
-_MARKDOWN: Final = re.compile(rf"(?P<url>(?<!\S){_URL}(?!\S))|[\\`*_~|\[\]<>]|&(?=#?\w+;)|(?m:^)(?:[#+=-]|\d+[.)](?!\S))")
+_MARKDOWN: Final = re.compile(
+    rf"(?P<url>(?<!\S){_URL}(?!\S))|[\\`*_~|\[\]<>]|&(?=#?\w+;)|(?m:^)(?:[#+=-]|\d+[.)](?!\S))"
+)
 
 
 def _markdown(text: str) -> str:
