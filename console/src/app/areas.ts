@@ -11,6 +11,7 @@ export const AREAS = [
   },
   { segments: ["volumes", "snapshots", "buckets", "backups"], Routes: lazy(() => import("@/areas/storage/routes")) },
   { segments: ["workflows", "runs", "incidents", "lineage"], Routes: lazy(() => import("@/areas/workflows/routes")) },
+  { segments: ["notifications", "silences"], Routes: lazy(() => import("@/areas/notify/routes")) },
   { segments: ["tasks"], Routes: lazy(() => import("@/areas/tasks/routes")) },
   {
     segments: ["users", "tokens", "policies", "quotas", "secrets", "audit"],

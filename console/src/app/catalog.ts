@@ -19,9 +19,14 @@ export interface Kind {
   list(pageSize: number, signal: AbortSignal): Promise<{ found: Found[]; more: boolean }>;
 }
 
-function kind<Name extends Rpc>(noun: string, rpc: Name, input: Input<Name>, items: (page: Output<Name>) => Found[]) {
+function kind<Name extends Rpc>(
+  noun: string,
+  rpc: Name,
+  input: (pageSize: number) => Input<Name>,
+  items: (page: Output<Name>) => Found[],
+) {
   const list: Kind["list"] = async (pageSize, signal) => {
-    const page = await call(rpc, { ...(input as object), pageSize } as Input<Name>, signal);
+    const page = await call(rpc, input(pageSize), signal);
     return { found: items(page), more: !!(page as { nextPageToken?: string }).nextPageToken };
   };
   return { noun, list };
@@ -42,12 +47,12 @@ function inList(collection: string, items: Named[]): Found[] {
   return withPage(collection, items).map((each) => ({ ...each, href: path`/${collection}?q=${each.name}` }));
 }
 
-const ALL = { allNamespaces: true };
+const ALL = (pageSize: number) => ({ allNamespaces: true, pageSize });
 
 export const KINDS = {
   apps: kind("App", "ListApps", ALL, (page) => withPage("apps", page.apps)),
   nodes: {
-    ...kind("Node", "ListNodes", {}, ({ nodes }) =>
+    ...kind("Node", "ListNodes", (pageSize) => ({ pageSize }), ({ nodes }) =>
       nodes.map(({ node }) => ({
         name: node?.id ?? "",
         namespace: "",
@@ -72,21 +77,34 @@ export const KINDS = {
     datasets.map(({ name }) => ({ name, namespace: "", href: path`/lineage?dataset=${name}` })),
   ),
   users: {
-    ...kind("User", "ListUsers", {}, ({ users }) =>
+    ...kind("User", "ListUsers", () => ({}), ({ users }) =>
       users.map(({ name }) => ({ name, namespace: "", href: path`/users?q=${name}` })),
     ),
     needs: "ListUsers",
   },
+  channels: {
+    ...kind(
+      "Channel",
+      "ListNotificationChannels",
+      () => ({}),
+      (page) => inList("notifications", page.channels),
+    ),
+    needs: "ListNotificationChannels",
+  },
   policies: kind("Policy", "ListPolicies", ALL, (page) => withPage("policies", page.policies)),
   quotas: kind("Quota", "ListQuotas", ALL, (page) => inList("quotas", page.quotas)),
   secrets: { ...kind("Secret", "ListSecrets", ALL, (page) => inList("secrets", page.secrets)), needs: "ListSecrets" },
-  replicas: kind("Replica", "ListReplicas", { ...ALL, omitScores: true }, ({ replicas }) =>
-    replicas.map(({ id, namespace, nodeId }) => ({
-      name: id,
-      namespace,
-      href: path`/replicas/${namespace}/${id}`,
-      detail: nodeId,
-    })),
+  replicas: kind(
+    "Replica",
+    "ListReplicas",
+    (size) => ({ ...ALL(size), omitScores: true }),
+    ({ replicas }) =>
+      replicas.map(({ id, namespace, nodeId }) => ({
+        name: id,
+        namespace,
+        href: path`/replicas/${namespace}/${id}`,
+        detail: nodeId,
+      })),
   ),
   runs: kind("Run", "ListWorkflowRuns", ALL, ({ runs }) =>
     runs.map(({ id, namespace, workflow, key }) => ({

@@ -84,6 +84,8 @@ export const SECTIONS: Section[] = [
     pages: [
       { label: "Problems", href: "/problems" },
       { label: "Events", href: "/events" },
+      { label: "Notifications", href: "/notifications", needs: "ListNotificationChannels" },
+      { label: "Silences", href: "/silences", needs: "GetAlertStatus", uses: "channels" },
     ],
   },
   {

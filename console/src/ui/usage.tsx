@@ -4,7 +4,7 @@ import { useMemo } from "react";
 import { type Schema, useApi } from "@/api";
 import { Chart, type Series } from "./chart";
 import { Select } from "./form";
-import { formatBytes, formatCpu, formatDuration } from "./format";
+import { formatBytes, formatCpu, plural } from "./format";
 import { useParam } from "./navigation";
 import { Async, Empty } from "./states";
 
@@ -49,7 +49,7 @@ function chartsOf({ startMs, endMs, stepMs, series }: History) {
       const rest = others.length ? [sum(`${others.length} others`, field, others)] : [];
       return [...named.map((each) => sum(each.name, field, [each])), ...rest];
     }
-    return peakField && step > 60_000 ? [sum("Mean", field), sum("Peak", peakField)] : [sum("Used", field)];
+    return peakField && step >= 600_000 ? [sum("Mean", field), sum("Peak", peakField)] : [sum("Used", field)];
   };
   const always = [
     { title: "CPU", series: lines("cpuMillis", "cpuPeakMillis"), format: cpu, floor: 10 },
@@ -104,7 +104,7 @@ export function UsageCharts({ of }: { of: Subject }) {
           options={PERIODS.map(([id, label]) => [id, label])}
           onChange={setPeriod}
         />
-        {step && <span className="hint">Each point is the mean of {formatDuration(step)}.</span>}
+        {step && <span className="hint">Means over {plural(Number(step) / 60_000, "minute")}</span>}
       </div>
       <Async<{ history?: History }> of={read}>
         {({ history }) =>

@@ -16,8 +16,10 @@ from typing import Final
 from playwright.sync_api import Page, expect
 
 from cloudless.dev.fabric import LocalFabric
+from cloudless.testing.browser.console_apps import seed_apps
 from cloudless.testing.browser.console_browser import Logins, Visits, axe_violations, chromium
 from cloudless.testing.browser.console_fabric import KEPT, console_fabric, context_file, kept_fabric
+from cloudless.testing.network.web_server import web_server
 
 _DOCS: Final = {
     "console": "/",
@@ -31,8 +33,10 @@ _SETTLE_MS: Final = 700
 def _seeded(coordinators: int) -> Iterator[LocalFabric]:
     with (
         tempfile.TemporaryDirectory(prefix="cloudless-console-", dir="/var/tmp") as directory,
+        web_server() as receiver,
         console_fabric(Path(directory), **KEPT, coordinators=coordinators) as fabric,
     ):
+        seed_apps(fabric, webhook=receiver.url)
         yield fabric
 
 

@@ -21,12 +21,12 @@ function meterColumn(header: string, value: (view: NodeView) => number | undefin
     const fraction = value(view);
     return fraction === undefined ? undefined : <Meter label={header} value={fraction} />;
   };
-  return { header, width: 126, hide, value, cell };
+  return { header, width: 140, hide, value, cell };
 }
 
 const COLUMNS: Column<NodeView>[] = [
   { header: "Name", value: ({ node }) => node.id },
-  { header: "Status", width: 120, value: (view) => nodeStatus(view)[0], cell: (view) => <NodeBadge view={view} /> },
+  { header: "Status", width: 128, value: (view) => nodeStatus(view)[0], cell: (view) => <NodeBadge view={view} /> },
   {
     header: "Class",
     width: 108,
@@ -35,7 +35,6 @@ const COLUMNS: Column<NodeView>[] = [
     cell: ({ node }) => <DeviceClass node={node} />,
   },
   { header: "Zone", hide: "tablet", value: ({ node }) => [node.region, node.zone].filter(Boolean).join("/") },
-  { header: "Version", width: 80, hide: "tablet", value: ({ node }) => node.device?.agentVersion },
   { header: "Power", width: 88, value: batteryPercent, cell: (view) => <Power view={view} /> },
   meterColumn("CPU load", cpuLoad, "phone"),
   meterColumn("Memory reserved", memoryReserved, "tablet"),

@@ -33,7 +33,7 @@ export function Coordinators() {
   if (!status?.coordinators.length) return null;
   const silent = problems.filter(({ kind, reason }) => kind === "coordinator" && reason === "Silent");
   return (
-    <Card title="Coordinators" flush>
+    <Card title="Coordinators" actions={<span className="muted">{status.trustDomain}</span>} flush>
       <ul className="list">
         {status.coordinators.map((view) => {
           const { id, version, apiAddresses } = view.coordinator ?? {};

@@ -1,6 +1,6 @@
 // An app's state, addresses, pending update and protection, from the lists that all apps of a page share.
 import { type Schema, useApi, useCan, useLive, useNamespace } from "@/api";
-import { plural, type Tone } from "@/ui";
+import type { Tone } from "@/ui";
 import { nameOf, type Status } from "@/ui/resource";
 import { routesOf } from "../workloads/ingresses";
 import type { Workload } from "../workloads/status";
@@ -77,9 +77,9 @@ function isDataOf(app: App, workloads: Workload[], { kind, name }: Schema<"Prote
 function protectionOf(data: Schema<"ProtectedData">[], complete: boolean): Status {
   const unprotected = data.filter(({ protection }) => protection === "Unprotected").length;
   if (unprotected === data.length && unprotected) return ["warn", "Data not protected"];
-  if (unprotected) return ["warn", `${unprotected} of ${plural(data.length, "store")} not protected`];
+  if (unprotected) return ["warn", "Some data not protected"];
   if (data.some(({ warning }) => warning)) return ["warn", "Copies need attention"];
-  if (!data.length) return ["neutral", complete ? "No stored data" : "Protection not listed"];
+  if (!data.length) return ["neutral", complete ? "No volumes" : "Protection not listed"];
   return [
     "ok",
     data.every(({ protection }) => protection === "External") ? "Copied off the fabric" : "Copied to another machine",

@@ -4,6 +4,7 @@ import { type ReactNode, useState } from "react";
 import { useApi, useCan } from "@/api";
 import { Card, IconButton, LinkButton } from "@/ui";
 import { AddDevice } from "../fabric/add-device";
+import { AddChannel } from "../notify/channel-form";
 import { RecoveryKey } from "./recovery-key";
 
 const HIDDEN_KEY = "cloudless.guide";
@@ -18,7 +19,8 @@ interface Step {
 function Steps({ onHide }: { onHide(): void }) {
   const status = useApi("GetStatus", { omitStateHash: true }).data;
   const problems = useApi("ListProblems", { allNamespaces: true }).data?.problems;
-  if (!status || !problems) return null;
+  const channels = useApi("ListNotificationChannels", {}).data?.channels;
+  if (!status || !problems || !channels) return null;
   const unsaved = problems.find(({ reason }) => ["NoRecoveryKey", "RecoveryKeyNotSaved"].includes(reason));
   const steps: Step[] = [
     {
@@ -32,6 +34,12 @@ function Steps({ onHide }: { onHide(): void }) {
       why: "From a Compose file, a directory or git.",
       done: status.workloads > 0,
       action: <LinkButton href="/deploy">Deploy</LinkButton>,
+    },
+    {
+      title: "Get notified",
+      why: "By ntfy, mail or chat, when something fails.",
+      done: channels.some(({ service }) => service !== "heartbeat"),
+      action: <AddChannel />,
     },
     {
       title: "Save the recovery key",

@@ -54,7 +54,7 @@ function Summary() {
   const seesNodes = useCan("ListNodes");
   if (!status) return "\u00a0";
   const nodes = `${status.nodesReady} of ${plural(status.nodesTotal, "node")} ready · `;
-  return `${seesNodes ? nodes : ""}${status.trustDomain} · Cloudless ${status.version}`;
+  return `${seesNodes ? nodes : ""}Cloudless ${status.version}`;
 }
 
 function Others({ workloads }: { workloads: Workload[] }) {
@@ -79,6 +79,7 @@ export function HomePage() {
     () => workloads?.filter(({ metadata }) => !OWNERS.some((label) => metadata?.labels[label])),
     [workloads],
   );
+  const empty = workloads?.length === 0;
   const found = useProblems();
   const worst = found.data?.problems[0];
   const count = (found.data?.problems.length ?? 0) + (found.data?.omitted ?? 0);
@@ -101,8 +102,9 @@ export function HomePage() {
         </>
       }
     >
-      <Attention found={found} />
+      {!empty && <Attention found={found} />}
       <Guide />
+      {empty && <Attention found={found} />}
       <h2 className="visually-hidden">All apps</h2>
       <Async of={apps}>
         {(list) =>

@@ -1,8 +1,10 @@
 // What needs attention. The coordinator decides what is a problem.
-import { CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
-import { type Schema, useApi, useNamespace } from "@/api";
-import { Async, Card, capitalize, Empty, formatCount, Link, Page, Prose, path } from "@/ui";
+import { BellOff, CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
+import { type ReactNode, useState } from "react";
+import { Can, type Schema, useApi, useNamespace } from "@/api";
+import { Async, Card, capitalize, Empty, formatCount, IconButton, Link, Page, Prose, path } from "@/ui";
 import { pageOf } from "@/ui/resource";
+import { SilenceForm } from "../notify/silences";
 
 export type Problem = Schema<"Problem">;
 
@@ -22,6 +24,7 @@ function hrefOf({ kind, namespace, name, reason }: Problem): string | undefined 
   if (reason === "Incidents") return "/incidents";
   const pages: Record<string, string> = {
     backup: "/backups",
+    channel: "/notifications",
     nodes: "/nodes",
     node: path`/nodes/${name}`,
     storage: name ? path`/nodes/${name}` : "/buckets",
@@ -29,7 +32,7 @@ function hrefOf({ kind, namespace, name, reason }: Problem): string | undefined 
   return pages[kind] ?? (name ? pageOf(kind, namespace, name) : undefined);
 }
 
-export function ProblemItem({ problem }: { problem: Problem }) {
+export function ProblemItem({ problem, action }: { problem: Problem; action?: ReactNode }) {
   const [tone, href, subject] = [toneOf(problem), hrefOf(problem), subjectOf(problem)];
   return (
     <li className={`problem tone-${tone}`}>
@@ -42,18 +45,26 @@ export function ProblemItem({ problem }: { problem: Problem }) {
             </Link>
           ) : (
             <span className="row-link">{subject}</span>
-          )}{" "}
+          )}
+          {": "}
           <Prose text={problem.cause} />
         </div>
         <div className="hint">
           <Prose text={`Next: ${problem.nextStep}`} />
         </div>
       </div>
+      {action}
     </li>
   );
 }
 
 export function ProblemsPage() {
+  const [silencing, setSilencing] = useState<Problem>();
+  const silence = (problem: Problem) => (
+    <Can rpc="CreateSilence">
+      <IconButton icon={BellOff} label={`Silence ${subjectOf(problem)}`} onClick={() => setSilencing(problem)} />
+    </Can>
+  );
   return (
     <Page title="Problems" description="All that needs attention, the most severe first.">
       <Card flush>
@@ -62,7 +73,7 @@ export function ProblemsPage() {
             problems.length ? (
               <ul className="list">
                 {problems.map((problem) => (
-                  <ProblemItem key={problem.id} problem={problem} />
+                  <ProblemItem key={problem.id} problem={problem} action={silence(problem)} />
                 ))}
                 {omitted > 0 && <li className="muted">and {formatCount(omitted)} more</li>}
               </ul>
@@ -72,6 +83,8 @@ export function ProblemsPage() {
           }
         </Async>
       </Card>
+      {/* Without its reason, which may change while the problem lasts. */}
+      {silencing && <SilenceForm initial={{ ...silencing, reason: "" }} onClose={() => setSilencing(undefined)} />}
     </Page>
   );
 }
