@@ -34,6 +34,7 @@ class Principal:
     root_sha256: str = ""  # the root under which the certificate was issued
     claims: Any = None  # data that a verifier passes to the handlers of its own RPCs
     groups: tuple[str, ...] = ()  # for a login: the user's groups at the identity provider
+    logouts: int | None = None  # of its API token from the console; None: it has another credential
 
     def __post_init__(self) -> None:
         if not self.actor:

@@ -14,7 +14,6 @@ from typing import Final
 
 from cloudless.coordinator.access.api_tokens.state import (
     GROUPS_SCHEMA,
-    SESSIONS_SCHEMA,
     ApiToken,
     CreateApiToken,
     find,
@@ -62,12 +61,6 @@ def verifier(backend: Backend) -> Verifier:
     return Verifier(PREFIX, lambda text: verify(backend.state, text, backend.clock.now_ms()))
 
 
-def for_session(state: State, text: str, *, logouts: int = 0) -> str:
-    """The form of a token that a console session presents. A coordinator of an earlier release would refuse it, so it
-    is the plain token until all are upgraded."""
-    return text if "." in text or versions.schema_of_all(state) < SESSIONS_SCHEMA else f"{text}.{logouts}"
-
-
 def verify(state: State, text: str, now_ms: int) -> Principal:
     """Raises Unauthenticated: TokenUnknown, TokenExpired, UserRevoked, NotLoggedIn."""
     token_id, _, secret = text.removeprefix(PREFIX).partition("_")
@@ -96,6 +89,7 @@ def verify(state: State, text: str, now_ms: int) -> Principal:
         token_id=token.id,
         actor=token.owner,
         groups=token.groups,
+        logouts=token.logouts,
     )
 
 

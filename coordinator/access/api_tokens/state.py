@@ -21,7 +21,6 @@ from cloudless.errors import AlreadyExists, NotFound, PermissionDenied, Resource
 TOKENS_MAX: Final = 10_000
 TOKENS_PER_OWNER_MAX: Final = 100
 GROUPS_SCHEMA: Final = 16
-SESSIONS_SCHEMA: Final = 17
 _USER: Final = "user/"
 
 
@@ -149,5 +148,5 @@ COMMANDS: Final = (
         CreateApiToken, create_api_token, since=15, needs=lambda each: GROUPS_SCHEMA if each.token.groups else 15
     ),
     CommandType(RevokeApiToken, revoke_api_token, since=15),
-    CommandType(EndConsoleSessions, end_console_sessions, since=SESSIONS_SCHEMA),
+    CommandType(EndConsoleSessions, end_console_sessions, since=17),
 )

@@ -13,8 +13,6 @@ from cryptography import x509
 
 from cloudless.api.v1 import auth_pb2, control_pb2
 from cloudless.console.host import Api
-from cloudless.coordinator.access.api_tokens import issuing
-from cloudless.coordinator.access.api_tokens.state import SESSIONS_SCHEMA, find
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.rpc.access import API, DEFAULT_NAMESPACE
 from cloudless.coordinator.rpc.backend import Backend
@@ -29,6 +27,7 @@ from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import REQUEST_AGE_METADATA, REQUEST_ID_METADATA, ServerCertificate
 
 _PATHS: Final = {method.name: path for path, method in METHODS.items() if path.startswith(API)}
+_LOGOUTS_SCHEMA: Final = 17
 
 
 class _PipelineApi:
@@ -73,18 +72,18 @@ class CoordinatorHost:
         return True
 
     async def log_in(self, request: web.BaseRequest, secret: str) -> str:
-        user = await _PipelineApi(self._pipeline, request, secret).call("WhoAmI", control_pb2.WhoAmIRequest())
-        state = self._backend.state
-        if (token := find(state, user.token_id)) is None:  # a logout could not end its session
+        api = _PipelineApi(self._pipeline, request, secret)
+        await api.call("WhoAmI", control_pb2.WhoAmIRequest())
+        if (logouts := self._authentication.caller(api.context).logouts) is None:  # a logout could not end its session
             raise Unauthenticated(
                 "only an API token can log in to the console",
                 reason="TokenUnknown",
                 remedy="create one with `cloudlessctl auth token create`",
             )
-        return issuing.for_session(state, secret.partition(".")[0], logouts=token.logouts)
+        return self._for_session(secret.partition(".")[0], logouts)
 
     async def log_out(self, api: Api, credential: str) -> None:
-        if versions.schema_of_all(self._backend.state) >= SESSIONS_SCHEMA:
+        if self._counts_logouts():
             await api.call("EndConsoleSessions", auth_pb2.EndConsoleSessionsRequest())
 
     def anonymous(self, request: web.BaseRequest) -> Api:
@@ -92,12 +91,19 @@ class CoordinatorHost:
 
     async def api(self, request: web.BaseRequest, credential: str) -> Api:
         # The cookie of an OIDC login, or of an earlier release, has the plain token.
-        api = _PipelineApi(self._pipeline, request, issuing.for_session(self._backend.state, credential))
+        api = _PipelineApi(self._pipeline, request, self._for_session(credential, 0))
         try:
             self._authentication.caller(api.context)  # also ends the connection's probation, before a body is read
         except CloudlessError:  # let the pipeline refuse: it first catches up with the leader, and audits the denial
             await api.call("WhoAmI", control_pb2.WhoAmIRequest())
         return api
+
+    def _counts_logouts(self) -> bool:
+        return versions.schema_of_all(self._backend.state) >= _LOGOUTS_SCHEMA
+
+    def _for_session(self, token: str, logouts: int) -> str:
+        """A token with a count of logouts works until the next one. An earlier release would refuse that form."""
+        return f"{token}.{logouts}" if "." not in token and self._counts_logouts() else token
 
 
 @lru_cache(maxsize=2)
