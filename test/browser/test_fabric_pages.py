@@ -8,11 +8,17 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from playwright.sync_api import Locator, Page, Route, WebSocketRoute, expect
+from playwright.sync_api import Locator, Page, Route, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.browser.console_browser import SIZES, TIMEOUT_MS, overflows, violations_in_both_themes
+from cloudless.testing.browser.console_browser import (
+    SIZES,
+    TIMEOUT_MS,
+    fake_watch,
+    overflows,
+    violations_in_both_themes,
+)
 from cloudless.testing.browser.console_fabric import IMAGE
 
 Visit = Callable[..., Page]
@@ -120,12 +126,14 @@ def test_a_device_gets_a_command_and_a_qr_code_whose_token_can_be_revoked(visit:
 
 
 def test_a_viewer_is_offered_no_action(visit: Visit) -> None:
-    page = visit("/nodes/pi", user="victor")
+    page = visit("/nodes/pi?tab=details", user="victor")
     navigation = page.get_by_role("navigation", name="Main")
     expect(navigation.get_by_role("link", name="Nodes")).to_be_visible()  # so the permissions have arrived
     expect(page.get_by_role("link", name="Paths")).to_be_visible()
     expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
-    assert not {"Users", "Secrets", "Audit log"} & set(navigation.get_by_role("link").all_inner_texts())
+    navigation.get_by_role("link", name="Administration").click()
+    pages = page.get_by_role("navigation", name="Section").get_by_role("link")
+    expect(pages).to_have_text(["Tokens", "Policies", "Quotas"])
 
     go(page, "/users")
     expect(page.get_by_role("alert")).to_contain_text("You do not have access")
@@ -147,21 +155,6 @@ def test_a_list_works_by_keyboard_and_keeps_its_state_in_the_url(visit: Visit) -
     expect(page).to_have_url(re.compile(r"/nodes/laptop\?ns=home$"))
 
 
-def fake_node_watch(page: Page, replies: Callable[[str], list[dict[str, Any]]]) -> None:
-    """From the next page load on, answers each watch of nodes with the frames that `replies` gives for its URL."""
-
-    def answer(socket: WebSocketRoute, frame: dict[str, Any]) -> None:
-        if "csrfToken" in frame:
-            socket.send(json.dumps({"ready": True}))
-        elif frame.get("open", "").startswith("/v1/nodes:watch"):
-            for reply in replies(frame["open"]):
-                socket.send(json.dumps({"id": frame["id"], **reply}))
-
-    page.route_web_socket(
-        "**/console/streams", lambda socket: socket.on_message(lambda text: answer(socket, json.loads(text)))
-    )
-
-
 def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
     """The nodes and their paths are made up: one machine has neither NATs nor 5,000 agents."""
     nodes = [
@@ -177,7 +170,7 @@ def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
 
     page = visit("/policies")
     messages = [*({"node": node, "revision": "0"} for node in nodes), {"synced": True, "revision": "1"}]
-    fake_node_watch(page, lambda _: [{"messages": messages}])
+    fake_watch(page, "nodes", lambda _: [{"messages": messages}])
     page.route("**/v1/nodes/*/path?*", serve_path)
     page.goto("/network")
     kinds = ["Relayed", "Direct via NAT", "No path", *["Direct"] * 9]
@@ -208,7 +201,7 @@ def test_a_list_resumes_its_watch_and_starts_over_if_the_revision_is_compacted(v
         return script[min(len(asked), len(script)) - 1]
 
     page = visit("/policies")
-    fake_node_watch(page, replies)
+    fake_watch(page, "nodes", replies)
     page.goto("/nodes")
     expect(page.get_by_role("table").get_by_role("link")).to_have_text(["c"])
     assert asked[:4] == ["0", "6", "0", "0"]
@@ -265,14 +258,15 @@ def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
         route.fulfill(response=response, json=with_markup(response.json()) if response.ok else response.json())
 
     page = visit("/policies")
-    page.route(re.compile(r"/v1/(status|nodes/nas$|nodes:simulate|users|tokens|secrets|audit)"), rewrite)
+    page.route(re.compile(r"/v1/(status|problems|nodes/nas$|nodes:simulate|users|tokens|secrets|audit)"), rewrite)
     for path, text in {
-        "/": "Cloudless 0",
+        "/problems": "Workload",
+        "/nodes": "Coordinators",
         "/users": "olga",
         "/tokens?tab=join": "Join tokens",
         "/secrets": "password",
         "/audit?action=PutSecret": "secret/db",
-        "/nodes/nas": "cellar",
+        "/nodes/nas?tab=details": "cellar",
     }.items():
         go(page, path)
         expect(page.get_by_role("main")).to_contain_text(text)
@@ -280,8 +274,8 @@ def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
     page.unroute_all(behavior="ignoreErrors")
 
 
-def test_the_overview_lists_problems_with_their_next_step(visit: Visit) -> None:
-    page = visit("/")
+def test_problems_are_listed_with_their_next_step(visit: Visit) -> None:
+    page = visit("/problems")
     problems = page.locator(".problem")
     expect(problems.filter(has_text="Backup")).to_contain_text("cloudlessctl cluster backup FILE")
     problems.get_by_role("link", name="default/transcode").click()
@@ -289,9 +283,10 @@ def test_the_overview_lists_problems_with_their_next_step(visit: Visit) -> None:
 
 
 PAGES = {
-    "/": "default/transcode",
+    "/": "Workloads without an app",
+    "/problems": "default/transcode",
     "/nodes": "home/cellar",
-    "/nodes/laptop": "Owner's terms",
+    "/nodes/laptop?tab=details": "Owner's terms",
     "/network": re.compile("Round trip|No paths to show"),  # the overlay needs a network interface
     "/events?events-q=enrolled": "total",
     "/users": "victor",

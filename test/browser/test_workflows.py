@@ -227,7 +227,8 @@ def test_markup_stays_text_and_a_run_is_cancelled_and_rerun(visit, workflows) ->
     page.get_by_role("navigation", name="Breadcrumb").get_by_role("link").click()
     shows_as_text(page.get_by_role("list", name="Tasks"))
     for name in ("Incidents", "Lineage", "Workflows"):
-        page.get_by_role("navigation", name="Main").get_by_role("link", name=name).click()
+        page.get_by_role("navigation", name="Main").get_by_role("link", name="Workflows").click()
+        page.get_by_role("navigation", name="Section").get_by_role("link", name=name).click()
         shows_as_text(page.get_by_role("table", name=name.replace("Lineage", "datasets")))
     page.goto(f"/lineage?dataset={quote(MARKUP)}")
     shows_as_text(page.locator(".graph"))

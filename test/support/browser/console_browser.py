@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 from urllib.parse import urlsplit
 
-from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, Page, WebSocketRoute, expect, sync_playwright
 
 from cloudless.testing.browser import without_netlink
 from cloudless.testing.missing import missing
@@ -149,6 +149,22 @@ class Logins:
         page = visits.page(origin, state=state, **options)
         page.goto(path)
         return page
+
+
+def fake_watch(page: Page, collection: str, replies: Callable[[str], list[dict[str, Any]]]) -> None:
+    """From the next page load on, answers each watch of a collection with the frames that `replies` gives for its URL.
+    Other watches get no answer."""
+
+    def answer(socket: WebSocketRoute, frame: dict[str, Any]) -> None:
+        if "csrfToken" in frame:
+            socket.send(json.dumps({"ready": True}))
+        elif frame.get("open", "").startswith(f"/v1/{collection}:watch"):
+            for reply in replies(frame["open"]):
+                socket.send(json.dumps({"id": frame["id"], **reply}))
+
+    page.route_web_socket(
+        "**/console/streams", lambda socket: socket.on_message(lambda text: answer(socket, json.loads(text)))
+    )
 
 
 def _lasting(page: Page, find: Callable[[], T]) -> T:
