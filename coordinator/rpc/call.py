@@ -34,7 +34,7 @@ class Principal:
     root_sha256: str = ""  # the root under which the certificate was issued
     claims: Any = None  # data that a verifier passes to the handlers of its own RPCs
     groups: tuple[str, ...] = ()  # for a login: the user's groups at the identity provider
-    logouts: int | None = None  # of its API token from the console; None: it has another credential
+    logouts: int | None = None  # how often the console sessions of its API token were ended; None: not an API token
 
     def __post_init__(self) -> None:
         if not self.actor:

@@ -78,6 +78,13 @@ def test_a_viewer_logs_in_with_a_token_cannot_write_and_logs_out(fabric, visits)
     assert axe_violations(page) == []
 
 
+def test_a_user_who_only_answers_tasks_sees_only_those(fabric, visits):
+    page = log_in_with_token(fabric, visits, "tasks")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Tasks")
+    expect(page.get_by_role("navigation", name="Main").get_by_role("link")).to_have_text(["Tasks"])
+    expect(page.get_by_role("button", name="Search")).to_have_count(0)
+
+
 def test_an_admin_adds_a_device(fabric, visits):
     page = log_in_with_token(fabric, visits, "admin")
     dialog = page.get_by_role("dialog")

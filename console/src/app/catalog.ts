@@ -52,13 +52,17 @@ const ALL = (pageSize: number) => ({ allNamespaces: true, pageSize });
 export const KINDS = {
   apps: kind("App", "ListApps", ALL, (page) => withPage("apps", page.apps)),
   nodes: {
-    ...kind("Node", "ListNodes", (pageSize) => ({ pageSize }), ({ nodes }) =>
-      nodes.map(({ node }) => ({
-        name: node?.id ?? "",
-        namespace: "",
-        href: path`/nodes/${node?.id}`,
-        detail: node?.device?.addresses.join(" "),
-      })),
+    ...kind(
+      "Node",
+      "ListNodes",
+      (pageSize) => ({ pageSize }),
+      ({ nodes }) =>
+        nodes.map(({ node }) => ({
+          name: node?.id ?? "",
+          namespace: "",
+          href: path`/nodes/${node?.id}`,
+          detail: node?.device?.addresses.join(" "),
+        })),
     ),
     needs: "ListNodes",
   },
@@ -77,8 +81,11 @@ export const KINDS = {
     datasets.map(({ name }) => ({ name, namespace: "", href: path`/lineage?dataset=${name}` })),
   ),
   users: {
-    ...kind("User", "ListUsers", () => ({}), ({ users }) =>
-      users.map(({ name }) => ({ name, namespace: "", href: path`/users?q=${name}` })),
+    ...kind(
+      "User",
+      "ListUsers",
+      () => ({}),
+      ({ users }) => users.map(({ name }) => ({ name, namespace: "", href: path`/users?q=${name}` })),
     ),
     needs: "ListUsers",
   },

@@ -75,7 +75,11 @@ export function ChannelsPage() {
       {rows?.map(
         (channel) =>
           channel.failure && (
-            <Notice key={keyOf(channel)} tone="warn" title={`Channel ${nameOf(channel).name} fails, and is being retried`}>
+            <Notice
+              key={keyOf(channel)}
+              tone="warn"
+              title={`Channel ${nameOf(channel).name} fails, and is being retried`}
+            >
               <Message text={channel.failure} />
             </Notice>
           ),

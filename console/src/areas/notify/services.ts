@@ -31,4 +31,3 @@ export const SEVERITIES: [string, string][] = [
 ];
 
 export const serviceOf = ({ service }: Channel) => SERVICES[service]?.label ?? service;
-

@@ -41,7 +41,11 @@ export function SilenceForm({ initial = ANY, onClose }: { initial?: Filters; onC
       onClose={onClose}
     >
       <div className="field-row">
-        <SelectField label="Kind" options={[["", "Any"], ...new Set([...KINDS, initial.kind].filter(Boolean))]} {...field("kind")} />
+        <SelectField
+          label="Kind"
+          options={[["", "Any"], ...new Set([...KINDS, initial.kind].filter(Boolean))]}
+          {...field("kind")}
+        />
         <TextField label="Name" placeholder="Any" disabled={!kind} {...field("name")} value={chosen.name} />
       </div>
       <div className="field-row">
