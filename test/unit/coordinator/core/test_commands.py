@@ -51,6 +51,7 @@ def test_tags_are_permanent():
         "offer_external_key": 90, "report_master_key": 91, "begin_rotation": 92, "reseal_secrets": 93,
         "finish_rotation": 94, "put_host_certificate": 194, "serve_challenges": 195,
         "create_api_token": 95, "revoke_api_token": 96, "put_service_account": 97, "delete_service_account": 98,
+        "end_console_sessions": 176,
         "put_ingress": 189, "delete_ingress": 190, "report_ingress": 191, "report_node_ports": 231,
         "advance_volume_standby": 232,
         "import_volume_snapshot": 222,
