@@ -64,7 +64,7 @@ class Usage(BaseHandlers):
             raise FailedPrecondition(
                 f"coordinator {self._backend.config.id} keeps no usage history",
                 reason="UsageHistoryOff",
-                remedy="set its metrics.history_bytes above 0",
+                remedy="set its metrics.history above 0",
             )
         _check(0 <= request.since_ms <= RETENTION_MS, "since_ms must be between 0 and 30 days")
         _check(0 <= request.points <= query.POINTS_MAX, f"points must be between 0 and {query.POINTS_MAX}")
