@@ -202,8 +202,9 @@ class LogReader:
                 copy = os.open(files.rotated(self.path), os.O_RDONLY | os.O_CLOEXEC)
                 status = os.fstat(copy)
                 times = files.LogIndex.read(files.rotated(self.path), fallback_ms=status.st_mtime_ns // 1_000_000)
-                start = min(current.position, status.st_size) if rotated_times == 1 else 0
                 base = files.read_base(files.rotated(self.path))
+                dropped = 0 if base is None else max(0, base - current.base)  # the copy of a flood has only its end
+                start = min(max(0, current.position - dropped), status.st_size) if rotated_times == 1 else 0
                 copied = _Segment(copy, start, status.st_size, times, current.base if base is None else base)
                 self._segments.insert(-1, copied)
         if rotated_times:

@@ -70,6 +70,12 @@ def rotate(log: Path, rotated: Path) -> None:
         runs_of(rotated).unlink(missing_ok=True)
 
 
+def shift(log: Path, dropped_bytes: int) -> None:
+    """Call after the log has lost so many bytes at its start."""
+    if runs := read(log):
+        runs_of(log).write_bytes(b"".join(_ENTRY.pack(run.attempt, max(0, run.offset - dropped_bytes)) for run in runs))
+
+
 def previous(files: list[Path], sizes: list[int]) -> list[tuple[int, int]]:
     """The previous run's (start, end) range in each file of one log, oldest file first. Raises FailedPrecondition
     (`NoPreviousRun`; `PreviousRunForgotten` if it is no longer retained)."""

@@ -1,10 +1,7 @@
 """Watches this node's container logs: records when they grow, rotates them, and wakes their followers.
 
 On Linux, inotify reports changes, so an idle node costs nothing and a busy one at most ten wake-ups per second for all
-logs together. Elsewhere, sizes are polled once per second. Rotation copies the log to `<log>.1`, replacing the previous
-copy, and truncates it in place, because the writer keeps the file open and appends. Output written between the last
-copied byte and the truncation is lost. Copying continues until nothing is left, which reduces that window to a few
-microseconds, once per `max_bytes` of output.
+logs together. Elsewhere, sizes are polled once per second.
 """
 
 from __future__ import annotations
@@ -20,8 +17,8 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.logs import run_index
-from cloudless.agent.logs.files import INDEX_ENTRY, index_of, read_base, rotated, write_base
+from cloudless.agent.logs.files import INDEX_ENTRY, index_of
+from cloudless.agent.logs.rotation import rotate
 from cloudless.aio.waiting import wait_for_event
 
 log = structlog.get_logger(__name__)
@@ -44,6 +41,7 @@ class WatchedLog:
     inode: int = 0  # the inode of the file that inotify watches
     watch: int = -1
     rotations: int = 0  # since watching began
+    flooding: bool = False  # the last rotation had to drop output
     changed: asyncio.Event = field(default_factory=asyncio.Event)  # set at the next change, then replaced
 
     def notify(self) -> None:
@@ -113,7 +111,7 @@ class LogWatcher:
         for held in grown:
             if self._max_bytes and max(held.size, held.index_bytes) >= self._max_bytes:
                 async with self.rotating:
-                    await asyncio.to_thread(_rotate, held)
+                    await asyncio.to_thread(_rotate, held, self._max_bytes)
             held.notify()
 
     def _due(self) -> list[WatchedLog]:
@@ -175,41 +173,16 @@ def _last_size(index: Path) -> int:
     return int(INDEX_ENTRY.unpack_from(data, whole - INDEX_ENTRY.size)[0]) if whole else 0
 
 
-def _rotate(held: WatchedLog) -> None:
-    """In a thread: copies the log aside and truncates it. On a full disk the log is still truncated, so that its writer
-    cannot stop the node. The loss is reported."""
-    path, target = held.path, rotated(held.path)
-    temporary = path.with_name(path.name + ".rotating")
+def _rotate(held: WatchedLog, max_bytes: int) -> None:
     try:
-        with open(path, "r+b", buffering=0) as source:
-            base, copied = read_base(path) or 0, 0
-            try:
-                with open(temporary, "wb", buffering=0) as copy:
-                    while chunk := source.read(1 << 20):
-                        copy.write(chunk)
-                        copied += len(chunk)
-                    index_of(path).replace(index_of(target)) if index_of(path).exists() else None
-                    run_index.rotate(path, target)
-                    os.replace(temporary, target)
-                    write_base(target, base)
-                    while chunk := source.read(1 << 20):
-                        copy.write(chunk)
-                        copied += len(chunk)
-                    source.truncate(0)
-                write_base(path, base + copied)
-            except OSError as error:
-                temporary.unlink(missing_ok=True)
-                index_of(path).unlink(missing_ok=True)
-                run_index.runs_of(path).unlink(missing_ok=True)
-                source.truncate(0)
-                log.error("log.discarded", log=str(path), bytes=held.size, cause=str(error))
-        held.rotations += 1
-        held.size = held.index_bytes = 0
-        log.info("log.rotated", log=str(path))
+        held.flooding = rotate(held.path, max_bytes=max_bytes, flooding=held.flooding)
     except FileNotFoundError:
         return
     except OSError as error:
-        log.warning("log.rotation_failed", log=str(path), cause=str(error))
+        log.warning("log.rotation_failed", log=str(held.path), cause=str(error))
+        return
+    held.rotations += 1
+    held.size = held.index_bytes = 0
 
 
 class _Inotify:

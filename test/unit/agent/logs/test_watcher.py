@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.logs import files
+from cloudless.agent.logs import files, run_index
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.watcher import LogWatcher
 
@@ -110,6 +111,48 @@ async def test_a_log_that_cannot_be_indexed_is_still_rotated(tmp_path: Path) -> 
     await watcher.poll()
     assert path.stat().st_size == 0
     assert files.rotated(path).stat().st_size == 4096
+
+
+def numbered(first: int, count: int) -> bytes:
+    return b"".join(b"%07d %s\n" % (number, b"x" * 1015) for number in range(first, first + count))
+
+
+async def test_a_rotation_keeps_only_the_end_of_a_log_that_is_far_too_large(tmp_path: Path) -> None:
+    path = tmp_path / "main.log"
+    watcher = LogWatcher(max_bytes=2**20)
+    watcher.watch([path])
+    append(path, numbered(0, 500))
+    await watcher.poll()
+    append(path, numbered(500, 4500))
+    run_index.mark(path, 1)
+    append(path, b"second run\n")
+    await watcher.poll()
+    assert files.rotated(path).read_bytes() == numbered(2953, 2047) + b"second run\n"
+    assert (files.read_base(files.rotated(path)), files.read_base(path)) == (2953 * 1024, 5000 * 1024 + 11)
+    assert files.LogIndex.read(files.rotated(path)).sizes == (2047 * 1024 + 11,)
+    assert run_index.read(files.rotated(path)) == [run_index.Run(1, 2047 * 1024)]
+
+
+async def test_a_rotation_ends_although_the_writer_is_faster_than_the_copy(tmp_path: Path, monkeypatch) -> None:
+    path, lines, pread = tmp_path / "main.log", 1024, os.pread
+
+    def outrun(*arguments):
+        nonlocal lines
+        if lines < 50_000 and arguments[1] == 2**20:
+            append(path, numbered(lines, 2048))
+            lines += 2048
+        return pread(*arguments)
+
+    append(path, numbered(0, lines))
+    watcher = LogWatcher(max_bytes=2**20)
+    watcher.watch([path])
+    monkeypatch.setattr(os, "pread", outrun)
+    await watcher.poll()
+    assert lines < 20_000
+    kept, first = files.rotated(path).read_bytes(), files.read_base(files.rotated(path)) // 1024
+    assert (path.stat().st_size, files.read_base(path)) == (0, lines * 1024)
+    assert kept == numbered(first, 1023)
+    assert first + 1023 == lines - 2048, "only what was written during the last read is lost"
 
 
 async def test_single_byte_writes_do_not_grow_the_index_without_bound(tmp_path: Path) -> None:
