@@ -53,7 +53,7 @@ EXPECTED = {
         PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         PutSnapshotSchedule DeleteSnapshotSchedule
         ImportVolumeSnapshot GenerateAccessToken ListAccessTokens RevokeAccessToken
-        PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages
+        PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs
         SyncApp ApproveAppCommit
         UpdateApp UndoAppUpdate CancelAppUpdate
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey RequestBucketSnapshot GetStepLogs
@@ -71,7 +71,7 @@ EXPECTED = {
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
-        PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection
+        PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection SetLogArchive
         UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
         PutNotificationChannel DeleteNotificationChannel TestNotificationChannel
     """,
@@ -79,7 +79,7 @@ EXPECTED = {
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
         ResetAuditLog PutRecoveryKey
     """,
-    "user": "WhoAmI CanI ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo",
+    "user": "WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo",
     "user certificate": "RenewUserCertificate CreateApiToken",
     "user node": "ListCoordinators Check Watch",
     "node": """
@@ -89,7 +89,7 @@ EXPECTED = {
         OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs
         ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads
-        CompleteUpload AbortUpload BeginBucketSnapshot ReportBucketSnapshot
+        CompleteUpload AbortUpload BeginBucketSnapshot ReportBucketSnapshot AppendLogs
     """,
     "worker": "PollBuiltinTasks GetBuiltinTaskSecrets RenewBuiltinTask SettleBuiltinTask",
     "follower": "WaitForGitWork GetGitSecrets GetGitDeployment ReportGitProgress ApplyGitCommit ImportBuiltImage",

@@ -231,6 +231,8 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
             allowed = {"node"}
         if method.endswith(("/CopyRelease", "/CopyUsageHistory")):
             allowed = {"coordinator"}
+        if method.endswith("/AppendLogs"):
+            allowed = {"node"}
         if method.endswith("/ListCoordinators"):
             allowed = {"node", "user"}
         if method.endswith("/GetStatus"):  # a member reads its acknowledged index there
