@@ -10,6 +10,7 @@ from cloudless.api.v1 import (
     autoscaler_pb2,
     control_pb2,
     ingress_pb2,
+    notification_pb2,
     run_pb2,
     service_pb2,
     trigger_pb2,
@@ -273,3 +274,22 @@ def test_a_changed_address_is_named_instead_of_the_devices() -> None:
     assert "address changed" in problems["NoneReady", ""].cause
     assert "address changed" in problems["NotReady", "pi"].cause
     assert "cloudless-agent doctor" in problems["NotReady", "off"].next_step
+
+
+@pytest.mark.parametrize(
+    ("issuer", "life_days", "left_days", "expected"),
+    [("secret", 365, 13, True), ("secret", 365, 15, False), ("secret", 6, 2, False), ("acme", 90, 13, False)],
+)
+def test_a_certificate_that_the_fabric_cannot_renew_expires_soon(
+    issuer: str, life_days: int, left_days: int, expected: bool
+) -> None:
+    end_ms = NOW_MS + left_days * 24 * HOUR_MS
+    times = {"expires_at_ms": end_ms, "not_before_ms": end_ms - life_days * 24 * HOUR_MS}
+    ingress = ingress_pb2.Ingress(metadata=NAMED, status={"certificates": [{"host": "a.org", "issuer": issuer, **times}]})
+    assert list(found(ingresses=[ingress])) == ["ingress/shop/db/CertificateExpiring/a.org"] * expected
+
+
+def test_a_channel_whose_heartbeat_fails() -> None:
+    channels = [{"metadata": {"name": "alive"}, "heartbeat_failure": "status 500"}, {"metadata": {"name": "ops"}}]
+    listed = notification_pb2.ListNotificationChannelsResponse(channels=channels)
+    assert found(channels=listed) == {"channel//alive/HeartbeatFailing": "warning"}
