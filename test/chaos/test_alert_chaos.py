@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.network.receivers import Receivers, receivers
@@ -18,7 +19,9 @@ pytestmark = [pytest.mark.soak, pytest.mark.filterwarnings("ignore::DeprecationW
 
 SERVICES = ("mail", "ntfy", "discord", "webhook")
 PI = AgentPlan("pi", 1, runtimes=("process",), labels={"on": "pi"})
-LAPTOP = AgentPlan("laptop", 2, runtimes=("process",), labels={"on": "pi"}, settings={"device-class": "laptop"})
+LAPTOP = AgentPlan(
+    "laptop", 2, runtimes=("process",), labels={"on": "pi", GATEWAY_LABEL: "true"}, settings={"device-class": "laptop"}
+)
 WORKLOAD = """---
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -83,18 +86,16 @@ def test_a_lost_node_with_20_replicas_is_one_message_and_one_all_clear(tmp_path:
         servers.answer("webhook", Reply(200))
         fabric.wait_for(lambda: len(sent()) == 4, what="the retry", timeout_s=180, poll_s=1)
         fabric.wait_for(lambda: "Lost" in fabric.ctl("get", "nodes").stdout, what="the loss", timeout_s=180, poll_s=1)
-        print(fabric.ctl("notify", "status").stdout)
         fabric.start_agent(PI)
         kill_leader(fabric)
         fabric.wait_for(lambda: not sent(), what="the all-clear", timeout_s=300, poll_s=1)
     for service in SERVICES[:3]:
         begin, end = servers.texts(service)
-        print(begin, end, sep="\n--\n")
-        assert "Error: node pi" in begin
+        assert "Critical: node pi" in begin
         assert "workload default/w0" in begin
         assert "Resolved: node pi" in end
     titles = {each.headers["webhook-id"]: each.json["title"] for each in servers.requests("webhook")}
-    assert list(titles.values()) == ["Error: node pi (NotReady)", "Resolved: node pi (NotReady)"]
+    assert list(titles.values()) == ["Critical: node pi (NotReady)", "Resolved: node pi (NotReady)"]
 
 
 def test_a_sleeping_laptop_with_replicas_objects_and_a_recovery_copy_is_no_alert(
@@ -117,17 +118,13 @@ def test_a_sleeping_laptop_with_replicas_objects_and_a_recovery_copy_is_no_alert
         fabric.ctl("bucket", "create", "photos")
         copy = ("bucket", "cp", str(tmp_path / "object"), "s3://photos/object")
         fabric.wait_for(lambda: fabric.ctl(*copy, check=False).returncode == 0, what="an object", poll_s=2)
-        before = reasons()
-        fabric.ctl("notify", "add", "ops", servers.url("webhook"))
         fabric.kill("agent-laptop")
-        effects = {"Pending", "Unavailable", "RecoveryCopyBehind"}
-        try:
-            fabric.wait_for(lambda: effects <= reasons(), what="the effects", timeout_s=150, poll_s=2)
-        finally:
-            print(before, fabric.ctl("get", "problems", "-A").stdout)
+        fabric.ctl("notify", "add", "ops", servers.url("webhook"))
+        fabric.wait_for(lambda: {"Pending", "Unavailable"} <= reasons(), what="the effects", timeout_s=150, poll_s=2)
         # A warning that begins later than the effects shows that they have had their time.
         fabric.ctl("apply", "-f", "-", stdin=WORKLOAD.replace("NAME", "late").replace(": pi", ": nowhere"))
         fabric.wait_for(lambda: "default/late" in "".join(servers.texts("webhook")), what="a later warning")
-        print(fabric.ctl("notify", "status").stdout)
-        assert {each["reason"] for each in alerts(fabric) if each.get("name") != "late"} <= before
         fabric.start_agent(LAPTOP)
+        fabric.wait_for(lambda: "Unavailable" not in reasons(), what="the return", poll_s=2)
+    sent = {(p["name"], p["reason"]) for each in servers.requests("webhook") for p in each.json["data"]["problems"]}
+    assert sent == {("c1", "RecoveryKeyNotSaved"), ("late", "Pending")}

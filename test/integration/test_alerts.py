@@ -60,6 +60,8 @@ async def test_a_problem_is_held_by_a_silence_retried_sent_and_resolved(tmp_path
 
             for arguments, cause in {
                 "silence nod/pi": "use one of agents, app,",
+                "silence nodes/pi": "such as node or app",
+                "silence node/pi": "pi",
                 "silence node/": "is not KIND or KIND/NAME",
                 "silence --for 400d": "at most 366 days",
                 f"silence --comment {'x' * 201}": "at most 200",

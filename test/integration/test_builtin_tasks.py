@@ -355,6 +355,11 @@ async def test_a_failed_scheduled_run_is_a_problem_until_a_run_succeeds(
         assert await causes() != []
         await fabric.client.runs.start("flow")
         assert await causes() == []
+        await fabric.apply(
+            "Workflow", "order", startOn=[{"message": "m"}], steps=[{"name": "a", "fail": {"code": "No"}}]
+        )
+        await api.ok("POST", "/v1/messages", {"name": "m"})
+        assert await causes() == ["its last triggered run, run/3, failed: No"]
 
 
 async def test_a_quota_that_refuses_the_worker_is_an_incident(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:

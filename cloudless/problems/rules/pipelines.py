@@ -27,7 +27,8 @@ def _of_schedule(pipeline: Any, now_ms: int) -> Iterator[tuple[str, str, str]]:
     """The reason, cause and next step of each problem."""
     where = f"-n {pipeline.namespace}"
     if run := pipeline.failed_run:
-        cause = f"its last scheduled run, run/{run}, failed: {pipeline.error_code}"
+        how = "triggered" if pipeline.triggered else "scheduled"
+        cause = f"its last {how} run, run/{run}, failed: {pipeline.error_code}"
         yield "LastRunFailed", cause, f"`cloudlessctl describe run {run} {where}` shows the cause"
     if (run := pipeline.blocking_run) and (age_ms := now_ms - pipeline.blocking_since_ms) > BLOCKING_MS_MAX:
         cause = f"scheduled runs are skipped, because run/{run} is unfinished after {span(age_ms)}"

@@ -15,15 +15,18 @@ from cloudless.coordinator.notifications.core.alert import (
     alerts_of,
     silences_of,
 )
+from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import BaseHandlers, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.problems.model import FABRIC_KINDS, NAMESPACED_KINDS
 
 DURATION_MS_MAX: Final = 366 * 86_400_000
+_NAMELESS: Final = ("", "agents", "nodes", "upgrade", "versions")
 _TEXT_MAX: Final = {"name": 253, "reason": 63, "comment": 200}
 
 
@@ -39,6 +42,8 @@ class Alerts(BaseHandlers):
 
     async def CreateSilence(self, request: pb.CreateSilenceRequest, context: Any) -> pb.CreateSilenceResponse:
         refuse_violations(_violations(request))
+        if request.kind == "node" and request.name and not self._backend.remembers():
+            listing.exact(NODES, self._backend.state, request.name)
         silence = Silence(
             id=derived_id("s", length=8),
             namespace=request.namespace,
@@ -68,8 +73,8 @@ def _violations(request: pb.CreateSilenceRequest) -> Iterator[Violation]:
         yield Violation("kind", f"no problem is of the kind {request.kind[:63]!r}", f"use one of {', '.join(kinds)}")
     elif request.kind and request.namespace and request.kind not in NAMESPACED_KINDS:
         yield Violation("namespace", f"problems of the kind {request.kind} have no namespace", "leave it empty")
-    if request.name and not request.kind:
-        yield Violation("kind", "a name needs a kind", "set one, such as node or app")
+    if request.name and request.kind in _NAMELESS:
+        yield Violation("kind", "a name needs the kind of a resource", "use one such as node or app")
     for field, most in _TEXT_MAX.items():
         if len(text := getattr(request, field)) > most or not text.isprintable():
             yield Violation(field, "it is too long or has control characters", f"use one line of at most {most}")

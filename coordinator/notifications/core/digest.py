@@ -57,6 +57,8 @@ def message_of(channel: NotificationChannel, notices: Sequence[Notice], *, conso
 
 
 def _subject(alert: Alert) -> str:
+    if alert.kind == "nodes":
+        return "all nodes" if alert.reason == "NoneReady" else alert.kind
     return " ".join(filter(None, (alert.kind, "/".join(filter(None, (alert.namespace, alert.name))))))
 
 

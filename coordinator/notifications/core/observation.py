@@ -25,7 +25,7 @@ from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.volume.model import PersistentVolume
 
 WAKING_MS: Final = 30 * 60_000  # for replicas to start and copies to catch up after a sleep
-SUSPECTED_MS: Final = 3_600_000  # for which a lost node explains a problem that names no node
+SUSPECTED_MS: Final = 3_600_000  # for which a lost or overdue node explains a problem that names no node
 # A workload that is down goes through several of these, and is one alert.
 _DOWN: Final = frozenset({"CrashLoop", "Unhealthy", "CannotStart", "Failed", "RolloutFailed", "Pending", "Degraded"})
 _IN_APPS: Final[Mapping[str, type]] = {"service": Service, "ingress": Ingress, "volume": PersistentVolume}
@@ -101,7 +101,11 @@ class _Absences:
             view.node.id for view in views if view.usage.pressure == ["battery"] and sleep.sleeps(view.node, now_ms)
         }
         self.all = self.absent | self.sleeping
-        recent = {node.id for node in nodes if now_ms - node.state_since_ms < SUSPECTED_MS}
+        recent = {
+            node.id
+            for node in nodes
+            if now_ms - node.state_since_ms < SUSPECTED_MS or sleep.is_asleep(node, now_ms - SUSPECTED_MS)
+        }
         self._suspected = self.sleeping | (self.absent & recent)
 
     def suspected(self, _: Problem) -> Iterable[str]:
@@ -115,8 +119,10 @@ class _Absences:
 
     def _of_workload(self, key: tuple[str, str]) -> set[str]:
         record = self._state.workloads.get(key)
-        placed = {replica.node_id for replica in self._state.replicas_of(*key) if not replica.finished}
-        found = placed & self.all
+        replicas = [replica for replica in self._state.replicas_of(*key) if not replica.finished]
+        placed = {replica.node_id for replica in replicas if not replica.stopping}
+        # A replaced replica can stay on a lost node indefinitely, and explains nothing by then.
+        found = (placed & self.all) | self._suspected.intersection(replica.node_id for replica in replicas)
         if record is not None and "" in placed and self._suspected:
             found |= self._suspected.intersection(matching_nodes(self._state, record.metadata, record.spec))
         return found
@@ -166,6 +172,7 @@ _EXPLANATIONS: Final[Mapping[tuple[str, str], Callable[[_Absences, Problem], Ite
         (_Absences.suspected, "backup", "Outdated NoRemoteCopy RecoveryCopyBehind"),
         (_Absences.named, "backup", "RecoveryCopyFailing"),
         (_Absences.suspected, "nodes", "NoneReady"),
+        (_Absences.named, "agents", "VersionSkew"),
         (_Absences.named, "coordinator", "AddressChanged"),
         (_Absences.of_coordinator, "coordinator", "Silent"),
     )

@@ -11,8 +11,10 @@ from typing import Final
 from cloudless.coordinator.notifications.core.alert import RESOLVED, Alert, outage_id
 from cloudless.coordinator.notifications.core.observation import Candidate, Observation, can_follow_absence
 from cloudless.core.replacing import replace
+from cloudless.problems.sleep import SLEEP_MS_MAX
 
 ALERTS_MAX: Final = 1000
+EXCUSED_MS_MAX: Final = SLEEP_MS_MAX + 86_400_000  # devices that sleep in turn must not hide a problem indefinitely
 # In units of `notifications.delay`.
 WARNING_DELAYS: Final = 5
 RECOVERY_DELAYS: Final = 5  # after a node's return, its effects are problems of their own
@@ -23,7 +25,8 @@ class Tracker:
     def __init__(self, delay_ms: int) -> None:
         self._delay_ms = delay_ms
         # By the alert's id, on the monotonic clock: a coordinator that wakes from a suspend must wait again.
-        self._seen_ms: dict[str, int] = {}  # since when its problem exists, without a sleeping node to explain it
+        self._present_ms: dict[str, int] = {}  # since when its problem exists
+        self._seen_ms: dict[str, int] = {}  # since when it exists without a sleeping node to explain it
         self._gone_ms: dict[str, int] = {}  # since when the problem of an open alert does not
         self._ended_ms: dict[str, int] = {}
         self._relapsed: set[str] = set()
@@ -55,8 +58,12 @@ class Tracker:
 
     def _start_timers(self, stored: Mapping[str, Alert], seen: Observation, monotonic_ms: int) -> None:
         self._monotonic_ms = monotonic_ms
-        present = (key for key, each in seen.candidates.items() if seen.sleeping.isdisjoint(each.nodes))
-        self._seen_ms = {key: self._seen_ms.get(key, monotonic_ms) for key in present}
+        self._present_ms = {key: self._present_ms.get(key, monotonic_ms) for key in seen.candidates}
+        self._seen_ms = {
+            key: self._seen_ms.get(key, monotonic_ms)
+            for key, each in seen.candidates.items()
+            if seen.sleeping.isdisjoint(each.nodes) or monotonic_ms - self._present_ms[key] > EXCUSED_MS_MAX
+        }
         self._gone_ms = {
             key: self._gone_ms.get(key, monotonic_ms)
             for key, alert in stored.items()

@@ -21,7 +21,7 @@ _is_key = re.compile(r"(?!cl[st]_)[\w.-]{1,64}", re.ASCII).fullmatch
 
 _NOUNS: Final = sorted(
     {kind.name for kind in KINDS}
-    | {"ApiToken", "Coordinator", "Node", "NotificationChannel", "Replica", "Token", "User", "Workload"},
+    | {"ApiToken", "Coordinator", "Node", "NotificationChannel", "Replica", "Silence", "Token", "User", "Workload"},
     key=lambda noun: (-len(noun), noun),
 )
 # Fields that hold a name, in order of preference. Each maps to its resource kind, if that differs from the method's.

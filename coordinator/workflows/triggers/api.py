@@ -82,8 +82,9 @@ class Triggers:
         versions = [table[key] for key in keys[:size] if not table[key].retired]
         found = {each.uid: pipelines.status_of(self._engine, self._catalog, each) for each in versions}
         statuses = {uid: status for uid, status in found.items() if status is not None}
-        if scheduled := [each for each in versions if each.uid in statuses and statuses[each.uid].scheduled]:
-            failed = await self._backend.store.tables.read(lambda tables: pipelines.failed_runs(tables, scheduled))
+        automatic = {uid for uid, status in statuses.items() if status.scheduled or status.triggered}
+        if watched := [each for each in versions if each.uid in automatic]:
+            failed = await self._backend.store.tables.read(lambda tables: pipelines.failed_runs(tables, watched))
             for uid, (run_id, code) in failed.items():
                 statuses[uid].failed_run, statuses[uid].error_code = run_id, code
         token = "/".join(keys[size - 1]) if len(keys) > size else ""

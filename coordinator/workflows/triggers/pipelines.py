@@ -11,6 +11,7 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.triggers import records, schedules
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.coordinator.workflows.triggers.declarations import declared
 from cloudless.core.spec import ConcurrencyPolicy
 
 RUNS_SEARCHED_MAX: Final = 2000  # of one workflow, newest first
@@ -20,20 +21,27 @@ STALE_LISTED_MAX: Final = 10
 _LAST_OUTCOME: Final = (
     "SELECT id, phase, error_code FROM (SELECT id, phase, error_code, cause, version, created_ms FROM workflow_runs "
     "WHERE namespace = ? AND workflow = ? ORDER BY created_ms DESC, id DESC LIMIT ?) WHERE version >= ? AND "
-    "(cause = 'schedule' AND phase = 'Failed' OR cause IN ('schedule', 'manual') AND phase = 'Succeeded') "
+    "cause IN ('schedule', 'timer', 'message', 'manual') AND "
+    "(phase = 'Succeeded' OR phase = 'Failed' AND cause != 'manual') "
     "ORDER BY created_ms DESC, id DESC LIMIT 1"
 )
 
 
 def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> pb.Pipeline | None:
-    """All but the failed run, which is on disk. None without an active schedule or a stale dataset."""
+    """All but the failed run, which is on disk. None without an active trigger or a stale dataset."""
     state = schedules.stored_state(engine.store.snapshot.state, current)
     schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
     stale = sorted(catalog.items(current, records.STALE))[:STALE_LISTED_MAX]
-    if schedule is None and not stale:
+    starts = declared(current)
+    triggered = bool(starts.messages or (starts.timers and not state.paused_by))
+    if schedule is None and not triggered and not stale:
         return None
     status = pb.Pipeline(
-        namespace=current.namespace, workflow=current.name, scheduled=schedule is not None, stale_datasets=stale
+        namespace=current.namespace,
+        workflow=current.name,
+        scheduled=schedule is not None,
+        triggered=triggered,
+        stale_datasets=stale,
     )
     if schedule is None:
         return status
@@ -48,7 +56,7 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
 
 
 def failed_runs(view: View, versions: Iterable[WorkflowVersion]) -> dict[int, tuple[int, str]]:
-    """By the version's uid: the id and error code of the last scheduled run, if it failed."""
+    """By the version's uid: the id and error code of the last automatically started run, if it failed."""
     return {
         each.uid: (run_id, code)
         for each in versions

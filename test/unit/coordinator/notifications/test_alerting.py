@@ -164,6 +164,17 @@ def test_a_sleeping_laptop_hides_no_other_problem_and_ends_none():
     assert fabric.titles() == ["Warning: node pi (Pressure)", "Error: workload shop/api (Degraded)"]
 
 
+def test_laptops_that_sleep_in_turn_hide_a_problem_for_at_most_five_days():
+    fabric = fabric_with(DeviceClass.LAPTOP)
+    fabric.apply(UpdateNode("vps", set_labels={SLEEPS_LABEL: "true"}))
+    fabric.problems = [Problem(Severity.WARNING, "volume", "db", "SnapshotPending", "it waits", "see", "shop")]
+    for day in range(6):
+        assert not fabric.titles()
+        fabric.report("vps", (NodeState.READY, NodeState.UNREACHABLE)[day % 2])
+        spend(fabric, (NodeState.UNREACHABLE, NodeState.READY)[day % 2], 24)
+    assert fabric.titles() == ["Warning: volume shop/db (SnapshotPending)"]
+
+
 def test_a_workload_is_one_alert_through_its_reasons_and_is_sent_again_only_when_it_gets_worse():
     fabric = fabric_with()
     pending = replace(CRASH, severity=Severity.WARNING, reason="Pending")

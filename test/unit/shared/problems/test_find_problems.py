@@ -285,7 +285,9 @@ def test_a_certificate_that_the_fabric_cannot_renew_expires_soon(
 ) -> None:
     end_ms = NOW_MS + left_days * 24 * HOUR_MS
     times = {"expires_at_ms": end_ms, "not_before_ms": end_ms - life_days * 24 * HOUR_MS}
-    ingress = ingress_pb2.Ingress(metadata=NAMED, status={"certificates": [{"host": "a.org", "issuer": issuer, **times}]})
+    ingress = ingress_pb2.Ingress(
+        metadata=NAMED, status={"certificates": [{"host": "a.org", "issuer": issuer, **times}]}
+    )
     assert list(found(ingresses=[ingress])) == ["ingress/shop/db/CertificateExpiring/a.org"] * expected
 
 
