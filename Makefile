@@ -76,6 +76,7 @@ fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds
 		$(patsubst %,test/fuzz/test_fuzz_%.py,$(or $(ONLY),$(PARSERS)))
 
 soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests; timed fuzzing, also under sanitizers; simulation seeds; chaos rounds (root)
+	@scripts/build-victorialogs
 	@SOAK=1 ALL=1 scripts/test
 	@$(MAKE) --no-print-directory test-pipeline
 	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)

@@ -26,8 +26,9 @@ from cloudless.agent.identity.tunnel import SkewTunnel
 from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.ingress_role import IngressRole
-from cloudless.agent.logs import follower, retention
+from cloudless.agent.logs import follower, push, retention
 from cloudless.agent.logs.archive import ArchiveSender
+from cloudless.agent.logs.last_lines import LastLinesReporter
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.retention import RetainedLogs
 from cloudless.agent.logs.watcher import LogWatcher
@@ -69,7 +70,7 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2
 from cloudless.build import version
 from cloudless.config import AgentConfig
-from cloudless.core.model import NodeUsage, ReleaseStatus
+from cloudless.core.model import Assignment, NodeUsage, ReleaseStatus
 from cloudless.host import traffic
 from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
@@ -218,6 +219,7 @@ class Agent:
         )
         log_recorder = LogRecorder(router, kept, log_follower)
         log_archive = ArchiveSender(log_follower, lambda request: calls.connection().append_logs(request))
+        last_lines = LastLinesReporter(log_follower, save=lambda items: calls.connection().save_last_lines(items))
         steps = StepReporter(
             router,
             call=lambda method, request: calls.connection().step_job(method, request),
@@ -225,6 +227,11 @@ class Agent:
             gateway=self._storage.endpoint,
         )
         router.step_input = steps.input_of
+
+        async def before_removal(assignment: Assignment) -> None:
+            await last_lines.removing(assignment)
+            await steps.removing(assignment)
+
         supervisor = Supervisor(
             router,
             journal,
@@ -234,7 +241,7 @@ class Agent:
             runtime_name=router.runtime_name,
             lease_tracker=lease_tracker,
             log_recorder=log_recorder,
-            before_removal=steps.removing,
+            before_removal=before_removal,
             volume_disk=runtimes.volume_store,
             withdrawn=network.services.withdrawn if network.services is not None else None,
         )
@@ -505,7 +512,9 @@ class Agent:
             renewal.renew_early(renewer, clock, connected=lambda: session.connected, jitter=jitter),
             watcher.run(),
             log_recorder.prune(),
+            push.run(log_follower, push.pushers(config.log_shipping, credentials.spiffe_id.name)),
             log_follower.run(supervisor.running),
+            last_lines.run(supervisor),
             log_archive.run(),
             follow_logs(supervisor, router.log_path, watcher),
             device.poll(runtimes, session, owner, lambda: last_usage[0], towards=addresses),

@@ -24,6 +24,7 @@ from typing import Final
 
 import grpc.aio
 
+from cloudless.agent.cli.doctor_logs import log_push_findings
 from cloudless.agent.cli.doctor_storage import storage_findings
 from cloudless.agent.cli.doctor_upgrades import upgrade_findings
 from cloudless.agent.core.pressure import Limits, Reading, disk
@@ -80,6 +81,7 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
     yield from _abilities(config)
     yield _disk(config)
     yield from storage_findings(config)
+    yield from log_push_findings(config)
     yield from upgrade_findings(config)
 
 

@@ -126,6 +126,12 @@ class LogFollower:
     def started(self, replica_id: str, container: str) -> None:
         self._started.setdefault(replica_id, set()).add(container)
 
+    def can_mask(self, assignment: Assignment, container: str) -> bool:
+        """A reboot erases the secrets, so earlier output cannot be masked until its container runs again."""
+        if container in self._started.get(assignment.replica_id, ()) or not secret_names(assignment.spec):
+            return True
+        return not self.rebooted() and bool(_secrets_of(assignment.replica_id))
+
     async def removing(self, assignment: Assignment) -> None:
         """Call before a sandbox is removed: afterwards, the replica's secrets are unknown."""
         if self._outboxes:
@@ -157,13 +163,11 @@ class LogFollower:
             paths = {each.name: self.log_path(replica_id, each.name) for each in all_containers(assignment.spec)}
         except CloudlessError:  # the replica has no sandbox
             return []
-        secrets = [each for each in redaction.known(replica=replica_id) if each.replica]
-        # A reboot erases the secrets, so earlier output cannot be masked until its container runs again.
-        unmaskable = (not secrets or self.rebooted()) and bool(secret_names(assignment.spec))
+        secrets = _secrets_of(replica_id)
         for container, path in paths.items():
             source = LogSource(assignment.namespace, assignment.workload, replica_id, container, assignment.name)
             followed = self._followed.setdefault(path, _Followed(self._burst_bytes, self.clock.monotonic_ms()))
-            if unmaskable and container not in self._started.get(replica_id, ()):
+            if not self.can_mask(assignment, container):
                 seen = self._state_of(path)
                 if followed.seen in (None, seen):
                     followed.seen, followed.unfinished = seen, True
@@ -208,3 +212,7 @@ class LogFollower:
             await outbox.put(increment.chunks)
         if increment.chunks:
             self._positions[str(path)] = increment.position
+
+
+def _secrets_of(replica_id: str) -> list[redaction.SecretValues]:
+    return [each for each in redaction.known(replica=replica_id) if each.replica]

@@ -101,8 +101,24 @@ def read(
     return Increment(chunks, after, cost_of(data[begin:end]), unfinished=end < len(data))
 
 
+def end_of_run(path: Path, attempt: int) -> bytes:
+    """The last lines of one run, unmasked, in at most `LINE_BYTES_MAX`. Raises OSError."""
+    names = [name for name in (files.rotated(path), path) if name.exists()]
+    runs = [((files.read_base(name) or 0) + run.offset, run.attempt) for name in names for run in run_index.read(name)]
+    start = min((offset for offset, each in runs if each == attempt), default=0)
+    end = min((offset for offset, each in runs if each > attempt), default=None)
+    data = b""
+    for name in reversed(names):
+        base, size = files.read_base(name) or 0, name.stat().st_size
+        stop = size if end is None else min(max(end - base, 0), size)
+        first = min(max(start - base, stop - LINE_BYTES_MAX + len(data), 0), stop)
+        with name.open("rb") as file:
+            data = os.pread(file.fileno(), stop - first, first) + data
+    return data if len(data) < LINE_BYTES_MAX else data.partition(b"\n")[2] or data
+
+
 def _notice(skipped_bytes: int) -> bytes:
-    return b"[cloudless] %d bytes of output were skipped: see log_shipping.rate_bytes\n" % skipped_bytes
+    return b"[cloudless] %d bytes of output were skipped: see log_shipping.rate\n" % skipped_bytes
 
 
 def _read_raw(path: Path, offset: int, *, size: int | None, bytes_max: int) -> _Raw | None:

@@ -38,7 +38,7 @@ _FILE: Final = re.compile(r"(\d{12})-(\d+)-(\d+)")  # number, cost, lines
 
 _LINES: Final = Counter(
     "cloudless_log_shipping_lines_total",
-    "Lines of replica output, by destination and result: delivered, rejected, or dropped from the buffer.",
+    "Lines of replica output, by destination and result: delivered, rejected (at least in part) or dropped.",
     ["destination", "result"],
 )
 _BUFFERED: Final = Gauge(
@@ -114,6 +114,7 @@ class Outbox:
     async def deliver(self, send: Send, *, interval_s: float) -> None:
         """Sends batches until cancelled. A chunk waits up to `interval_s` for others to fill its batch."""
         backoff = Backoff(first_s=0.25, max_s=RETRY_S_MAX)
+        rejecting = False
         while True:
             await self._filled.wait()
             await wait_for_event(self._full, interval_s)
@@ -124,7 +125,8 @@ class Outbox:
                     await send(chunks)
                     break
                 except InvalidArgument as error:
-                    log.warning("log_shipping.rejected", destination=self.name, cause=error.message)
+                    if not rejecting:
+                        log.warning("log_shipping.rejected", destination=self.name, cause=error.message)
                     result = "rejected"
                     break
                 except Exception as error:  # the batch is durable, so a crash would recur at each start
@@ -132,7 +134,7 @@ class Outbox:
                 await asyncio.sleep(backoff.fail())
             if self.failure:
                 log.info("log_shipping.recovered", destination=self.name)
-            self.failure, self._dropping = "", False
+            self.failure, self._dropping, rejecting = "", False, result == "rejected"
             backoff.reset()
             for segment in batch:
                 await self._remove(segment, result)
@@ -146,8 +148,9 @@ class Outbox:
 
     def _failed(self, error: Exception) -> None:
         if not self.failure:
+            remedy = error.remedy if isinstance(error, CloudlessError) else ""
             bug = None if isinstance(error, CloudlessError | OSError) else error
-            log.warning("log_shipping.failing", destination=self.name, cause=str(error), exc_info=bug)
+            log.warning("log_shipping.failing", destination=self.name, cause=str(error), remedy=remedy, exc_info=bug)
         self.failure = str(error) or type(error).__name__
 
     async def _next_batch(self) -> tuple[list[_Segment], list[LogChunk]]:
@@ -173,7 +176,7 @@ class Outbox:
 
     async def _drop(self, segment: _Segment) -> None:
         if not self._dropping:
-            remedy = "make the destination reachable, free disk space, or raise log_shipping.buffer_bytes"
+            remedy = "make the destination reachable, free disk space, or raise log_shipping.buffer"
             log.warning("log_shipping.buffer_full", destination=self.name, cause=self.failure, remedy=remedy)
         self._dropping = True
         await self._remove(segment, "dropped")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 
 import grpc
@@ -15,6 +15,8 @@ from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import first_done, outcome
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import session_pb2_grpc, step_job_pb2_grpc, volume_task_pb2_grpc
+from cloudless.api.v1.convert import to_proto
+from cloudless.core.last_lines import LastLines
 from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX
 from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, Unavailable
@@ -119,6 +121,15 @@ class Connection:
 
         stub = replica_log_pb2_grpc.LogServiceStub(self._channel)  # type: ignore[no-untyped-call]
         return await self._ask(stub.AppendLogs, request, timeout_s=_APPEND_LOGS_TIMEOUT_S)
+
+    async def save_last_lines(self, items: Sequence[LastLines]) -> None:
+        from cloudless.api.v1 import last_lines_pb2, last_lines_pb2_grpc  # needed only after a failure
+
+        stub = last_lines_pb2_grpc.LastLinesServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        request = last_lines_pb2.SaveLastLinesRequest(
+            items=[to_proto(each, last_lines_pb2.LastLines) for each in items]
+        )
+        await self._ask(stub.SaveLastLines, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
 
     async def bucket_key(self, replica_id: str) -> tuple[str, str]:
         """The id and secret of a replica's S3 access key. Raises as `bucket_secret` does."""

@@ -115,6 +115,16 @@ def _is_origin(text: str) -> bool:
     return scheme in ("http", "https") and _is_host_port(address.removesuffix("/"), lowest=1)
 
 
+def _push_url(text: str) -> None:
+    if "@" in text or "?" in text:  # not quoted: it may hold a password
+        raise ValueError("the URL must have no user, password or query; put credentials into the headers file")
+    scheme, _, rest = text.partition("://")
+    address = rest.partition("/")[0]
+    has_host = _is_host_port(address, lowest=1) or _is_host_port(f"{address}:1", lowest=1)
+    good = scheme in ("http", "https") and has_host and re.fullmatch(r"[!-~]{1,2048}", text) is not None
+    _require(good, text, "an http or https URL, for example http://192.0.2.10:3100")
+
+
 def _is_advertised(text: str) -> bool:
     return _is_host_port(text, lowest=0) or _is_host(text.removeprefix("[").removesuffix("]"))
 
@@ -180,6 +190,7 @@ OPTIONAL_LISTENER: Final = _optional(LISTENER)
 OPTIONAL_ORIGIN: Final = _optional(
     _rule("URL", _is_origin, "http://HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4317")
 )
+OPTIONAL_PUSH_URL: Final = _optional(Kind("URL", _push_url))
 OPTIONAL_HTTPS_URL: Final = _optional(
     _rule("URL", _HTTPS_URL.fullmatch, "an https URL, for example https://ca.example.org/directory")
 )

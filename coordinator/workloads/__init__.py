@@ -7,6 +7,7 @@ the replicas that a node must run, and `core.views` derives the status that user
 autoscalers  the Autoscaler kind, and the leader's loop that carries out `core.autoscaling`
 budgets      the DisruptionBudget kind; `core.disruption_budgets` enforces it in drains and moves
 config_maps  the ConfigMap kind; `core.config_maps` selects those that go into an assignment
+last_lines   the end of each failed container's output, which outlives its node
 
 Workloads and replicas are built into the state, so their other parts are in the coordinator's shared packages:
 `rpc.services` has the RPCs, `controllers.workloads` the reconcile loop, and `fsm.apply` the apply functions.
@@ -33,7 +34,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("autoscalers", "budgets", "config_maps"),
-    api=("autoscalers", "budgets", "config_maps"),
+    state=("autoscalers", "budgets", "config_maps", "last_lines"),
+    api=("autoscalers", "budgets", "config_maps", "last_lines"),
     loops=_loops,
 )

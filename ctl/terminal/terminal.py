@@ -38,6 +38,11 @@ def sanitize_lines(lines: bytes) -> bytes:
     return _COLOURED.sub("\\1\x1b[0m\n", text).encode()
 
 
+def plain(text: str) -> str:
+    """A program's output without control sequences and colours."""
+    return sanitize(_CONTROL_SEQUENCE.sub("", re.sub(r"\x1b\[[0-9;:]*m", "", text)))
+
+
 def size() -> tuple[int, int]:
     """(columns, rows) of the terminal on stdout, or 80 x 24."""
     try:

@@ -57,7 +57,7 @@ EXPECTED = {
         SyncApp ApproveAppCommit
         UpdateApp UndoAppUpdate CancelAppUpdate
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey RequestBucketSnapshot GetStepLogs
-        Infer StopWorkloads StartWorkloads
+        Infer StopWorkloads StartWorkloads GetLastLines
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
         PauseWorkflow ResumeWorkflow CreateBackfill CancelBackfill PublishMessage CorrelateMessage
@@ -86,7 +86,7 @@ EXPECTED = {
         ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
         ReachVolumeCopy
-        OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs
+        OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs SaveLastLines
         ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads
         CompleteUpload AbortUpload BeginBucketSnapshot ReportBucketSnapshot AppendLogs

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -20,13 +21,15 @@ from cloudless.ctl.commands.logs import merge, search
 from cloudless.ctl.commands.logs.resume import OverlapFilter
 from cloudless.ctl.commands.logs.targets import Target, target_of
 from cloudless.ctl.resources import kinds
-from cloudless.ctl.resources.replica import lookup
+from cloudless.ctl.resources.replica import last_lines, lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, NotFound
 
 REPLICAS_MAX: Final = 100  # logs that are followed or read at once
+_LOST: Final = ("NodeNotConnected", "ChannelNotOpened", "ReplicaNotFound")  # the coordinators may have last lines
+_LAST_LINES_MAX: Final = 5
 _ESTABLISHED_MS: Final = 2_000  # a stream that lasted this long counts as opened, even without output
 _OVERLAP_MS: Final = 10_000  # overlap to reread after a reconnect, for clock skew
 
@@ -166,7 +169,13 @@ def logs(
     else:
         readers[0].run()
     if target is not None and not several and readers[0].error is not None and not readers[0].began:
-        return read(target._replace(missing=readers[0].error))
+        try:
+            return read(target._replace(missing=readers[0].error))
+        except CloudlessError as error:
+            readers[0].error = error
+    lost = [each for each in readers if each.error and each.error.reason in _LOST and not each.began]
+    for reader in lost[:_LAST_LINES_MAX]:
+        reader.print_last_lines()
     return failures(app, readers, single=single and not several)
 
 
@@ -248,6 +257,19 @@ class LogReader:
             write(b"".join(self.prefix + line + b"\n" for line in lines))
         if rest:
             write(self.prefix + rest + b"\n")
+
+    def print_last_lines(self) -> None:
+        """Prints what the coordinators keep of a log that cannot be read. `error` stays set."""
+        request, found = self._request, []
+        with contextlib.suppress(CloudlessError):
+            found = last_lines.fetch(self._app, request.namespace, replica_id=request.replica_id)
+        oldest_ms = request.since_ms and self._app.clock.now_ms() - request.since_ms
+        for each in found:
+            if request.container in ("", each.container) and each.saved_at_ms >= oldest_ms and request.tail_lines:
+                self._note(f"{last_lines.title(self._app, each)}:")
+                lines = each.text.encode().split(b"\n")[-max(request.tail_lines, 0) :]
+                data = b"".join(self.prefix + line + b"\n" for line in lines)
+                (write_sanitized if sys.stdout.isatty() else write)(data)
 
     def chunks(self, *, stamped: bool = False) -> Iterator[bytes]:
         """Yields the replica's output; `stamped` forces timestamps. Stops at the end of the log, or sets `error` if

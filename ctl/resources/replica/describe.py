@@ -10,6 +10,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, instant_and_age, span
 from cloudless.ctl.resources.describe import amounts, block, command, pair
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
+from cloudless.ctl.resources.replica import last_lines
 from cloudless.ctl.resources.replica.calls import get_workload
 from cloudless.ctl.resources.replica.placement import placement
 from cloudless.ctl.resources.replica.status import away, port, replica_status, restarts
@@ -48,6 +49,8 @@ def describe(app: App, item: Any) -> Iterator[str]:
             "Init containers", _containers([c for c in status.containers if c.name in first], spec, now_ms)
         )
     yield from block("Containers", _containers([c for c in status.containers if c.name not in first], spec, now_ms))
+    if last_lines.has_failed(item):
+        yield from last_lines.described(app, item.namespace, replica_id=item.id)
     yield from block("Placement", placement(item.placement))
     yield from block("Events", event_lines(events, now_ms))
 

@@ -11,6 +11,7 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age, instant, instant_and_age, span
 from cloudless.ctl.resources.describe import amounts, block, command, labels, metadata_lines, pair, rows
 from cloudless.ctl.resources.event.describe import EVENTS_SHOWN, recent_events
+from cloudless.ctl.resources.replica import last_lines
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.describe import sources
 from cloudless.ctl.resources.replica.placement import placement
@@ -30,6 +31,8 @@ def describe(app: App, item: Any) -> Iterator[str]:
         [r.id, replica_status(r, unreachable), r.node_id, restarts(r), age(r.created_at_ms, now_ms)] for r in replicas
     ]
     yield from block("Replicas", rows(["NAME", "STATUS", "NODE", "RESTARTS", "AGE"], cells))
+    if any(r.attempt or last_lines.has_failed(r) for r in replicas) or any(run.failed for run in item.runs):
+        yield from last_lines.described(app, namespace, workload=name)
     nowhere = [r for r in replicas if not r.node_id and not r.stopping]
     if nowhere:
         more = f" (and {len(nowhere) - 1} more like it)" if len(nowhere) > 1 else ""

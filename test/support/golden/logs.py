@@ -82,6 +82,7 @@ from cloudless.testing.golden import bucket_snapshots as golden_bucket_snapshots
 from cloudless.testing.golden import certificates as golden_certificates
 from cloudless.testing.golden import console_sessions as golden_console_sessions
 from cloudless.testing.golden import image_digests as golden_image_digests
+from cloudless.testing.golden import last_lines as golden_last_lines
 from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import node_ports as golden_node_ports
 from cloudless.testing.golden import node_releases as golden_node_releases
@@ -212,6 +213,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "recovery_key": lambda: _encoded(golden_recovery_key.commands()),
     "snapshot_imports": lambda: _encoded(golden_snapshot_imports.commands()),
     "console_sessions": lambda: _encoded(golden_console_sessions.commands()),
+    "last_lines": lambda: _encoded(golden_last_lines.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "notification_channels": lambda: _encoded(golden_notification_channels.commands()),
     "alerts": lambda: _encoded(golden_alerts.commands()),

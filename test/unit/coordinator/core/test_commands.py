@@ -63,6 +63,7 @@ def test_tags_are_permanent():
         "report_storage_node": 138, "mark_storage_node": 139, "remove_storage_node": 140,
         "assign_repair": 142, "finish_repair": 143, "drop_copies": 144, "correct_copies": 145, "begin_sweep": 146,
         "request_maintenance": 147, "record_scrub": 148, "record_storage_health": 149,
+        "record_last_lines": 208,
         "change_runs": 170, "put_workflow": 171, "delete_workflow": 172, "delete_runs": 175, "record_step_logs": 183,
     }  # fmt: skip
 

@@ -227,7 +227,7 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
         )
         if method.split("/")[1].rpartition(".")[2] in STORAGE_SERVICES or method.rpartition("/")[2] in HOLDER_CALLS:
             allowed = {"node"}
-        if method.endswith(("/GetStepInput", "/ReportStepResult", "/SaveStepLogs")):
+        if method.endswith(("/GetStepInput", "/ReportStepResult", "/SaveStepLogs", "/SaveLastLines", "/AppendLogs")):
             allowed = {"node"}
         if method.endswith(("/CopyRelease", "/CopyUsageHistory")):
             allowed = {"coordinator"}

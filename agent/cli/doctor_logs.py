@@ -1,0 +1,31 @@
+"""The check of `cloudless-agent doctor` that sends an empty batch to Loki and to the OTLP collector."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.agent.logs.push import Pusher, pushers
+from cloudless.config import AgentConfig
+from cloudless.errors import CloudlessError, InvalidArgument
+from cloudless.findings import OK, PROBLEM, Finding
+
+_CHECK: Final = "log push"
+_TIMEOUT_S: Final = 10.0
+
+
+def log_push_findings(config: AgentConfig) -> Iterator[Finding]:
+    return (asyncio.run(_tried(pusher)) for pusher in pushers(config.log_shipping, config.node_name))
+
+
+async def _tried(pusher: Pusher) -> Finding:
+    try:
+        with contextlib.suppress(InvalidArgument):  # some servers refuse a batch without lines
+            await pusher.send([], timeout_s=_TIMEOUT_S)
+    except CloudlessError as error:
+        return Finding(PROBLEM, _CHECK, error.message, error.remedy)
+    finally:
+        await pusher.close()
+    return Finding(OK, _CHECK, f"{pusher.url} is reachable")

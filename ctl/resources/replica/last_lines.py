@@ -1,0 +1,44 @@
+"""Reads and describes the last lines that the coordinators keep of failed containers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from cloudless.ctl.app import App
+from cloudless.ctl.output import table
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import block, pair
+from cloudless.ctl.terminal import terminal
+from cloudless.errors import CloudlessError, PermissionDenied
+
+
+def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "") -> list[Any]:
+    """Newest first."""
+    from cloudless.api.v1 import last_lines_pb2
+
+    request = last_lines_pb2.GetLastLinesRequest(namespace=namespace, replica_id=replica_id, workload=workload)
+    return [each for each in app.client.call("LastLines", "GetLastLines", request).items if each.text]
+
+
+def has_failed(replica: Any) -> bool:
+    return any(each.last_reason not in ("", "Completed") for each in replica.status.containers)
+
+
+def described(app: App, namespace: str, *, replica_id: str = "", workload: str = "") -> Iterator[str]:
+    """For a workload, those of the replica that failed last."""
+    try:
+        found = fetch(app, namespace, replica_id=replica_id, workload=workload)
+    except PermissionDenied:
+        yield pair("Last lines", "they need the role operator")
+        return
+    except CloudlessError:  # such as an older coordinator; the rest of the description is still useful
+        return
+    for each in found:
+        if each.replica_id == found[0].replica_id:
+            yield from block(title(app, each), terminal.plain(each.text).splitlines())
+
+
+def title(app: App, item: Any) -> str:
+    details = f"{item.reason}, exit code {item.exit_code}; saved {age(item.saved_at_ms, app.clock.now_ms())} ago"
+    return table.safe(f"Last lines of {item.replica_id}, container {item.container} ({details})")
