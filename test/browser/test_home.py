@@ -139,12 +139,12 @@ def test_a_recovery_key_is_registered_only_after_the_user_has_stored_it(new: Loc
 def test_a_problem_is_silenced_from_its_list(home: Page) -> None:
     dialog = home.get_by_role("dialog")
     links(home).get_by_text("Monitoring").click()
-    button(home, "Silence Backup").click()
+    button(home, "Silence Backup").first.click()
     dialog.get_by_label("Comment").fill(MARKUP)
     button(dialog, "Silence").click()
     expect(dialog).to_have_count(0)
     home.goto("/silences")
-    expect(home.get_by_role("row").last).to_contain_text(f"All problems of any backup{MARKUP}")
+    expect(home.get_by_role("row").last).to_contain_text(f" of any backup{MARKUP}")
     button(home, "End").click()
     expect(home.get_by_text("No silences")).to_be_visible()
 
@@ -155,13 +155,16 @@ def test_apps_appear_on_the_home_and_reveal_their_pages(
     monkeypatch.setattr("cloudless.ctl.commands.compose.started.wait", lambda *_, **__: None)  # there is no node
     expect(home.get_by_text("No apps")).to_be_visible()
     expect(links(home)).to_have_text(["Apps", "Storage", "Nodes", "Monitoring", "Administration"])
+    # A volume has no data, and is not in this report, until a node runs its replica.
+    volume = {"kind": "volume", "namespace": "shop", "name": "app-data", "protection": "Unprotected"}
+    home.route("**/v1/backup-status?*", lambda route: route.fulfill(json={"data": [volume]}))
     for namespace in ("shop", "wiki"):
         (file := tmp_path / "compose.yaml").write_text(COMPOSE.replace("HOST", namespace))
         new.ctl("compose", "-f", str(file), "up", "-d", "-n", namespace)
     cards = home.get_by_role("list", name="Apps").get_by_role("listitem")
     expect(cards).to_have_text([re.compile(f"app.*{each} · 0 of 1.*{each}.internal") for each in ("shop", "wiki")])
     expect(cards.first.get_by_role("link", name="app", exact=True)).to_have_attribute("href", "/apps/shop/app")
-    expect(cards.first).to_contain_text("Data not protected")
+    expect(cards).to_contain_text(["Data not protected", "No data in volumes"])
     assert not violations_in_both_themes(home)
 
     home.reload()

@@ -79,7 +79,7 @@ function protectionOf(data: Schema<"ProtectedData">[], complete: boolean): Statu
   if (unprotected === data.length && unprotected) return ["warn", "Data not protected"];
   if (unprotected) return ["warn", "Some data not protected"];
   if (data.some(({ warning }) => warning)) return ["warn", "Copies need attention"];
-  if (!data.length) return ["neutral", complete ? "No volumes" : "Protection not listed"];
+  if (!data.length) return ["neutral", complete ? "No data in volumes" : "Protection not listed"];
   return [
     "ok",
     data.every(({ protection }) => protection === "External") ? "Copied off the fabric" : "Copied to another machine",

@@ -60,9 +60,15 @@ export function ProblemItem({ problem, action }: { problem: Problem; action?: Re
 
 export function ProblemsPage() {
   const [silencing, setSilencing] = useState<Problem>();
+  // The reason of a failing workload changes while it keeps failing.
+  const filtersOf = (problem: Problem) => (problem.kind === "workload" ? { ...problem, reason: "" } : problem);
   const silence = (problem: Problem) => (
     <Can rpc="CreateSilence">
-      <IconButton icon={BellOff} label={`Silence ${subjectOf(problem)}`} onClick={() => setSilencing(problem)} />
+      <IconButton
+        icon={BellOff}
+        label={`Silence ${subjectOf(problem)}`}
+        onClick={() => setSilencing(filtersOf(problem))}
+      />
     </Can>
   );
   return (
@@ -83,8 +89,7 @@ export function ProblemsPage() {
           }
         </Async>
       </Card>
-      {/* Without its reason, which may change while the problem lasts. */}
-      {silencing && <SilenceForm initial={{ ...silencing, reason: "" }} onClose={() => setSilencing(undefined)} />}
+      {silencing && <SilenceForm initial={silencing} onClose={() => setSilencing(undefined)} />}
     </Page>
   );
 }
