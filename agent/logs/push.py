@@ -18,6 +18,7 @@ from cloudless.agent.logs.chunks import LogChunk
 from cloudless.agent.logs.follower import LogFollower
 from cloudless.config.log_shipping import LogShippingConfig
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
+from cloudless.host.tls_clients import client_context
 from cloudless.observe import redaction
 
 if TYPE_CHECKING:
@@ -135,8 +136,9 @@ class Pusher:
     def _context(self) -> ssl.SSLContext:
         import certifi
 
-        context = ssl.create_default_context()
-        context.load_verify_locations(cafile=certifi.where())
+        context = client_context()
+        if not context.get_ca_certs():  # the device has no CA store
+            context.load_verify_locations(cafile=certifi.where())
         if self._ca_file != Path():
             try:
                 context.load_verify_locations(cafile=self._ca_file)

@@ -174,8 +174,8 @@ def logs(
         except CloudlessError as error:
             readers[0].error = error
     lost = [each for each in readers if each.error and each.error.reason in _LOST and not each.began]
-    for reader in lost[:_LAST_LINES_MAX]:
-        reader.print_last_lines()
+    for unread in lost[:_LAST_LINES_MAX]:
+        unread.print_last_lines()
     return failures(app, readers, single=single and not several)
 
 
