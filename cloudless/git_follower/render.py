@@ -46,7 +46,7 @@ def render(
         raise FailedPrecondition(what, remedy="copy it into the image, or import it into a named volume")
     files = {each.name: each.data for each in sources}
     files |= {os.path.relpath(path, directory): data for each in parsed.projects for path, data in each.files.items()}
-    files |= {git.ENV_FILE: env} if env else {}
+    files |= {git.ENV_FILE: env} if env and parsed.projects else {}
     flags = [*(("-f", each.name) for each in sources), *(("--profile", each) for each in source.profiles)]
     return parsed, app_pb2.AppSource(
         type="compose" if parsed.projects else "manifests",

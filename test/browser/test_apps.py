@@ -38,6 +38,15 @@ def button(within: Page | Locator, name: str) -> Locator:
     return within.get_by_role("button", name=name, exact=True)
 
 
+def drop(target: Locator, path: Path) -> None:
+    """As from a file manager: a page cannot make up a dropped directory."""
+    box, session = target.bounding_box(), target.page.context.new_cdp_session(target.page)
+    assert box is not None
+    data = {"items": [], "files": [str(path)], "dragOperationsMask": 1}
+    for step in ("dragEnter", "dragOver", "drop"):
+        session.send("Input.dispatchDragEvent", {"type": step, "x": box["x"] + 50, "y": box["y"] + 50, "data": data})
+
+
 def from_home(page: Page, *steps: Callable[[], object]) -> None:
     """A step is one click, or one entry in a field."""
     assert len(steps) <= 5
@@ -78,7 +87,7 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     from_home(
         page,
         main.get_by_role("link", name="New app").first.click,
-        lambda: page.locator("input[webkitdirectory]").set_input_files(directory),
+        lambda: drop(page.get_by_label("Source"), directory),
         button(page, "Show plan").click,
         button(page, "Apply").click,
     )

@@ -32,6 +32,7 @@ from cloudless.git_follower import deploy, follower, names
 from cloudless.git_follower.api import Api
 from cloudless.resources.app.model import App
 from cloudless.testing.addresses import free_port
+from cloudless.testing.console_client import console_client
 from cloudless.testing.coordinator import eventually, running_coordinator
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.network import git_servers
@@ -427,3 +428,18 @@ async def test_describe_says_that_a_rollback_has_replaced_the_commit(fabric: Fab
     assert "has replaced" not in await fabric.ctl("describe", "app", "shop")
     await fabric.ctl("app", "rollback", "shop", "--no-wait")
     assert "revision 3 (rollback to 1) has replaced this commit" in await fabric.ctl("describe", "app", "shop")
+
+
+async def test_the_console_follows_a_repository_and_changes_its_variables(fabric: Fabric) -> None:
+    named, c = {"namespace": "default", "name": "shop"}, fabric.c
+    fabric.push("Start", {"compose.yaml": WEB.replace("web:1", "web:${TAG}"), ".env": "TAG=0\n"})
+    tls = ssl.create_default_context(cadata=c.admin.bundle_pem.decode())
+    async with console_client(f"https://{c.coordinator.rpc.http_address}", tls=tls) as console:
+        await console.log_in(token=await c.api_token((Role.OPERATOR, "default")))
+        for tag in "12":
+            await console.json("POST", "/console/app:follow", {**named, "url": fabric.url, "variables": f"TAG={tag}"})
+            assert (await fabric.poll()).phase == "Applied"
+            assert fabric.images() == {"shop-web": f"web:{tag}"}
+        source = await console.json("POST", "/console/app:source", named)
+    assert "push a commit" in source["readOnly"]
+    assert {"name": ".env.follow", "text": "TAG=2"} in source["files"]

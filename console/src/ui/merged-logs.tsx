@@ -1,6 +1,7 @@
 // The lines of all replicas of an app or a workload, with their times. The coordinator searches them.
 import { type ReactNode, useEffect, useState } from "react";
 import { backoffMs, isRetryable } from "@/api/client";
+import { useApi } from "@/api/queries";
 import { openStream } from "@/api/streams";
 import type { Input, Output, Schema } from "@/api/types";
 import { Select } from "./form";
@@ -49,7 +50,7 @@ function useLines(request: Request, format: (line: Line, app?: string) => string
         onMessages(messages) {
           for (const message of messages) {
             buffer.appendText(message.lines.map((line) => `${format(line, asked.app)}\n`).join(""));
-            for (const gap of message.gaps) if (gap.incomplete && gaps.size < GAPS_MAX) gaps.add(gap.message);
+            for (const gap of message.gaps) if (gaps.size < GAPS_MAX) gaps.add(gap.message);
             caughtUp ||= message.caughtUp;
           }
           if (!caughtUp) return;
@@ -137,15 +138,21 @@ export function MergedLogs({ of, name, toolbar }: { of: Request; name: string; t
       )}
     </>
   );
+  const archive = useApi("GetLogArchive", {}, { everyMs: false }).data?.archive;
   return (
+<>
     <LogFrame log={log} name={name} toolbar={controls} search={[query, setQuery]}>
       {log.gaps.length > 0 && (
-        <Notice tone="warn" title="Some lines are missing">
+        <Notice tone="warn">
           {log.gaps.map((gap) => (
             <Message key={gap} text={gap} />
           ))}
         </Notice>
       )}
     </LogFrame>
+    {archive && !archive.enabled && (
+      <Message className="hint" text="Logs stay only on their nodes. To keep them: `cloudlessctl log-archive enable`" />
+    )}
+</>
   );
 }

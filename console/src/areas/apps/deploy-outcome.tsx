@@ -139,7 +139,7 @@ const VERBS: Record<string, Status> = {
 };
 
 const CHANGES: Column<Change>[] = [
-  { header: "Replica", value: (change) => change.replicaId || change.workload, width: 130 },
+  { header: "Replica", value: (change) => change.replicaId || change.workload, wrap: true },
   { ...statusColumn((change) => VERBS[change.change] ?? ["neutral", change.change], 112), header: "Change" },
   {
     header: "Node",

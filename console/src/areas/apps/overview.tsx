@@ -33,6 +33,7 @@ import { GitCard } from "./git";
 import { serviceOf, useWorkloads } from "./members";
 
 const EXPLAINED_MAX = 4;
+const RECENT_MS = 60_000;
 
 const COLUMNS: Column<Workload>[] = [
   { header: "Service", value: serviceOf },
@@ -53,13 +54,18 @@ function causeOf(replica: Replica): string {
   return [end || container?.message || replica.status?.message, restarts].filter(Boolean).join("; ");
 }
 
+function crashedLately({ status }: Replica): boolean {
+  const isRecent = (ms: string) => !Number(ms) || Date.now() - Number(ms) < RECENT_MS;
+  return !!status?.containers.some((each) => each.lastExitCode && isRecent(each.startedAtMs));
+}
+
 function Trouble({ workload }: { workload: Workload }) {
   const { namespace, name } = nameOf(workload);
   const replicas = useLive("WatchReplicas", { namespace, workload: name, omitScores: true }).data ?? [];
   const mayRead = useCan("ReadLogs", namespace);
   const failing = replicas.findLast((each) => replicaStatus(each)[0] === "danger");
   // Between two crashes a replica looks healthy.
-  const replica = failing ?? (workloadStatus(workload)[0] === "danger" ? replicas.findLast(restartsOf) : undefined);
+  const replica = failing ?? replicas.findLast((each) => !each.stopping && crashedLately(each));
   const pending = replicas.find(isPending);
   if (pending && !replica) return <WhyPending replica={pending} />;
   if (!replica && workloadStatus(workload)[0] === "info") return null;

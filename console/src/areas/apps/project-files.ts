@@ -12,6 +12,10 @@ export interface Project {
 
 export const COMPOSE_FILE = /^(docker-)?compose\.ya?ml$/;
 
+export function composeFileOf(files: Record<string, Content>): string | undefined {
+  return Object.keys(files).find((path) => COMPOSE_FILE.test(path));
+}
+
 // As in cloudless/console/pasted.py and manifests.py.
 const FILE_BYTES_MAX = 1 << 20;
 const BYTES_MAX = 4_000_000;

@@ -9,7 +9,7 @@ import type { Problem } from "./deploy-outcome";
 import { useDraft } from "./drafts";
 import { FollowForm } from "./git";
 import { ProjectEditor } from "./project-editor";
-import type { Content } from "./project-files";
+import { type Content, composeFileOf } from "./project-files";
 import { type Change, Review } from "./review";
 
 interface Source {
@@ -34,7 +34,7 @@ function Editable({ app, source, revision }: { app: App; source: Source; revisio
   const change: Change = draft ?? blank;
   const stored = filesOf(source);
   const edit = (changes: Record<string, Content>, omitted = change.omitted) => {
-    const differing = Object.entries({ ...change.files, ...changes }).filter(([path, each]) => each !== stored[path]);
+    const differing = Object.entries({ ...change.files, ...changes }).filter(([path, each]) => each !== (stored[path] ?? null));
     const isDraft = differing.length || omitted.length;
     setDraft(isDraft ? { ...change, files: Object.fromEntries(differing), omitted } : undefined);
   };
@@ -57,7 +57,11 @@ function Editable({ app, source, revision }: { app: App; source: Source; revisio
           omitted: change.omitted,
           hasVariables: app.history.at(-1)?.sourceType === "compose",
           onChange: edit,
-          onDropped: ({ files, omitted }) => edit(files, omitted),
+          onDropped({ files, omitted }) {
+            // The app reads only the Compose file that it was applied from.
+            const [given, own] = [composeFileOf(files), composeFileOf(stored)];
+            edit(given && own && !(own in files) ? { ...files, [given]: null, [own]: files[given] ?? null } : files, omitted);
+          },
         }}
         onDiscard={draft && (() => setDraft(undefined))}
         onApplied={() => {

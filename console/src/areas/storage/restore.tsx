@@ -57,7 +57,7 @@ export function RestoreDialog({ snapshot, onClose }: { snapshot: Schema<"VolumeS
       onConfirm={restore}
     >
       <p>
-        Its files return to {name}, of {formatTime(snapshot.status?.startedAtMs)}. Its replicas stop meanwhile.
+        Its files return to their state of {formatTime(snapshot.status?.startedAtMs)}. Its replicas stop meanwhile.
         {!keep && " What was written since then is lost."}
       </p>
       {waiting ? (
