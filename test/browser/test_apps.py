@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -78,9 +79,7 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
 
     def in_db(script: str) -> str:
         def run() -> str:
-            return fabric.ctl(
-                "compose", "-p", "notes", "exec", "-T", "--interactive=false", "db", "/bin/sh", "-c", script
-            ).stdout
+            return fabric.ctl("exec", "notes-db", "--", "/bin/sh", "-c", script).stdout
 
         return str(fabric.wait_for(run, what="an answer of db", retry=(FailedPrecondition,)))
 
@@ -139,6 +138,9 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     expect(page.get_by_role("list", name="Revisions")).to_contain_text("rollback to 1")
     expect(state).to_have_text("Running")
 
+    (volume,) = fabric.get("volumes", "-l", "cloudless.dev/app=notes")
+    volume["spec"]["snapshots"] = {"maxPause": "5m"}  # a busy machine may exceed the default
+    fabric.ctl("apply", "-f", "-", stdin=json.dumps(volume))
     tab("Volumes")()
     button(page, "Take snapshot").click()
     dialog.get_by_label("Name").fill("notes-good")

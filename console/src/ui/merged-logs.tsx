@@ -140,19 +140,22 @@ export function MergedLogs({ of, name, toolbar }: { of: Request; name: string; t
   );
   const archive = useApi("GetLogArchive", {}, { everyMs: false }).data?.archive;
   return (
-<>
-    <LogFrame log={log} name={name} toolbar={controls} search={[query, setQuery]}>
-      {log.gaps.length > 0 && (
-        <Notice tone="warn">
-          {log.gaps.map((gap) => (
-            <Message key={gap} text={gap} />
-          ))}
-        </Notice>
+    <>
+      <LogFrame log={log} name={name} toolbar={controls} search={[query, setQuery]}>
+        {log.gaps.length > 0 && (
+          <Notice tone="warn">
+            {log.gaps.map((gap) => (
+              <Message key={gap} text={gap} />
+            ))}
+          </Notice>
+        )}
+      </LogFrame>
+      {archive && !archive.enabled && (
+        <Message
+          className="hint"
+          text="Logs stay only on their nodes. To keep them: `cloudlessctl log-archive enable`"
+        />
       )}
-    </LogFrame>
-    {archive && !archive.enabled && (
-      <Message className="hint" text="Logs stay only on their nodes. To keep them: `cloudlessctl log-archive enable`" />
-    )}
-</>
+    </>
   );
 }

@@ -5,7 +5,7 @@ import { Card, Empty, Loading, navigate, Page, path, Tabs } from "@/ui";
 import { useDraft } from "./drafts";
 import { FollowForm } from "./git";
 import { NameFields } from "./name-fields";
-import { COMPOSE_FILE, composeFileOf, type Content } from "./project-files";
+import { COMPOSE_FILE, type Content, composeFileOf } from "./project-files";
 import { type Change, Review } from "./review";
 
 const PASTED = "compose.yaml";
@@ -35,7 +35,11 @@ function FromFiles() {
         hasVariables: true,
         onChange: (files) => edit({ files: { ...change.files, ...files } }),
         onDropped({ directory, files, omitted }) {
-          const kept = directory ? [] : Object.entries(change.files).filter(([name, content]) => content !== "" && !(composeFileOf(files) && COMPOSE_FILE.test(name)));
+          const kept = directory
+            ? []
+            : Object.entries(change.files).filter(
+                ([name, content]) => content !== "" && !(composeFileOf(files) && COMPOSE_FILE.test(name)),
+              );
           const all = { ...Object.fromEntries(kept), ...files };
           const hasSource = Object.keys(all).some((each) => each !== ".env");
           const suggested = isNamed(all) ? "" : directory.toLowerCase().replace(/[^a-z0-9_-]/g, "");

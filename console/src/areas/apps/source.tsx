@@ -34,7 +34,9 @@ function Editable({ app, source, revision }: { app: App; source: Source; revisio
   const change: Change = draft ?? blank;
   const stored = filesOf(source);
   const edit = (changes: Record<string, Content>, omitted = change.omitted) => {
-    const differing = Object.entries({ ...change.files, ...changes }).filter(([path, each]) => each !== (stored[path] ?? null));
+    const differing = Object.entries({ ...change.files, ...changes }).filter(
+      ([path, each]) => each !== (stored[path] ?? null),
+    );
     const isDraft = differing.length || omitted.length;
     setDraft(isDraft ? { ...change, files: Object.fromEntries(differing), omitted } : undefined);
   };
@@ -60,7 +62,10 @@ function Editable({ app, source, revision }: { app: App; source: Source; revisio
           onDropped({ files, omitted }) {
             // The app reads only the Compose file that it was applied from.
             const [given, own] = [composeFileOf(files), composeFileOf(stored)];
-            edit(given && own && !(own in files) ? { ...files, [given]: null, [own]: files[given] ?? null } : files, omitted);
+            edit(
+              given && own && !(own in files) ? { ...files, [given]: null, [own]: files[given] ?? null } : files,
+              omitted,
+            );
           },
         }}
         onDiscard={draft && (() => setDraft(undefined))}
