@@ -43,5 +43,5 @@ def sleeps(node: Any, now_ms: int) -> bool:
         for hour in range(left_at_ms // _HOUR_MS, until_ms // _HOUR_MS + 1):
             off[(hour + _EPOCH_HOUR) % _HOURS] = False
     if node.device.device_class in _PORTABLE:
-        return left_at_ms - joined_at_ms < _LEARNING_MS or not off or sum(off) >= _BREAK_HOURS
+        return bool(left_at_ms - joined_at_ms < _LEARNING_MS) or not off or sum(off) >= _BREAK_HOURS
     return sum(is_off and len(list(hours)) >= _BREAK_HOURS for is_off, hours in groupby(off)) >= _BREAKS

@@ -15,7 +15,11 @@ from cloudless.testing.fabric import running_fabric
 from cloudless.testing.network.receivers import Receivers, receivers
 from cloudless.testing.network.web_server import Reply
 
-pytestmark = [pytest.mark.soak, pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")]
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.timeout(900),
+    pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd"),
+]
 
 SERVICES = ("mail", "ntfy", "discord", "webhook")
 PI = AgentPlan("pi", 1, runtimes=("process",), labels={"on": "pi"})

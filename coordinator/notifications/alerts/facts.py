@@ -18,6 +18,7 @@ from cloudless.identity.spiffe import USER
 from cloudless.problems.find import find_problems
 from cloudless.problems.model import SOURCES, Facts
 
+_READ_S_MAX: Final = 60.0  # a list that hangs, as on a stalled disk, must not hold back the other problems
 _VIEWER: Final = Principal(USER, "", "", 0, bindings=(RoleBinding(Role.VIEWER, EVERYWHERE),), actor="system/alerts")
 
 log = structlog.get_logger(__name__)
@@ -33,11 +34,12 @@ class Observer(FactReader):
         found: dict[str, Any] = {}
         for source in SOURCES:
             try:
-                found[source.field] = await self._read(source, None, None)
-            except CloudlessError as error:
+                async with asyncio.timeout(_READ_S_MAX):
+                    found[source.field] = await self._read(source, None, None)
+            except (CloudlessError, TimeoutError) as error:
                 if source.field == "nodes":  # without them, every effect of a sleeping node would be sent
                     raise
-                log.warning("alerts.not_read", source=source.field, cause=error.message)
+                log.warning("alerts.not_read", source=source.field, cause=repr(error))
         facts = Facts(self._backend.clock.now_ms(), coordinators, **found)
         problems = await work_pool.run(_VIEWER.share, find_problems, facts)
         return observe(self._backend.state, facts, problems, complete=len(found) == len(SOURCES))
