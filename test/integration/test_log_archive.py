@@ -64,6 +64,11 @@ def test_lines_outlive_their_node_and_their_workload(fabric: LocalFabric) -> Non
     enable(fabric)
     start(fabric, "talk", f"echo first; {NOISE}; echo Last Words; exec sleep 600", "n2")
     (replica,) = (each["id"] for each in fabric.get("replicas"))
+    fabric.ctl("apply", "-f", "-", stdin=WORKLOAD % ("mute", "exec sleep 600", "n2"))
+    fabric.wait_for(
+        lambda: all(each.get("nodeId") for each in fabric.get("replicas")) and len(fabric.get("replicas")) == 2,
+        what="its node",
+    )
     fabric.wait_for(lambda: size(fabric) > 30_000, what="the lines in the archive")
     whole = fabric.ctl("logs", replica).stdout
     assert fabric.ctl("logs", "workload/talk").stdout == whole, "the node and the archive have each line"
@@ -77,6 +82,7 @@ def test_lines_outlive_their_node_and_their_workload(fabric: LocalFabric) -> Non
     assert (line["replica"], line["node"], line["text"]) == (replica, "n2", "Last Words")
     assert "on node n2" in found.stderr
     assert fabric.ctl("logs", "talk", "--until", "1h").stdout == ""
+    assert fabric.ctl("logs", "workload/mute", check=False).returncode != 0, "the archive has nothing in its place"
 
     fabric.ctl("delete", "workload", "talk")
     assert fabric.ctl("logs", "workload/talk", "--tail", "1").stdout == "Last Words\n"

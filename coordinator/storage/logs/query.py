@@ -161,7 +161,7 @@ class Query:
         archiving = log_archive.is_archiving(state)
         # NotFound: the replica has not started yet, or its node has deleted its log.
         if not isinstance(error, NotFound) and (log.replica_id in state.replicas or not archiving):
-            message = error.message + ("; the log archive has its lines, except for the last seconds" * archiving)
+            message = error.message + ("; only its archived lines are shown" * archiving)
             incomplete = not archiving and is_running(state, log.replica_id)
             self._gap(log.replica_id, message=message, incomplete=incomplete, log=log)
 

@@ -119,7 +119,8 @@ def logs(
     since_ms, until_ms = ago_ms(since, "--since", now_ms=now_ms), time_ms(until, "--until", now_ms=now_ms)
     kind, slash, name = what.partition("/")
 
-    def read(target: Target) -> int:
+    def read(target: Target) -> int | None:
+        """None: a node is unreachable, and the archive has nothing in its place."""
         request = target.request
         request.container = "" if all_containers else request.container
         request.since_time_ms, request.until_time_ms = since_ms and now_ms - since_ms, until_ms
@@ -131,9 +132,11 @@ def logs(
             app, request, prefix=shown, timestamps=timestamps, as_json=format == "json", with_container=all_containers
         )
         status = printer.run()
-        if target.missing is not None and not printer.printed:
+        if printer.printed:
+            return status
+        if target.missing is not None:
             raise target.missing
-        return status
+        return None if printer.unreachable and not (required or since or tail == 0) else status
 
     required = searched or (bool(slash) and resources.find(kind).kind.name == "App")
     archived = not required and not previous and tail <= search.TAIL_LINES_MAX and search.has_archive(app)
@@ -142,8 +145,8 @@ def logs(
     if required and target is None:
         raise usage("--grep, --until and -o json need a replica, workload/NAME or app/NAME, and none of them takes -p")
     # One replica's own log is preferred: it has the exact bytes.
-    if target is not None and (required or not target.request.replica_id):
-        return read(target)
+    if target is not None and (required or not target.request.replica_id) and (status := read(target)) is not None:
+        return status
     if slash and resources.find(kind).kind.name == "Ingress":
         if container or all_containers or all_replicas or previous:
             raise usage("this option is for the logs of replicas", "an ingress takes -f, --tail, --since and --prefix")
@@ -170,7 +173,7 @@ def logs(
         readers[0].run()
     if target is not None and not several and readers[0].error is not None and not readers[0].began:
         try:
-            return read(target._replace(missing=readers[0].error))
+            return read(target._replace(missing=readers[0].error)) or 0
         except CloudlessError as error:
             readers[0].error = error
     lost = [each for each in readers if each.error and each.error.reason in _LOST and not each.began]

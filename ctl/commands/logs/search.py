@@ -42,6 +42,7 @@ class Search:
 
     def __post_init__(self) -> None:
         self.printed: dict[tuple[str, str], tuple[int, int]] = {}  # the last time and position of each log
+        self.unreachable = False  # whether the log of a replica could not be read from its node
 
     def run(self) -> int:
         """Returns the exit status."""
@@ -51,6 +52,7 @@ class Search:
             for gap in gaps:
                 where = f"logs of {gap.replica_id} on node {gap.node_id}: " if gap.replica_id else ""
                 self.app.note(terminal.sanitize(f"{'error' if gap.incomplete else 'warning'}: {where}{gap.message}"))
+                self.unreachable = self.unreachable or bool(gap.replica_id)
                 status = Unavailable.exit_code if gap.incomplete else status
         if status:
             self.app.note("hint: the output is incomplete")
