@@ -76,11 +76,16 @@ function useLines(request: Request, format: (line: Line, app?: string) => string
   return log;
 }
 
-const textOf = (line: Line) => line.text.slice(0, 500);
+const textOf = (line: Line) => line.text;
+const LAST_LINES = 8;
 
-/** The end of a replica's log, across its restarts. */
-export function LastLines({ of, version }: { of: Request; version: number }) {
-  const { lines, error, gaps } = useLines({ ...of, tailLines: 8 }, textOf, version);
+/** Those that the coordinators kept of a replica's last failure, which outlive its node; or else the end of its log. */
+export function LastLines({ of, version }: { of: { namespace: string; replicaId: string }; version: number }) {
+  const { error, gaps, ...live } = useLines({ ...of, tailLines: LAST_LINES }, textOf, version);
+  const kept = new LogBuffer();
+  kept.appendText(useApi("GetLastLines", of).data?.items[0]?.text ?? "");
+  const { lines: saved } = kept.snapshot();
+  const lines = (saved.length ? saved : live.lines).slice(-LAST_LINES).map((line) => line.slice(0, 500));
   if (!lines.length) return error ? <ErrorText error={error} /> : <Message text={gaps[0] ?? ""} />;
   return (
     <pre className="last-lines" role="log" aria-live="off" aria-label="Last lines">
