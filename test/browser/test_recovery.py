@@ -34,12 +34,14 @@ def test_lists_events_logs_and_writes_survive_a_leader_kill(fabric: LocalFabric,
     ctl("apply", "-f", "-", stdin=json.dumps(COUNTER))
     listing = visit("/workloads?q=counter")
     events = visit("/workloads/default/counter?tab=events")
-    logs = visit("/workloads/default/counter?tab=logs")
+    merged = visit("/workloads/default/counter?tab=logs")
     expect(listing.get_by_role("row").filter(has_text="counter")).to_contain_text("1/1")
     expect(events.get_by_text("replica.ready").first).to_be_visible()
+    listed = json.loads(ctl("get", "replicas", "-o", "json"))["items"]
+    replica = next(each["id"] for each in listed if each["workload"] == "counter")
+    logs = visit(f"/replicas/default/{replica}?tab=logs")
     log = logs.get_by_role("log")
     expect(log).to_contain_text("line-1.")
-    replica = logs.get_by_label("Replica", exact=True).input_value()
     events.get_by_role("button", name="Scale").click()
     events.get_by_role("spinbutton").fill("2")
 
@@ -56,7 +58,8 @@ def test_lists_events_logs_and_writes_survive_a_leader_kill(fabric: LocalFabric,
         expect(log).to_contain_text(f"line-{newest + 2}.")
         lines = (log.text_content() or "").split()[: newest + 2]
         assert lines == [f"line-{number}." for number in range(1, newest + 3)], "none is lost or repeated"
-        for page in (listing, events, logs):
+        expect(merged.get_by_role("log")).to_contain_text(f"line-{newest + 2}.")
+        for page in (listing, events, logs, merged):
             expect(page.get_by_text("Disconnected.")).to_have_count(0)
     finally:
         fabric.start_coordinator(leader)
