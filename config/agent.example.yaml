@@ -165,6 +165,22 @@ log:
   # json (one object per line) or text (human-readable).
   format: json
 
+log_shipping:
+  # Loki that gets the output of this node's replicas, such as http://HOST:3100; without a path, /loki/api/v1/push is used. Empty: off.
+  loki_url: ""
+  # File with one `Name: value` per line for Loki, such as Authorization or X-Scope-OrgID.
+  loki_headers_file: ""
+  # OTLP/HTTP collector that gets the output of this node's replicas, such as http://HOST:4318; without a path, /v1/logs is used. Empty: off.
+  otlp_url: ""
+  # File with one `Name: value` per line for the collector.
+  otlp_headers_file: ""
+  # Additional CA certificates (PEM) for those two addresses.
+  ca_file: ""
+  # Output that is shipped per second and container, with bursts of 64 times as much (at most 16Mi). Beyond it, the newest lines are shipped and a notice replaces the others.
+  rate: 64Ki
+  # Disk space for compressed output while a destination is unreachable, per destination; beyond it, the oldest lines are dropped.
+  buffer: 64Mi
+
 metrics:
   # Listen address of /metrics and /healthz (plain HTTP, loopback by default); empty: off.
   listen: "127.0.0.1:9092"

@@ -168,6 +168,8 @@ metrics:
   listen: "127.0.0.1:9090"
   # Listen address of /metrics with mutual TLS, for users with the viewer role in all namespaces; empty: off.
   listen_tls: ""
+  # Maximum size of the usage history; beyond it, less than 30 days are kept. 0: no history.
+  history: 128Mi
 
 tracing:
   # OTLP/gRPC collector that spans are sent to, http://HOST:4317 or https://; empty: tracing is off.
@@ -250,3 +252,9 @@ acme:
   eab_key_file: ""
   # Delay after a name's first failure; it doubles up to an hour. Less can exceed a public CA's limits.
   retry: 2m
+
+notifications:
+  # How long a problem lasts before it is sent, and stays away before its all-clear; a warning lasts 5 times as long.
+  delay: 2m
+  # Address of the console for links in messages; empty: that of listen.http, or no links if that is off.
+  console_url: ""
