@@ -44,4 +44,4 @@ def sleeps(node: Any, now_ms: int) -> bool:
             off[(hour + _EPOCH_HOUR) % _HOURS] = False
     if node.device.device_class in _PORTABLE:
         return bool(left_at_ms - joined_at_ms < _LEARNING_MS) or not off or sum(off) >= _BREAK_HOURS
-    return sum(is_off and len(list(hours)) >= _BREAK_HOURS for is_off, hours in groupby(off)) >= _BREAKS
+    return len([1 for is_off, hours in groupby(off) if is_off and len(list(hours)) >= _BREAK_HOURS]) >= _BREAKS
