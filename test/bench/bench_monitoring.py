@@ -1,6 +1,6 @@
 """Cost of notifications, the log archive, the push of logs and the usage history, against a commit without them.
 
-Both versions run at the same time, each with two fabrics: one idle node with one silent container, for the bytes written
+Both versions run at the same time, each with two fabrics: an idle node with a silent container, for the bytes written
 to disk; and a coordinator with 100 simulated nodes, for its memory. The newer coordinator holds 30 days of history,
 and is asked for all of it every minute. The default duration includes one commit of the history.
 
