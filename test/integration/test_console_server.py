@@ -1,6 +1,7 @@
 """The console's server under both of its hosts, on real coordinators."""
 
 import asyncio
+import base64
 import contextlib
 import json
 import shutil
@@ -291,6 +292,39 @@ async def test_an_app_from_a_directory_is_edited_without_that_directory(console,
     assert ("shop-proxy", "deleted") in [
         (each["name"], each["changed"]) for each in (await send("plan", smaller, revision=2))["resources"]
     ]
+
+
+async def test_a_viewer_reads_no_variable_or_mounted_file_of_a_compose_app(coordinator, console, host):
+    text = (
+        COMPOSE
+        + """\
+    env_file: .env
+    command: [serve, $WORD]
+    healthcheck: {test: ping $WORD}
+    post_start: [{command: login $WORD}]
+    labels: {users: $WORD, "not a key": $WORD}
+    volumes: [./site.conf:/site.conf:ro, ./data:/data]
+"""
+    )
+    files = {".env": "WORD=tweet", "site.conf": "tweet", "data/rows": "\0\0\0tweet!"}
+    await console.json("POST", "/console/manifests:apply", pasted(text, files, name="shop"))
+    await console.json("POST", "/v1/workloads", WEB | {"metadata": {"name": "web", "annotations": {"a": "plain"}}})
+    maps = [each["metadata"]["name"] for each in (await console.json("GET", "/v1/configmaps"))["configmaps"]]
+    paths = ["workloads", "workloads/shop-web", "workloads/shop-web/revisions", "workloads:watch", "configmaps"]
+    paths += ["configmaps:watch", *(f"configmaps/{name}" for name in maps)]
+
+    async def shows(client, path):
+        async with client.request("GET", f"/v1/{path}") as answer:
+            assert answer.status == 200
+            seen = b""
+            while b'"synced":true' not in seen.replace(b" ", b"") and (more := await answer.content.readany()):
+                seen += more
+        return b"tweet" in seen or base64.b64encode(b"tweet!") in seen
+
+    async with logged_in(coordinator, host, await coordinator.api_token((Role.VIEWER, "default"))) as viewer:
+        for path in paths:
+            assert (await shows(console, path), await shows(viewer, path)) == (True, False), path
+        assert "plain" in str(await viewer.json("GET", "/v1/workloads/web"))
 
 
 async def test_pasted_files_become_an_app_and_manifests_without_a_name_do_not(coordinator, console, monkeypatch):

@@ -11,6 +11,7 @@ from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import ControlRollout, StartRun
 from cloudless.coordinator.rpc.access import Named, namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers
+from cloudless.coordinator.rpc.services import compose_values
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.workloads import changed, find_workload
 from cloudless.core.model import JobRun, RolloutAction, RunPhase, WorkloadRecord
@@ -43,7 +44,10 @@ class Rollouts(BaseHandlers):
 
     async def ListRevisions(self, request: pb.ListRevisionsRequest, context: Any) -> pb.ListRevisionsResponse:
         record = find_workload(self._backend.state, request)
-        revisions = (to_proto(revision, types_pb2.WorkloadRevision) for revision in record.history)
+        revisions = [to_proto(revision, types_pb2.WorkloadRevision) for revision in record.history]
+        if compose_values.are_hidden(record.metadata):
+            for revision in revisions:
+                compose_values.hide_spec(revision.spec)
         return pb.ListRevisionsResponse(revisions=revisions)
 
     async def StartRun(self, request: pb.StartRunRequest, context: Any) -> pb.StartRunResponse:

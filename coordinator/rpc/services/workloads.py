@@ -23,6 +23,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import WORKLOADS
 from cloudless.coordinator.rpc.interceptors.audit import record_refusal
 from cloudless.coordinator.rpc.request_reading import read
+from cloudless.coordinator.rpc.services import compose_values
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.coordinator.workloads.core.autoscaling.targets import with_autoscaled_count
@@ -172,7 +173,10 @@ class Workloads(BaseHandlers):
 
     async def GetWorkload(self, request: pb.GetWorkloadRequest, context: Any) -> pb.GetWorkloadResponse:
         state, answer = self._backend.state, pb.GetWorkloadResponse()
-        fill(workload_view(state, find_workload(state, request)), answer.workload)
+        record = find_workload(state, request)
+        fill(workload_view(state, record), answer.workload)
+        if compose_values.are_hidden(record.metadata):
+            compose_values.hide_workload(answer.workload)
         return answer
 
     async def ListWorkloads(self, request: pb.ListWorkloadsRequest, context: Any) -> pb.ListWorkloadsResponse:
@@ -235,7 +239,10 @@ def _not_found(namespace: str, name: str) -> NotFound:
 
 
 def _to_proto(state: State, record: WorkloadRecord) -> types_pb2.Workload:
-    return to_proto(workload_view(state, record), types_pb2.Workload)
+    message = to_proto(workload_view(state, record), types_pb2.Workload)
+    if compose_values.are_hidden(record.metadata):
+        compose_values.hide_workload(message)
+    return message
 
 
 async def _start_tasks(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asyncio.Task[Any]]:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
+from google.protobuf.message import Message
+
 from cloudless.api.v1 import configmap_pb2
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.kind import KindHandlers
+from cloudless.coordinator.rpc.services import compose_values
 from cloudless.coordinator.workloads.config_maps.state import TABLE, DeleteConfigMap, PutConfigMap
 from cloudless.resources.configmap.model import ConfigMap, ConfigMapSpec, validate_config_map
 
@@ -19,6 +24,17 @@ class ConfigMaps(KindHandlers[ConfigMap, ConfigMapSpec]):
     put_command = PutConfigMap
     delete_command = DeleteConfigMap
     dotted_names = True
+
+    def renderer(self, state: State) -> Callable[[ConfigMap], Message]:
+        whole = super().renderer(state)
+
+        def render(record: ConfigMap) -> Message:
+            message = whole(record)
+            if compose_values.are_hidden(record.metadata):
+                compose_values.hide_files(message)
+            return message
+
+        return render
 
 
 SERVICERS: Final = (ConfigMaps.servicer(),)

@@ -1,0 +1,54 @@
+"""Hides from viewers what a Compose app may have taken from its `.env` and its mounted files.
+
+Compose projects keep their passwords there, and the app's source needs the operator role. The functions change their
+message in place.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from cloudless.coordinator.rpc.call import current
+from cloudless.core.model import Role
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_PROJECT
+
+HIDDEN: Final = "(hidden)"
+_OWN_ANNOTATIONS: Final = ("cloudless.dev/", "compose.cloudless.dev/", COMPOSE_PROJECT)
+_WORDS: Final = ("command", "args", "process")
+
+
+def are_hidden(metadata: Metadata) -> bool:
+    """For the current caller."""
+    return _is_of_app(metadata.labels) and not current().caller.may(Role.OPERATOR, metadata.namespace)
+
+
+def _is_of_app(labels: Mapping[str, str]) -> bool:
+    return COMPOSE_PROJECT in labels and (APP in labels or COMPOSE_ONE_OFF in labels)
+
+
+def hide_workload(workload: Any) -> None:
+    annotations = workload.metadata.annotations
+    for key in list(annotations):
+        if not key.startswith(_OWN_ANNOTATIONS):
+            annotations[key] = HIDDEN
+    hide_spec(workload.spec)
+
+
+def hide_spec(message: Any) -> None:
+    """The variables and commands of a spec, also those of its probes and hooks."""
+    if message.DESCRIPTOR.name == "EnvVar" and message.value:
+        message.value = HIDDEN
+    for field, value in message.ListFields():
+        if field.name in _WORDS:
+            value[:] = [HIDDEN]
+        elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
+            for each in [value] if hasattr(value, "ListFields") else value:
+                hide_spec(each)
+
+
+def hide_files(config_map: Any) -> None:
+    spec = config_map.spec
+    spec.data.update(dict.fromkeys([*spec.data, *spec.binary_data], HIDDEN))
+    spec.ClearField("binary_data")
