@@ -57,7 +57,8 @@ def from_home(page: Page, *steps: Callable[[], object]) -> None:
 
 
 def test_the_everyday_jobs_take_at_most_five_steps(fabric: LocalFabric, visit: Visit, tmp_path: Path) -> None:
-    for name, text in {"compose.yaml": COMPOSE, ".env": ENV, "data/note": "first", ".git/HEAD": "main"}.items():
+    files = {"compose.yaml": COMPOSE, ".env": ENV.replace("\n", "\r\n"), "data/note": "first", ".git/HEAD": "main"}
+    for name, text in files.items():
         (path := tmp_path / "notes" / name).parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
     page = visit("/", user="olga")
@@ -112,6 +113,15 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
         button(page, "Apply").click,
     )
     expect(page.get_by_role("tab", name="Overview")).to_have_attribute("aria-selected", "true")
+    fabric.ctl("app", "export", "notes", str(directory.with_name("exported")))
+    assert (directory.with_name("exported") / "source/.env").read_bytes().endswith(b"\r\nMODE=bad\r\n")
+
+    page.keyboard.press("Control+k")
+    dialog.get_by_role("combobox").fill("notes")
+    expect(dialog.get_by_role("option").first).to_contain_text("App")
+    expect(dialog.get_by_role("status")).not_to_contain_text("Searching")
+    expect(dialog).not_to_contain_text("app.notes.")
+    page.keyboard.press("Escape")
 
     from_home(page, app)
     crash = page.get_by_role("alert").filter(has_text="web is failing")

@@ -47,6 +47,9 @@ function inList(collection: string, items: Named[]): Found[] {
   return withPage(collection, items).map((each) => ({ ...each, href: path`/${collection}?q=${each.name}` }));
 }
 
+// The secret that stores a revision of an app.
+const APP_REVISION = /^app\.[^.]+\.\d+\.[\da-f]+$/;
+
 const ALL = (pageSize: number) => ({ allNamespaces: true, pageSize });
 
 export const KINDS = {
@@ -100,7 +103,12 @@ export const KINDS = {
   },
   policies: kind("Policy", "ListPolicies", ALL, (page) => withPage("policies", page.policies)),
   quotas: kind("Quota", "ListQuotas", ALL, (page) => inList("quotas", page.quotas)),
-  secrets: { ...kind("Secret", "ListSecrets", ALL, (page) => inList("secrets", page.secrets)), needs: "ListSecrets" },
+  secrets: {
+    ...kind("Secret", "ListSecrets", ALL, (page) =>
+      inList("secrets", page.secrets).filter(({ name }) => !APP_REVISION.test(name)),
+    ),
+    needs: "ListSecrets",
+  },
   replicas: kind(
     "Replica",
     "ListReplicas",

@@ -22,6 +22,8 @@ const LINE_HEIGHT = 20;
 export function ManifestEditor({ ref, label, placeholder, value, onChange, marks }: EditorProps) {
   const area = useRef<HTMLTextAreaElement>(null);
   const gutter = useRef<HTMLDivElement>(null);
+  // A text area turns every line end into LF.
+  const isCrlf = value.includes("\r\n") && !/(^|[^\r])\n/.test(value);
   const count = value.split("\n").length;
   const numbers = useMemo(() => Array.from({ length: count }, (_, index) => index + 1).join("\n"), [count]);
   useImperativeHandle(ref, () => ({
@@ -52,8 +54,8 @@ export function ManifestEditor({ ref, label, placeholder, value, onChange, marks
         spellCheck={false}
         autoCapitalize="off"
         autoCorrect="off"
-        value={value}
-        onChange={(event) => onChange?.(event.target.value)}
+        value={value.replaceAll("\r\n", "\n")}
+        onChange={({ target }) => onChange?.(isCrlf ? target.value.replaceAll("\n", "\r\n") : target.value)}
         onScroll={({ currentTarget }) =>
           gutter.current?.style.setProperty("translate", `0 ${-currentTarget.scrollTop}px`)
         }

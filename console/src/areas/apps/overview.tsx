@@ -20,6 +20,7 @@ import { hrefIn, keyOf, nameOf, StatusBadge, statusColumn } from "@/ui/resource"
 import { type App, updateOf, useAppFacts } from "../home/app-facts";
 import { WhyPending } from "../workloads/placement";
 import {
+  hasRuns,
   isPending,
   type Replica,
   replicaStatus,
@@ -68,10 +69,11 @@ function Trouble({ workload }: { workload: Workload }) {
   const replica = failing ?? replicas.findLast((each) => !each.stopping && crashedLately(each));
   const pending = replicas.find(isPending);
   if (pending && !replica) return <WhyPending replica={pending} />;
-  if (!replica && workloadStatus(workload)[0] === "info") return null;
+  const isProgressing = workloadStatus(workload)[0] === "info";
+  if (!replica && isProgressing && (hasRuns(workload) || !workload.status?.message)) return null;
   return (
     <Notice
-      tone={replica ? "danger" : "warn"}
+      tone={replica ? "danger" : isProgressing ? "info" : "warn"}
       title={`${serviceOf(workload)} ${replica ? "is failing" : "is not ready"}`}
     >
       <Message text={(replica && causeOf(replica)) || workload.status?.message || ""} />
