@@ -24,6 +24,7 @@ from cloudless.notifications.services import Service, service_of
 _LIFETIME_S: Final = 60  # in case the coordinator dies and cannot kill it
 _SOCKET_TIMEOUT_S: Final = 15
 _DISCORD_SUPPRESS_EMBEDS: Final = 4
+_ENCODE: Final = "; in a password, percent-encode / as %2F, ? as %3F, # as %23, & as %26 and ; as %3B"
 # The format in which `text.literal` writes, where it is not plain text.
 _FORMATS: Final = {"telegram": NotifyFormat.HTML, "teams": NotifyFormat.MARKDOWN, "googlechat": NotifyFormat.MARKDOWN}
 _SETTINGS: Final[dict[str, dict[str, Any]]] = {
@@ -54,6 +55,11 @@ class _Failures(logging.Handler):
             self.cause = cause_of_status(int(status[1]))
 
 
+def _with_encoded_login(url: str) -> str:
+    """A user name is often a mail address. Apprise would take its domain for the host, and drop the password."""
+    return re.sub(r"^\w+://[^/?#]+(?=@)", lambda login: login[0].replace("@", "%40"), url)
+
+
 def _plugin(service: Service, url: str, failures: _Failures) -> Any:
     module, _, name = service.plugin.partition(":")
     plugin_type = getattr(importlib.import_module(f"apprise.plugins.{module}"), name)
@@ -61,6 +67,8 @@ def _plugin(service: Service, url: str, failures: _Failures) -> Any:
     asset = AppriseAsset(app_id="Cloudless", app_desc="Cloudless", app_url="", image_url_mask="", image_url_logo="")
     if service.name == "discord":  # the forms of Discord's own URLs that Apprise does not know
         url = re.sub(r"//(canary|ptb)\.", "//", url, count=1).replace("?thread_id=", "?thread=")
+    if service.name == "mail":
+        url = _with_encoded_login(url)
     try:
         settings = (plugin_type.parse_native_url if url.lower().startswith("http") else plugin_type.parse_url)(url)
         allowed = [*service.options.split(), "verify"]
@@ -76,6 +84,8 @@ def _plugin(service: Service, url: str, failures: _Failures) -> Any:
         raise malformed from None
     if failures.warned or not getattr(plugin, "topics" if service.name == "ntfy" else "targets", True):
         raise _Refused(f"the URL lacks a valid {service.name} recipient")  # Apprise drops an invalid one, and goes on
+    if service.name == "ntfy" and "TOPIC" in plugin.topics:
+        raise _Refused("TOPIC is a placeholder, which anyone could read: replace it with a long random name")
     if service.name == "mail" and plugin.password and plugin.secure_mode == "insecure":
         raise _Refused("a mail password is never sent without TLS")
     return plugin
@@ -96,7 +106,9 @@ def answer(request: dict[str, str]) -> dict[str, str]:
     try:
         plugin = _plugin(service, request["url"], failures)
     except _Refused as refusal:
-        return {"cause": str(refusal)}
+        # Such a character ends the password early, and the refusal then concerns whatever follows it.
+        cut = service.name == "mail" and re.search(r"://[^/?#]*:[^@]*[/?#][^=]*@|[#;]", request["url"])
+        return {"cause": str(refusal) + (_ENCODE if cut else "")}
     if "body" in request and not plugin.notify(
         body=request["body"],
         title=request["title"],

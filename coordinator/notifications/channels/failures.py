@@ -50,6 +50,8 @@ def _cause(error: BaseException) -> str:
             return "the mail server does not offer STARTTLS, or no login"
         case ssl.SSLCertVerificationError() if hasattr(error, "verify_message"):
             return f"the server's certificate is not trusted ({error.verify_message})"
+        case ssl.SSLError() if getattr(error, "reason", "") == "WRONG_VERSION_NUMBER":
+            return "the server does not speak TLS on that port: check the URL's scheme, port and mode"
         case ssl.SSLError() if reason := getattr(error, "reason", ""):
             return f"TLS failed ({reason})"
         case socket.gaierror():

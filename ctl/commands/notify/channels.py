@@ -210,6 +210,8 @@ def _put(app: App, format: str, request: pb.PutNotificationChannelRequest) -> No
     if answer.signing_secret:
         lines.append(f"signing secret: {answer.signing_secret}")
     formats.print_result(app, format, formats.plain(answer), *lines)
+    if request.url and channel.service == "webhook":
+        app.note("# it gets JSON; for your own ntfy or Gotify server, use ntfys://HOST/TOPIC or gotifys://HOST/TOKEN")
     if request.url:
         app.note(f"# try it: cloudlessctl notify test {request.name}")
 

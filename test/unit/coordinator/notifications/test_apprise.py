@@ -161,6 +161,8 @@ def test_failures_of_mail_and_connections(servers: Receivers) -> None:
         ("ntfy://", "valid ntfy"),
         ("https://discord.com/channels/s3cr3t", "not a valid discord URL"),
         ("gotify://localhost", "not a valid gotify URL"),
+        ("mailtos://a:s3cr3t/b#c@example.org?to=ops@example.org", "percent-encode"),
+        ("mailtos://example.org?user=a&pass=s3cr3t;b", "percent-encode"),
     ],
 )
 def test_a_bad_url_is_refused_without_a_request(servers: Receivers, url: str, cause: str) -> None:
@@ -189,3 +191,22 @@ def test_a_bad_url_is_refused_without_a_request(servers: Receivers, url: str, ca
 )
 def test_the_address_has_no_secret(servers: Receivers, url: str, address: str) -> None:
     assert apprise_process.answer({"url": url}) == {"address": address}
+
+
+def test_a_mail_address_is_a_user_name(servers: Receivers) -> None:
+    assert send(servers.url("mail").replace("//bot:", "//bot@example.org:")) == {"address": "ops@example.org"}
+    assert servers.mailbox.logins == [PASSWORD.encode()]
+
+
+def test_a_password_may_contain_an_at_sign(servers: Receivers) -> None:
+    send(servers.url("mail").replace(PASSWORD, "p@ss.word"))
+    assert set(servers.mailbox.logins) == {b"p@ss.word"}
+
+
+def test_tls_to_a_plain_port_names_the_cause(servers: Receivers) -> None:
+    assert "does not speak TLS" in send(servers.url("ntfy").replace("ntfy:", "ntfys:"))["cause"]
+
+
+@pytest.mark.parametrize("url", ["ntfys://ntfy.sh/TOPIC", "https://ntfy.sh/TOPIC?priority=high", "ntfy://TOPIC"])
+def test_the_topic_of_the_examples_is_refused_because_anyone_can_read_it(servers: Receivers, url: str) -> None:
+    assert "placeholder" in apprise_process.answer({"url": url})["cause"]
