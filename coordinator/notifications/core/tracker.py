@@ -37,6 +37,7 @@ class Tracker:
     ) -> dict[str, Alert]:
         """The alerts as they should be. The caller may fail to store them, and then passes the earlier ones again."""
         self._start_timers(stored, seen, monotonic_ms)
+        seen = replace(seen, candidates={key: self._explained(stored, each) for key, each in seen.candidates.items()})
         alerts = dict(stored)
         for alert in self._ending(stored, seen):
             ended_at_ms = now_ms - (monotonic_ms - self._gone_ms[alert.id])
@@ -72,6 +73,14 @@ class Tracker:
         }
         self._ended_ms = {key: at for key, at in self._ended_ms.items() if self._delays(at) < RELAPSE_DELAYS}
         self._relapsed.intersection_update(stored)
+
+    def _explained(self, stored: Mapping[str, Alert], candidate: Candidate) -> Candidate:
+        """An absence does not explain a problem that began well before it."""
+        began_ms = self._seen_ms.get(candidate.alert.id)
+        if began_ms is None or not candidate.nodes or _is_open(stored, candidate.alert.id):
+            return candidate
+        absent_ms = {node: self._present_ms.get(outage_id(node), began_ms) for node in candidate.nodes}
+        return replace(candidate, nodes=tuple(n for n, at in absent_ms.items() if at - began_ms <= self._delay_ms))
 
     def _delays(self, since_ms: int) -> float:
         return (self._monotonic_ms - since_ms) / self._delay_ms
