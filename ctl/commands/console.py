@@ -14,11 +14,13 @@ import webbrowser
 from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated
+from urllib.parse import quote
 
 import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.login.flows import has_display
 from cloudless.errors import FailedPrecondition
@@ -28,26 +30,37 @@ from cloudless.errors import FailedPrecondition
 def console(
     app: App,
     *,
+    page: Annotated[str, typer.Argument(metavar="[PAGE]", show_default=False)] = "/",
     no_browser: Annotated[bool, typer.Option("--no-browser", help="Only print the URL.")] = False,
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Local port; 0: any.")] = 0,
 ) -> None:
     """Open the web console in a browser.
 
     Serves the console on 127.0.0.1 with the permissions of the current context, until you press Ctrl-C. The first
-    line of output is its URL, whose key logs in one browser within 15 minutes. Press Enter for another URL.
+    line of output is its URL, whose key logs in one browser within 15 minutes. Press Enter for another URL. PAGE is
+    the path of the first page, as notifications name it.
 
     \b
     cloudlessctl console
+    cloudlessctl console /apps/default/shop
     ssh -t -L 8080:127.0.0.1:8080 pi cloudlessctl console --no-browser --port 8080
     """
+    path = path_of(page)
     user = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest()).actor
     with contextlib.ExitStack() as stack, contextlib.suppress(KeyboardInterrupt):
         opens = not no_browser and has_display(app)
         directory = Path(stack.enter_context(_private_directory())) if opens else None
-        asyncio.run(_serve(app, user, port, directory))
+        asyncio.run(_serve(app, user, port, path, directory))
 
 
-async def _serve(app: App, user: str, port: int, directory: Path | None) -> None:
+def path_of(page: str) -> str:
+    """The URL with this path carries a login key, so the path must not change its host or start its fragment."""
+    if "://" in page:
+        raise usage(f"{page!r} is not a page of the console", "give only its path, such as /problems")
+    return "/" + quote(page.lstrip("/"), safe="/%?=&", errors="replace")
+
+
+async def _serve(app: App, user: str, port: int, path: str, directory: Path | None) -> None:
     try:
         from cloudless.console.local import LocalHost, serving
     except ModuleNotFoundError as error:
@@ -66,7 +79,7 @@ async def _serve(app: App, user: str, port: int, directory: Path | None) -> None
     async with serving(host, port=port) as origin:
 
         def new_url() -> str:
-            return f"{origin}/#key={host.new_key()}"
+            return f"{origin}{path}#key={host.new_key()}"
 
         url = new_url()
         app.print(url)

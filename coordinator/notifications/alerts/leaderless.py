@@ -55,7 +55,7 @@ class Leaderless:
     async def _tell(self, channel: NotificationChannel, notices: Sequence[routing.Notice]) -> None:
         for notice in notices:
             try:
-                await self._send(channel, message_of(channel, [notice], console_url="", now_ms=self._clock.now_ms()))
+                await self._send(channel, message_of(channel, [notice], console_url=None, now_ms=self._clock.now_ms()))
             except CloudlessError as error:
                 log.warning("alerts.not_delivered", channel=channel.name, cause=error.message)
                 self._retry_at_ms = self._clock.monotonic_ms() + self._delay_ms

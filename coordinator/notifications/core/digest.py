@@ -30,8 +30,11 @@ _PAGES: Final = {
 _ALL_PROBLEMS: Final = "/problems"
 
 
-def message_of(channel: NotificationChannel, notices: Sequence[Notice], *, console_url: str, now_ms: int) -> Message:
-    """`notices` is not empty, and in the order of `routing.due`. Without `console_url` the message has no link."""
+def message_of(
+    channel: NotificationChannel, notices: Sequence[Notice], *, console_url: str | None, now_ms: int
+) -> Message:
+    """`notices` is not empty, and in the order of `routing.due`. With an empty `console_url`, a command takes the
+    link's place. None: no console would work."""
     first, lead = notices[0], notices[0].alerts[0]
     others = sum(notice.resolved == first.resolved for notice in notices) - 1
     title = f"{'Resolved' if first.resolved else first.severity.title()}: {_heading(lead)}"
@@ -42,6 +45,9 @@ def message_of(channel: NotificationChannel, notices: Sequence[Notice], *, conso
             paragraphs.append(f"And {len(notices) - len(paragraphs):,} more: `cloudlessctl get problems -A`")
             break
         paragraphs.append(paragraph)
+    page = _ALL_PROBLEMS if notices[1:] else _page(lead)
+    if console_url == "" and not all(notice.resolved for notice in notices):
+        paragraphs.append(f"Details: `cloudlessctl console {page}`")
     # Effects that join between two attempts leave the id the same.
     leads = [(notice.alerts[0].id, notice.alerts[0].since_ms, notice.marks[notice.alerts[0].id]) for notice in notices]
     alerts = [(alert, notice.resolved) for notice in notices for alert in notice.alerts]
@@ -51,7 +57,7 @@ def message_of(channel: NotificationChannel, notices: Sequence[Notice], *, conso
         title=title + (f", and {counted(others, 'other problem')}" if others else ""),
         body="\n\n".join(paragraphs),
         severity="" if first.resolved else first.severity,
-        link=console_url and console_url + (_ALL_PROBLEMS if notices[1:] else _page(lead)),
+        link=console_url + page if console_url else "",
         data={"problems": [_data(*each) for each in alerts[:_DATA_MAX]], "omitted": len(alerts[_DATA_MAX:])},
     )
 

@@ -8,8 +8,10 @@ import pytest
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.network.ingress.state import PutIngress
 from cloudless.coordinator.network.services.state import PutService
+from cloudless.coordinator.notifications.core import routing
 from cloudless.coordinator.notifications.core.alert import Alert, PutSilence, Silence, alerts_of
-from cloudless.coordinator.notifications.core.channel import NotificationChannelSpec
+from cloudless.coordinator.notifications.core.channel import NotificationChannelSpec, channels_of
+from cloudless.coordinator.notifications.core.digest import message_of
 from cloudless.coordinator.notifications.core.tracker import ALERTS_MAX
 from cloudless.core.model import DeviceClass, NodeState
 from cloudless.core.service import ServicePort, ServiceSpec
@@ -289,3 +291,25 @@ def test_a_storm_is_one_bounded_message_in_which_a_cause_is_one_line():
     assert len(message.body) < 1500
     assert "\nNext: pay" not in message.body
     assert (len(message.data["problems"]), message.data["omitted"]) == (100, 900)
+
+
+def test_without_a_served_console_a_message_names_the_command_that_opens_its_page():
+    fabric = fabric_with()
+    fabric.problems, fabric.unreachable = [CRASH], {"ops"}
+    fabric.run(3)
+    (channel,) = channels_of(fabric.state)
+    notices = routing.due(channel, alerts_of(fabric.state), [])
+    local, served, none = (message_of(channel, notices, console_url=url, now_ms=0) for url in ("", "https://c", None))
+    assert local.body == f"{served.body}\n\nDetails: `cloudlessctl console /workloads/shop/api`"
+    assert (local.link, served.link) == ("", "https://c/workloads/shop/api")
+    assert (none.link, none.body) == ("", served.body)
+
+
+def test_a_problem_from_before_an_outage_is_no_effect_of_it():
+    fabric = fabric_with()
+    fabric.problems = [Problem(Severity.WARNING, "backup", "", "NoRemoteCopy", "all backups are local", "add one")]
+    fabric.run(5)
+    fabric.report("pi", NodeState.UNREACHABLE)
+    fabric.run(15)
+    bodies = "\n".join(each.body for each in fabric.inbox["ops"])
+    assert (bodies.count("all backups are local"), "Also affected" in bodies) == (1, False)
