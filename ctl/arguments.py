@@ -5,9 +5,12 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterable
+from typing import Final
 
 from cloudless.core.syntax import quantity
 from cloudless.errors import InvalidArgument
+
+_SKEW_MS_MAX: Final = 5 * 60_000  # a time may come from the clock of another machine
 
 
 def usage(message: str, remedy: str = "") -> InvalidArgument:
@@ -39,7 +42,10 @@ def time_ms(text: str, what: str, *, now_ms: int) -> int:
 
 def ago_ms(text: str, what: str, *, now_ms: int) -> int:
     """As `time_ms`, but how long ago that is."""
-    return max(1, now_ms - time_ms(text, what, now_ms=now_ms)) if text else 0
+    ago = now_ms - time_ms(text, what, now_ms=now_ms)
+    if ago < -_SKEW_MS_MAX:
+        raise usage(f"{what}: {text} is in the future", "a time without a zone is local; add Z for UTC")
+    return max(1, ago) if text else 0
 
 
 def positive_duration_ms(text: str, what: str) -> int:

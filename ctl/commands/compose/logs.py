@@ -167,4 +167,4 @@ class ServiceLogs:
         request.since_ms = self.since_ms
         width = max(len(each.name) for each in self.services) + len("-1 ")
         prefix = f"{f'{service.name}-{number}':<{width}} | " if self._prefix else ""
-        return plain.LogReader(self._app, replica, request, prefix=prefix)
+        return plain.LogReader(self._app, replica, request, prefix=prefix, archived=True)

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1.replica_log_pb2 import ReadLogsRequest
 from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -165,7 +166,8 @@ def logs(
         request.since_ms, request.previous, request.timestamps = since_ms, previous, timestamps
         label = f"[{replica.id}{f' {name}' if all_containers or (container and several) else ''}] "
         shown = prefix if prefix is not None else several and (all_containers or not single)
-        readers.append(LogReader(app, replica, request, prefix=label if shown else ""))
+        fallback = archived and target is None
+        readers.append(LogReader(app, replica, request, prefix=label if shown else "", archived=fallback))
     if several:
         to = write_sanitized if sys.stdout.isatty() else write
         merge.together(readers, to, follow=follow, timestamps=timestamps)
@@ -229,11 +231,19 @@ def _containers(app: App, replica: Any, container: str, all_containers: bool) ->
 
 class LogReader:
     """Reads the log of one replica. `error` is set if it could not be read to the end. Notices go to `note`, or by
-    default to stderr."""
+    default to stderr. `archived`: the log archive may stand in for a node that cannot serve the log."""
 
     def __init__(
-        self, app: App, replica: Any, request: Any, *, prefix: str = "", note: Callable[[str], None] | None = None
+        self,
+        app: App,
+        replica: Any,
+        request: Any,
+        *,
+        prefix: str = "",
+        note: Callable[[str], None] | None = None,
+        archived: bool = False,
     ) -> None:
+        self._archived = archived
         self.replica = replica
         self.error: CloudlessError | None = None
         self.began = False  # whether any output has arrived
@@ -285,6 +295,32 @@ class LogReader:
                 yield data
         except CloudlessError as error:
             self.error = error
+            if self._archived and error.reason in _LOST and not self.began:
+                with contextlib.suppress(CloudlessError):  # the node's error says more
+                    yield from self._from_archive()
+
+    def _from_archive(self) -> Iterator[bytes]:
+        """Clears `error` if the archive has lines, and all of them are readable."""
+        request, gaps = self._request, list[Any]()
+        asked = ReadLogsRequest(
+            namespace=request.namespace,
+            workload=self.replica.workload,
+            replica_id=request.replica_id,
+            container=request.container or next((each.name for each in self.replica.status.containers), ""),
+            since_time_ms=request.since_ms and self._app.clock.now_ms() - request.since_ms,
+            tail_lines=request.tail_lines if 0 <= request.tail_lines <= search.TAIL_LINES_MAX else None,
+        )
+        messages, self._cancel = self._app.client.stream("Log", "ReadLogs", asked)
+        for message in messages:
+            gaps += message.gaps
+            if message.lines:
+                self.began = True
+                yield "".join(search.text_of(each, timestamps=request.timestamps) for each in message.lines).encode()
+        if self.began:
+            for gap in gaps:
+                self._note(terminal.sanitize(f"warning: logs of {request.replica_id}: {gap.message}"))
+            if not any(gap.incomplete for gap in gaps):
+                self.error = None
 
     def _data(self) -> Iterator[bytes]:
         """Yields the replica's output. With --follow, a broken stream resumes at its last position, through another

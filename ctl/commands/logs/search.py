@@ -91,7 +91,11 @@ class Search:
 
     def _text(self, line: Any) -> str:
         label = f"[{line.replica_id}{f' {line.container}' * self.with_container}] " if self.prefix else ""
-        return f"{label}{f'{_stamp(line.time_ms)} ' if self.timestamps else ''}{line.text}\n"
+        return label + text_of(line, timestamps=self.timestamps)
+
+
+def text_of(line: Any, *, timestamps: bool) -> str:
+    return f"{f'{_stamp(line.time_ms)} ' if timestamps else ''}{line.text}\n"
 
 
 def _is_new(line: Any, printed: dict[tuple[str, str], tuple[int, int]]) -> bool:
