@@ -103,7 +103,9 @@ def _missing(app: App, history: Any, kind: str, names: Sequence[str], *, since: 
     absent = [f"{kind}/{name}" for name in names if name not in found]
     absent += [f"{key}/{name}" for key, name in filters.items() if name and not found]
     for name in absent:
-        app.note(f"error: {name} has no usage in the last {since}: check its name, or wait for its first full minute")
+        app.note(f"error: {name} has no usage in the last {since}")
+    if absent:
+        app.note("hint: check the name; only what runs for a full minute is measured, so a crash loop may not be")
     if not found and not absent:
         app.note(f"no {kind} was measured in the last {since}; usage is measured once a minute")
     if history.omitted:
