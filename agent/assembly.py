@@ -407,7 +407,12 @@ class Agent:
         last_usage = [NodeUsage()]
 
         def usage() -> NodeUsage:
-            last_usage[0] = dataclasses.replace(sampler.sample(), pressure=pressure.active, sampled=True)
+            last_usage[0] = dataclasses.replace(
+                sampler.sample(),
+                pressure=pressure.active,
+                sampled=True,
+                failing_log_pushes=push.failing(log_follower.outboxes),
+            )
             return last_usage[0]
 
         tunnel = SkewTunnel(config.data_dir / "tunnel", lambda: renewer.credentials, clock)

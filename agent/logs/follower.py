@@ -89,6 +89,10 @@ class LogFollower:
             self._positions = msgspec.json.decode((self.directory / _POSITIONS).read_bytes(), type=dict[str, Position])
         self._saved = dict(self._positions)
 
+    @property
+    def outboxes(self) -> list[Outbox]:
+        return list(self._outboxes.values())
+
     def open(self, destination: str) -> Outbox:
         """The destination's outbox, which gets every line that is read from now on. Idempotent."""
         if destination not in self._outboxes:

@@ -16,6 +16,7 @@ from cloudless import __version__
 from cloudless.agent.logs import encodings
 from cloudless.agent.logs.chunks import LogChunk
 from cloudless.agent.logs.follower import LogFollower
+from cloudless.agent.logs.outbox import Outbox
 from cloudless.config.log_shipping import LogShippingConfig
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.host.tls_clients import client_context
@@ -158,6 +159,11 @@ def pushers(config: LogShippingConfig, node: str) -> list[Pusher]:
         for protocol, url, headers_file in settings
         if url
     ]
+
+
+def failing(outboxes: Sequence[Outbox]) -> tuple[str, ...]:
+    """Only names: a cause quotes the URL, and more users can see a node's problems than its settings."""
+    return tuple(each.name for each in outboxes if each.failure and each.name in (LOKI.name, OTLP.name))
 
 
 async def run(follower: LogFollower, configured: Sequence[Pusher]) -> None:

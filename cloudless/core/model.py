@@ -211,6 +211,7 @@ class NodeUsage:
     rtt_us: int = 0
     pressure: tuple[str, ...] = ()  # memory, disk, battery
     sampled: bool = False  # the agent keeps samples for the usage history
+    failing_log_pushes: tuple[str, ...] = ()  # loki, otlp
 
 
 @quick_frozen

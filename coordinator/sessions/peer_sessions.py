@@ -119,6 +119,7 @@ class RemoteSession:
             rtt_us=told.rtt_us,
             pressure=tuple(told.pressure),
             sampled=told.sampled,
+            failing_log_pushes=tuple(told.failing_log_pushes),
         )
 
 

@@ -324,7 +324,7 @@ class NodeGrant(_message.Message):
     def __init__(self, node: _Optional[str] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., host_namespaces: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ..., sysctls: _Optional[_Iterable[str]] = ..., privileged: bool = ...) -> None: ...
 
 class NodeUsage(_message.Message):
-    __slots__ = ("cpu_millis", "memory_bytes", "storage_bytes", "battery_percent", "power_source", "metered", "rtt_us", "pressure", "sampled")
+    __slots__ = ("cpu_millis", "memory_bytes", "storage_bytes", "battery_percent", "power_source", "metered", "rtt_us", "pressure", "sampled", "failing_log_pushes")
     CPU_MILLIS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     STORAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -334,6 +334,7 @@ class NodeUsage(_message.Message):
     RTT_US_FIELD_NUMBER: _ClassVar[int]
     PRESSURE_FIELD_NUMBER: _ClassVar[int]
     SAMPLED_FIELD_NUMBER: _ClassVar[int]
+    FAILING_LOG_PUSHES_FIELD_NUMBER: _ClassVar[int]
     cpu_millis: int
     memory_bytes: int
     storage_bytes: int
@@ -343,7 +344,8 @@ class NodeUsage(_message.Message):
     rtt_us: int
     pressure: _containers.RepeatedScalarFieldContainer[str]
     sampled: bool
-    def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., battery_percent: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., rtt_us: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ..., sampled: bool = ...) -> None: ...
+    failing_log_pushes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., battery_percent: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., rtt_us: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ..., sampled: bool = ..., failing_log_pushes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeReliability(_message.Message):
     __slots__ = ("available_permille", "losses_milli", "failed_starts_milli", "updated_at_ms", "first_ready_at_ms", "short_absences_milli", "short_absence_ms", "absent_since_ms")

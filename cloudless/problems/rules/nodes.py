@@ -67,5 +67,9 @@ def _of_node(view: Any, *, now_ms: int, window_ms: int, left_behind: bool) -> It
     if connected and view.usage.pressure:
         step = f"check resource usage: cloudlessctl top nodes, cloudlessctl describe node {name}"
         yield Problem(Severity.WARNING, "node", name, "Pressure", f"is low on {', '.join(view.usage.pressure)}", step)
+    if connected and (failing := [each for each in ("loki", "otlp") if each in view.usage.failing_log_pushes]):
+        settings = " and ".join(f"log_shipping.{each}_url" for each in failing)
+        cause = f"cannot push logs to {settings}; the oldest lines are dropped once its buffer is full"
+        yield Problem(Severity.WARNING, "node", name, "LogPushFailing", cause, "run on it: cloudless-agent doctor")
     for lack in missed([*node.device.runtimes, *node.device.features]):
         yield Problem(Severity.WARNING, "node", name, "FeatureMissing", lack.text, lack.remedy, part=lack.check)

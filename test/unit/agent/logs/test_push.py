@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import ssl
 
@@ -11,10 +12,14 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 from cloudless.agent.cli.doctor_logs import log_push_findings
 from cloudless.agent.logs import push
 from cloudless.agent.logs.chunks import LogChunk, LogSource
+from cloudless.agent.logs.outbox import Outbox
+from cloudless.api.v1 import control_pb2
 from cloudless.config import AgentConfig, load
 from cloudless.config.log_shipping import LogShippingConfig
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.findings import OK, PROBLEM
+from cloudless.problems.model import Facts
+from cloudless.problems.rules import nodes
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fakes.log_receiver import log_receiver
 from cloudless.testing.network.certificates import self_signed
@@ -120,3 +125,25 @@ def test_doctor_tries_each_destination(server):
     assert (loki.level, collector.level) == (OK, PROBLEM)
     assert "log_shipping.otlp_url" in collector.remedy
     assert not list(log_push_findings(AgentConfig()))
+
+
+async def test_a_failing_push_is_a_problem_of_its_node_until_it_recovers(tmp_path):
+    outbox, attempts, seen = Outbox(tmp_path / "loki", bytes_max=2**20), asyncio.Queue(), []
+
+    async def destination(_) -> None:
+        seen.append(push.failing([outbox]))
+        if len(seen) == 1:
+            raise Unavailable("cannot send to http://user:hunter2@loki")
+        attempts.put_nowait(None)
+
+    delivery = asyncio.create_task(outbox.deliver(destination, interval_s=0))
+    for _ in range(2):
+        await outbox.put(CHUNKS)
+        await attempts.get()
+    delivery.cancel()
+    assert seen == [(), ("loki",), ()]
+
+    view = control_pb2.NodeView(node={"id": "pi", "state": "NODE_STATE_READY"}, usage={"failing_log_pushes": seen[1]})
+    (problem,) = nodes.problems(Facts(0, nodes=[view]))
+    assert (problem.name, problem.reason) == ("pi", "LogPushFailing")
+    assert "log_shipping.loki_url" in problem.cause
