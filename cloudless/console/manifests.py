@@ -121,7 +121,7 @@ async def apply(exchange: Exchange) -> web.Response:
 async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
     api, loop = exchange.api, asyncio.get_running_loop()
     share = await admit(api, "ApplyWorkloads")  # every kind needs at least the role for workloads
-    pasted = await read_form(exchange.request, Pasted, BODY_BYTES_MAX)
+    pasted = (await read_form(exchange.request, Pasted, BODY_BYTES_MAX)).with_text_as_file()
     namespace = pasted.namespace or exchange.host.namespace
     base = await app_source.fetch(api, namespace, pasted.name, pasted.revision) if pasted.revision else None
     deployed, size_bytes = DeployedResources(api, loop), sum(len(each or b"") for each in pasted.files.values())

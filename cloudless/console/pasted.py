@@ -41,6 +41,16 @@ class Pasted(Form, frozen=True):
     name: Annotated[str, msgspec.Meta(max_length=253)] = ""  # of the app. Manifests without one become no app.
     revision: int = 0  # that is edited; 0: the app is new
     erase: bool = False  # protected data
+    # The released form of the request: one file, with its project's name and variables.
+    text: str = ""
+    project: str = ""
+    variables: dict[str, str] = {}
+
+    def with_text_as_file(self) -> Pasted:
+        if not self.text:
+            return self
+        files = {"compose.yaml": self.text.encode(errors="replace"), SHELL: app_source.dotenv(self.variables)}
+        return msgspec.structs.replace(self, files=files | self.files, name=self.name or self.project)
 
 
 @dataclass(slots=True)
@@ -119,7 +129,9 @@ def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Probl
     if parsed.projects[1:]:
         yield problem(0, "these files are separate projects, with different names", "give the files of one project")
     for model in parsed.projects:
-        if not model.is_named and not base.is_local:
+        # Unnamed projects would share their volumes. The released form allows those that have none.
+        may_be_unnamed = base.is_local or (pasted.text and all(each.kind.name != "Volume" for each in parsed.documents))
+        if not model.is_named and not may_be_unnamed:
             yield problem(0, "the app needs a name", "enter one, or add `name:` at the top of the file")
         elif pasted.revision and dns_label(model.name) != pasted.name:
             yield problem(0, f"the name {model.name!r} would make this another app, without the data", "restore it")

@@ -448,3 +448,16 @@ async def test_sessions_outlive_the_leader(tmp_path):
                         if answer.status not in (503, 504):
                             break
             assert answer.status == 200
+
+
+async def test_the_released_form_of_a_pasted_file_is_applied(coordinator, console):
+    pasted = {"text": "services: {web: {image: 'web:${TAG}'}}", "variables": {"TAG": "2"}}
+    assert (await console.json("POST", "/console/manifests:apply", pasted))["problems"] == []
+    (workload,) = coordinator.state.workloads.values()
+    assert workload.spec.containers[0].image.endswith("web:2")
+    stateful = {"text": "services: {db: {image: 'db:1', volumes: ['data:/data']}}\nvolumes: {data: }"}
+    assert "needs a name" in str((await console.json("POST", "/console/manifests:plan", stateful))["problems"])
+    assert (await console.json("POST", "/console/manifests:plan", stateful | {"project": "shop"}))["problems"] == []
+    manifest = {"text": "{apiVersion: v1, kind: ConfigMap, metadata: {name: notes}, data: {a: b}}"}
+    (created,) = (await console.json("POST", "/console/manifests:apply", manifest))["resources"]
+    assert (created["kind"], created["changed"]) == ("ConfigMap", "created")
