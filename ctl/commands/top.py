@@ -194,7 +194,7 @@ def workloads(
 
     \b
     cloudlessctl top workloads --app photos --since 12h
-    cloudlessctl top --since 30m
+    cloudlessctl top workloads --since 30m
     """
     return top_history.show(
         app, "workload", names, since=since or "1h", format=format, no_headers=no_headers, sort_by=sort_by,

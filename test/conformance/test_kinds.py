@@ -40,6 +40,7 @@ MORE_GOLDEN_LOGS = {
     "App": ("image_digests",),
     "Secret": ("secret_versions", "master_keys"),
     "Service": ("node_ports",),
+    "ServiceAccount": ("console_sessions",),
     "Volume": ("thin_volumes",),
     "VolumeSnapshot": ("snapshot_imports", "standbys", "kinds.snapshotschedules"),
 }

@@ -89,7 +89,7 @@ async def test_up_stores_the_source_and_repeats_without_a_change(shop: Shop) -> 
     async with shop.coordinator.channel() as channel:
         answer = await app_pb2_grpc.AppServiceStub(channel).GetAppContent(app_pb2.GetAppContentRequest(name="shop"))
     source = answer.content.source
-    assert dict(source.files) == {"compose.yaml": SHOP.encode(), ".env": b"TAG=2\n"}
+    assert dict(source.files) == {"compose.yaml": SHOP.encode(), ".env": b"TAG=2\n", "login.txt": b"hunter2"}
     assert (dict(source.variables), list(source.arguments)) == ({"TAG": "2"}, ["-f", "compose.yaml"])
 
 

@@ -25,6 +25,7 @@ BOTH_WAYS = {
 }
 # HTTP reaches these through Airflow's own routes.
 BEHIND_AIRFLOW = {"AirflowService/ListDags", "AirflowService/SearchDagRuns", "AirflowService/ListTaskInstances"}
+BEHIND_LOGOUT = {"ApiTokenService/EndConsoleSessions"}  # of the console
 
 
 def test_every_user_rpc_has_a_route_unless_it_is_client_streaming():
@@ -33,7 +34,8 @@ def test_every_user_rpc_has_a_route_unless_it_is_client_streaming():
         for name, method in METHODS.items()
         if name.startswith(access.API) and ({USER, "secrettoken"} & method.access.kinds or "LoginService/" in name)
     }
-    assert {route.method.removeprefix(access.API) for route in ROUTES} == wanted - BOTH_WAYS - BEHIND_AIRFLOW
+    routed = {route.method.removeprefix(access.API) for route in ROUTES}
+    assert routed == wanted - BOTH_WAYS - BEHIND_AIRFLOW - BEHIND_LOGOUT
 
 
 def test_each_path_matches_only_its_own_route():
