@@ -20,7 +20,7 @@ from cloudless.deployed.compose_requests import as_apps
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.built_images import deployed_images, using
 from cloudless.manifest.compose_model import ComposeModel
-from cloudless.manifest.foreign.compose.files.dotenv import DotenvError
+from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, dotenv
 from cloudless.manifest.local_work import Holds
 from cloudless.wording import listed
 from cloudless.yamlfile.problem import Problem
@@ -49,7 +49,7 @@ class Pasted(Form, frozen=True):
     def with_text_as_file(self) -> Pasted:
         if not self.text:
             return self
-        files = {"compose.yaml": self.text.encode(errors="replace"), SHELL: app_source.dotenv(self.variables)}
+        files = {"compose.yaml": self.text.encode(errors="replace"), SHELL: dotenv(self.variables)}
         return msgspec.structs.replace(self, files=files | self.files, name=self.name or self.project)
 
 
