@@ -19,7 +19,7 @@ from cloudless.backups.recovery_key import FILE, RecoveryKey
 from cloudless.backups.sealing import unseal
 from cloudless.coordinator.core.commands import RemoveNode, ReportNode
 from cloudless.coordinator.fsm import snapshot
-from cloudless.coordinator.recovery.copies import chain, holders, mirror, shipper
+from cloudless.coordinator.recovery.copies import chain, holders, mirror, places, shipper
 from cloudless.coordinator.sessions.channels import NodeChannel
 from cloudless.coordinator.wal.record import is_internal
 from cloudless.core.model import DeviceInfo, Feature, OwnerTerms
@@ -211,3 +211,19 @@ async def test_the_card_names_the_only_holder_on_the_leaders_machine(tmp_path, n
         await nodes.add(c, "here-2")
         await eventually(lambda: "here-2" in nodes.stores["a"].card().holders, what="a third holder")
         assert not nodes.stores["a"].card().leader_node
+
+
+async def test_a_base_never_arrives_before_the_segment_that_names_the_holders(tmp_path, nodes, monkeypatch):
+    """A recovery refuses a base alone, and the base's arrival deletes the previous copy."""
+    put, alone = places.NodePlace.put, []
+
+    async def put_with_slow_segments(place, directory, files):
+        await asyncio.sleep(0.2 if files[0].name.endswith(".log") else 0)
+        await put(place, directory, files)
+        alone.extend(copy for copy in nodes.copies("a")[:1] if not copy.segments)
+
+    monkeypatch.setattr(places.NodePlace, "put", put_with_slow_segments)
+    async with running_coordinator(tmp_path, backup__recovery__interval_ms=1) as c:
+        await nodes.add(c, "a")
+        await nodes.settled(c, "a", first_key(c))
+    assert alone == []

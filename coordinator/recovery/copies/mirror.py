@@ -1,4 +1,4 @@
-"""Keeps one place current with the outbox. Segments, bases and deletions proceed independently, so that neither a large
+"""Keeps one place current with the outbox. Segments, bases and deletions are separate jobs, so that neither a large
 base nor a bucket that refuses deletions delays the log."""
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class Mirror:
 
     async def _send_base(self) -> bool:
         base = self._chain.base
-        return base is not None and self._held is not None and base.name not in self._held and await self._put([base])
+        return base is not None and plan.ready_for_base(base, self._held or {}) and await self._put([base])
 
     async def _put(self, wanted: list[Part]) -> bool:
         if files := [self._chain.files[part] for part in wanted]:

@@ -71,6 +71,13 @@ def missing_segments(outbox: Collection[Part], base: Part, held: Collection[str]
     return [part for number, part in sorted(segments.items()) if number > after and part.name not in held]
 
 
+def ready_for_base(base: Part, held: Collection[str]) -> bool:
+    """A base is sent after its first segment, which names the other holders. A recovery refuses a copy without that
+    segment, and the base's arrival deletes the previous copy."""
+    segments = (part for part in map(parts.parse, held) if part is not None and not part.is_base)
+    return base.name not in held and any((p.chain, p.number) == (base.chain, base.number + 1) for p in segments)
+
+
 def surplus(held: Iterable[str], writer: Writer, *, now_ms: int, shared: bool, released: bool = False) -> list[str]:
     """The files to delete, bases first. A copy goes only once the place has a newer one, or is `released` because other
     places have. `shared`: other fabrics may write to the place."""
