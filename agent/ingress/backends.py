@@ -36,15 +36,13 @@ def lines(route: Route, endpoints: Endpoints, *, https_port: int, filters: bool)
         yield "http-request deny deny_status 503"
         return
     yield f"timeout server {route.timeout_ms}ms"
-    if route.allow_from:
-        yield from _allow_list(route)
+    yield from _address_checks(route)
     if route.redirect_to_https and https_port:
         port = "" if https_port == 443 else f":{https_port}"
         yield f"http-request redirect location https://%[var(txn.host)]{port}%[pathq] code 308 if {{ fe_name http }}"
     elif route.redirect_to_https:
         yield "http-request deny deny_status 503"
-    if route.users is not None:
-        yield from _authentication(route.users, route.realm or "Restricted")
+    yield from _credential_checks(route)
     if route.max_body_size_bytes:
         yield from _body_limit(route.max_body_size_bytes, filters=filters)
     if prefix := route.strip_prefix.rstrip("/"):
@@ -59,6 +57,16 @@ def lines(route: Route, endpoints: Endpoints, *, https_port: int, filters: bool)
         yield f"server s{slot} {address} weight {weight}{protocol}"
     for slot in range(len(endpoints.weights), slots_for(endpoints)):
         yield f"server s{slot} {UNUSED} disabled{protocol}"
+
+
+def _address_checks(route: Route) -> Iterator[str]:
+    if route.allow_from:
+        yield from _allow_list(route)
+
+
+def _credential_checks(route: Route) -> Iterator[str]:
+    if route.users is not None:
+        yield from _authentication(route.users, route.realm or "Restricted")
 
 
 def _allow_list(route: Route) -> Iterator[str]:

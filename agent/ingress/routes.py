@@ -15,7 +15,7 @@ from typing import Final
 
 from cloudless.agent.ingress.passwords import Users, users_of, within_budget
 from cloudless.api.v1 import ingress_table_pb2 as pb
-from cloudless.resources.ingress import model
+from cloudless.resources.ingress import model, strict
 
 GUARDED: Final = ":guarded"  # suffix of a protected route's backend name
 
@@ -93,7 +93,7 @@ def checked(table: pb.IngressTable) -> Routing:
         namespace, ingress = (name if _NAME.fullmatch(name) else "invalid" for name in (entry.namespace, entry.ingress))
         base = Route(entry.id, namespace, ingress, entry.host, entry.path, entry.path_type)
         try:
-            route = base.shut() if entry.closed else _with_options(base, entry, lists)
+            route = base.shut() if entry.closed else _with_options(base, strict.understood(entry), lists)
         except ValueError as error:
             route, rejected[entry.id] = base.shut(), str(error)
         if route.users is not None and route.users.problem:

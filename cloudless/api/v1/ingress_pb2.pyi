@@ -1,5 +1,6 @@
 from cloudless.api.v1 import certificate_pb2 as _certificate_pb2
 from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import ingress_options_pb2 as _ingress_options_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -10,7 +11,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class IngressRule(_message.Message):
-    __slots__ = ("host", "path", "path_type", "service", "port", "protocol", "strip_prefix")
+    __slots__ = ("host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "when", "priority")
     HOST_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     PATH_TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -18,6 +19,8 @@ class IngressRule(_message.Message):
     PORT_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     STRIP_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    WHEN_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
     host: str
     path: str
     path_type: str
@@ -25,7 +28,9 @@ class IngressRule(_message.Message):
     port: str
     protocol: str
     strip_prefix: str
-    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ...) -> None: ...
+    when: _containers.RepeatedCompositeFieldContainer[_ingress_options_pb2.IngressCondition]
+    priority: int
+    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ...) -> None: ...
 
 class IngressBackend(_message.Message):
     __slots__ = ("service", "port", "protocol")
@@ -56,7 +61,7 @@ class IngressBasicAuth(_message.Message):
     def __init__(self, secret: _Optional[str] = ..., realm: _Optional[str] = ...) -> None: ...
 
 class IngressSpec(_message.Message):
-    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with")
+    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "trusted_proxies")
     RULES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_BACKEND_FIELD_NUMBER: _ClassVar[int]
     TLS_FIELD_NUMBER: _ClassVar[int]
@@ -66,6 +71,11 @@ class IngressSpec(_message.Message):
     BASIC_AUTH_FIELD_NUMBER: _ClassVar[int]
     ALLOW_FROM_FIELD_NUMBER: _ClassVar[int]
     SHARE_HOSTS_WITH_FIELD_NUMBER: _ClassVar[int]
+    MIDDLEWARES_FIELD_NUMBER: _ClassVar[int]
+    STICKY_COOKIE_FIELD_NUMBER: _ClassVar[int]
+    BACKEND_TLS_FIELD_NUMBER: _ClassVar[int]
+    DENY_FROM_FIELD_NUMBER: _ClassVar[int]
+    TRUSTED_PROXIES_FIELD_NUMBER: _ClassVar[int]
     rules: _containers.RepeatedCompositeFieldContainer[IngressRule]
     default_backend: IngressBackend
     tls: _containers.RepeatedCompositeFieldContainer[IngressTls]
@@ -75,7 +85,12 @@ class IngressSpec(_message.Message):
     basic_auth: IngressBasicAuth
     allow_from: _containers.RepeatedScalarFieldContainer[str]
     share_hosts_with: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ...) -> None: ...
+    middlewares: _containers.RepeatedCompositeFieldContainer[_ingress_options_pb2.IngressMiddleware]
+    sticky_cookie: _ingress_options_pb2.IngressStickyCookie
+    backend_tls: _ingress_options_pb2.IngressBackendTls
+    deny_from: _containers.RepeatedScalarFieldContainer[str]
+    trusted_proxies: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., trusted_proxies: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class IngressProblem(_message.Message):
     __slots__ = ("reason", "message", "remedy", "host", "warning")

@@ -1,3 +1,4 @@
+from cloudless.api.v1 import ingress_options_pb2 as _ingress_options_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -25,7 +26,7 @@ class IngressTable(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., more: bool = ..., enabled: bool = ..., routes: _Optional[_Iterable[_Union[IngressRoute, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[IngressCertificate, _Mapping]]] = ..., user_lists: _Optional[_Iterable[_Union[IngressUserList, _Mapping]]] = ..., challenges: _Optional[_Iterable[_Union[IngressChallenge, _Mapping]]] = ...) -> None: ...
 
 class IngressRoute(_message.Message):
-    __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed")
+    __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "trusted_proxies", "when", "priority")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     INGRESS_FIELD_NUMBER: _ClassVar[int]
@@ -43,6 +44,13 @@ class IngressRoute(_message.Message):
     REALM_FIELD_NUMBER: _ClassVar[int]
     ALLOW_FROM_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
+    MIDDLEWARES_FIELD_NUMBER: _ClassVar[int]
+    STICKY_COOKIE_FIELD_NUMBER: _ClassVar[int]
+    BACKEND_TLS_FIELD_NUMBER: _ClassVar[int]
+    DENY_FROM_FIELD_NUMBER: _ClassVar[int]
+    TRUSTED_PROXIES_FIELD_NUMBER: _ClassVar[int]
+    WHEN_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
     id: str
     namespace: str
     ingress: str
@@ -60,7 +68,14 @@ class IngressRoute(_message.Message):
     realm: str
     allow_from: _containers.RepeatedScalarFieldContainer[str]
     closed: str
-    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., user_list: _Optional[str] = ..., realm: _Optional[str] = ..., allow_from: _Optional[_Iterable[str]] = ..., closed: _Optional[str] = ...) -> None: ...
+    middlewares: _containers.RepeatedCompositeFieldContainer[_ingress_options_pb2.IngressMiddleware]
+    sticky_cookie: _ingress_options_pb2.IngressStickyCookie
+    backend_tls: _ingress_options_pb2.IngressBackendTls
+    deny_from: _containers.RepeatedScalarFieldContainer[str]
+    trusted_proxies: _containers.RepeatedScalarFieldContainer[str]
+    when: _containers.RepeatedCompositeFieldContainer[_ingress_options_pb2.IngressCondition]
+    priority: int
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., user_list: _Optional[str] = ..., realm: _Optional[str] = ..., allow_from: _Optional[_Iterable[str]] = ..., closed: _Optional[str] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ...) -> None: ...
 
 class IngressCertificate(_message.Message):
     __slots__ = ("id", "hosts", "chain_pem", "key_pem")

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.ingress.model import IngressBackend, IngressBasicAuth, IngressRule, IngressSpec, IngressTls
+from cloudless.resources.ingress.option_docs import OPTION_DOCS
 from cloudless.resources.ingress.validation import validate_ingress
 
 
@@ -18,6 +19,7 @@ class IngressManifest(Document):
     validate = validate_ingress
     field_docs = {"metadata": "Name, namespace and labels of the ingress.", "spec": "The routes and their options."}
     spec_docs = {
+        **OPTION_DOCS,
         IngressRule: {
             "host": (
                 "Host name in lower case, or a wildcard for one label such as *.example.org. When left out, every "
@@ -28,15 +30,20 @@ class IngressManifest(Document):
                 "Prefix (the default) matches whole path segments, Exact the whole path, and StringPrefix any path "
                 "that starts with the text."
             ),
-            "service": "Name of the service.",
+            "service": "Name of the service. May be left out if a middleware redirects.",
             "port": "Number or name of the service's port. May be left out if the service has one port.",
-            "protocol": "What the replicas speak: http (the default; includes WebSocket), or h2c for gRPC and HTTP/2.",
+            "protocol": (
+                "What the replicas speak: http (the default; includes WebSocket), h2c for gRPC and HTTP/2, or https. "
+                "With passthrough, they get the host's TLS connections undecrypted."
+            ),
             "strip_prefix": "Text to remove from the start of the path before the request is forwarded.",
+            "when": "Further conditions, which a request must all meet.",
+            "priority": "Among the matching rules of a host, the highest priority wins before the longest path.",
         },
         IngressBackend: {
             "service": "Name of the service.",
             "port": "Number or name of the service's port. May be left out if the service has one port.",
-            "protocol": "What the replicas speak: http (the default), or h2c for gRPC and HTTP/2.",
+            "protocol": "What the replicas speak: http (the default), h2c for gRPC and HTTP/2, or https.",
         },
         IngressTls: {
             "hosts": "Hosts of the rules. When left out, all that no other entry names.",
@@ -66,6 +73,11 @@ class IngressManifest(Document):
             "basic_auth": "Asks for a user name and a password.",
             "allow_from": "Client addresses or networks that may use the routes; all when left out.",
             "share_hosts_with": "Other namespaces that may route other paths of the hosts, if they list this one.",
+            "middlewares": "Steps that each request passes in order: headers, redirects, rewrites, CORS and limits.",
+            "sticky_cookie": "Keeps each browser with one replica.",
+            "backend_tls": "How replicas with the protocol https are verified.",
+            "deny_from": "Client addresses or networks that may not use the routes.",
+            "trusted_proxies": "Addresses or networks of proxies in front, whose X-Forwarded-* headers are believed.",
         },
     }
 
@@ -74,4 +86,4 @@ class IngressManifest(Document):
 
     def rank(self) -> int:
         """Protected routes go first: until they exist, an open route for / would serve their paths."""
-        return 0 if self.spec.basic_auth is not None or self.spec.allow_from else 1
+        return 0 if self.spec.basic_auth is not None or self.spec.allow_from or self.spec.deny_from else 1

@@ -9,6 +9,7 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Protocol as Transport
 from cloudless.resources.ingress.hosts import hosts_of, wildcard_of
 from cloudless.resources.ingress.model import EXACT, HTTP, PREFIX, STRING_PREFIX, IngressSpec
+from cloudless.resources.ingress.options import IngressCondition
 
 _TYPE_ORDER: Final = {EXACT: 0, PREFIX: 1, STRING_PREFIX: 2}
 
@@ -26,11 +27,13 @@ class Route:
     protocol: str
     strip_prefix: str = ""
     fallback: bool = False
+    when: tuple[IngressCondition, ...] = ()
+    priority: int = 0
 
     @property
-    def key(self) -> tuple[str, str, str, bool]:
+    def key(self) -> tuple[str, str, str, bool, frozenset[IngressCondition]]:
         """Two routes with one key would take the same requests."""
-        return self.host, self.path, self.path_type, self.fallback
+        return self.host, self.path, self.path_type, self.fallback, frozenset(self.when)
 
 
 class Matchable(Protocol):
@@ -62,16 +65,26 @@ def routes_of(spec: IngressSpec) -> Iterator[Route]:
         elif path_type == STRING_PREFIX and path == "/":
             path_type = PREFIX
         yield Route(
-            str(number), rule.host, path, path_type, rule.service, rule.port, rule.protocol or HTTP, rule.strip_prefix
+            str(number),
+            rule.host,
+            path,
+            path_type,
+            rule.service,
+            rule.port,
+            rule.protocol or HTTP,
+            rule.strip_prefix,
+            when=rule.when,
+            priority=rule.priority,
         )
     if (to := spec.default_backend) is not None:
         for number, host in enumerate(hosts_of(spec)):
             yield Route(f"default-{number}", host, "/", PREFIX, to.service, to.port, to.protocol or HTTP, fallback=True)
 
 
-def precedence(route: Route) -> tuple[str, bool, int, int, str]:
-    """The sort key of the route table: by host, then the longest path, then Exact before Prefix."""
-    return route.host, route.fallback, -len(route.path), _TYPE_ORDER.get(route.path_type, 0), route.path
+def precedence(route: Route) -> tuple[str, bool, int, int, int, str, int]:
+    """The sort key of the route table: by host, priority, the longest path, Exact first, the most conditions."""
+    kind = _TYPE_ORDER.get(route.path_type, 0)
+    return route.host, route.fallback, -route.priority, -len(route.path), kind, route.path, -len(route.when)
 
 
 def path_matches(route: Matchable, path: str) -> bool:

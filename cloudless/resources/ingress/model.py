@@ -11,6 +11,12 @@ from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
+from cloudless.resources.ingress.options import (
+    IngressBackendTls,
+    IngressCondition,
+    IngressMiddleware,
+    IngressStickyCookie,
+)
 
 INGRESS_LABEL: Final = "ingress.cloudless.io/enabled"  # of the nodes that run the proxy; its value is "true"
 EXACT: Final = "Exact"
@@ -18,11 +24,15 @@ PREFIX: Final = "Prefix"
 STRING_PREFIX: Final = "StringPrefix"
 HTTP: Final = "http"
 H2C: Final = "h2c"
+HTTPS: Final = "https"
+PASSTHROUGH: Final = "passthrough"
+PROTOCOLS: Final = (HTTP, H2C, HTTPS, PASSTHROUGH)
 ACME: Final = "acme"
 FABRIC: Final = "fabric"
 SECRET: Final = "secret"  # noqa: S105
 NONE: Final = "none"
 TIMEOUT_MS_DEFAULT: Final = 60_000
+TIMEOUT_MS_NONE: Final = 24 * 86_400_000  # the whole days that HAProxy's timers can count
 
 
 @quick_frozen
@@ -36,6 +46,8 @@ class IngressRule:
     port: str = quantity("port", key="port", default="")
     protocol: str = ""
     strip_prefix: str = ""
+    when: Annotated[tuple[IngressCondition, ...], Since(17)] = ()
+    priority: Annotated[int, Since(17)] = 0
 
 
 @quick_frozen
@@ -75,6 +87,11 @@ class IngressSpec:
     basic_auth: IngressBasicAuth | None = None
     allow_from: tuple[str, ...] = ()
     share_hosts_with: Annotated[tuple[str, ...], Since(17)] = ()
+    middlewares: Annotated[tuple[IngressMiddleware, ...], Since(17)] = ()
+    sticky_cookie: Annotated[IngressStickyCookie | None, Since(17)] = None
+    backend_tls: Annotated[IngressBackendTls | None, Since(17)] = None
+    deny_from: Annotated[tuple[str, ...], Since(17)] = ()
+    trusted_proxies: Annotated[tuple[str, ...], Since(17)] = ()
 
 
 @quick_frozen

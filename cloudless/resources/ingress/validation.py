@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Iterator
 from typing import Final
 
 from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.host_names import parse_network
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.resources.ingress import model
 from cloudless.resources.ingress.hosts import hosts_of, is_private, tls_of
 from cloudless.resources.ingress.matching import routes_of
 from cloudless.resources.ingress.model import IngressBackend, IngressRule, IngressSpec
+from cloudless.resources.ingress.option_rules import (
+    NETWORKS_MAX,
+    validate_conditions,
+    validate_networks,
+    validate_options,
+)
 
 RULES_MAX: Final = 1000
-NETWORKS_MAX: Final = 256
+_PASSTHROUGH_FIELDS: Final = ("rules", "tls", "timeout_ms", "allow_from", "deny_from", "share_hosts_with")
 HOST_LENGTH_MAX: Final = 253
 PATH_LENGTH_MAX: Final = 512
-TIMEOUT_MS_MAX: Final = 24 * 3_600_000
+TIMEOUT_MS_MAX: Final = model.TIMEOUT_MS_NONE
 BODY_BYTES_MAX: Final = 1 << 50
 
 SHARERS_MAX: Final = 64
@@ -85,6 +91,8 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
         yield Violation("spec", "an ingress needs rules or a defaultBackend", "add a rule with a host and a service")
     for index, rule in enumerate(spec.rules):
         yield from _rule(rule, f"spec.rules[{index}]")
+        if rule.service or rule.port or rule.protocol or not any(step.redirect for step in spec.middlewares):
+            yield from _backend(rule, f"spec.rules[{index}]")
     if spec.default_backend is not None:
         yield from _backend(spec.default_backend, "spec.defaultBackend")
     first: dict[object, str] = {}
@@ -93,6 +101,7 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
             yield Violation(f"spec.rules[{route.number}]", f"rule {other} has the same host and path", "remove one")
     yield from _tls(spec)
     yield from _options(spec)
+    yield from _passthrough(spec)
 
 
 def _rule(rule: IngressRule, at: str) -> Iterator[Violation]:
@@ -108,7 +117,7 @@ def _rule(rule: IngressRule, at: str) -> Iterator[Violation]:
     elif not (rule.path or "/").startswith(rule.strip_prefix):
         what = f"the rule's path does not start with {rule.strip_prefix[:80]!r}"
         yield Violation(f"{at}.stripPrefix", what, "strip the path, or its beginning")
-    yield from _backend(rule, at)
+    yield from validate_conditions(rule.when, f"{at}.when")
 
 
 def _backend(to: IngressRule | IngressBackend, at: str) -> Iterator[Violation]:
@@ -118,8 +127,9 @@ def _backend(to: IngressRule | IngressBackend, at: str) -> Iterator[Violation]:
     numeric = to.port.isascii() and to.port.isdigit()
     if to.port and not (is_dns_label(to.port) and (not numeric or (to.port[0] != "0" and int(to.port) < 1 << 16))):
         yield Violation(f"{at}.port", f"{to.port[:40]!r} is not a port", "use a number from 1 to 65535, or a name")
-    if to.protocol not in ("", model.HTTP, model.H2C):
-        yield Violation(f"{at}.protocol", f"{to.protocol[:40]!r} is not a protocol", "use http, or h2c for gRPC")
+    if to.protocol not in ("", *model.PROTOCOLS):
+        remedy = "use http, h2c for gRPC, https or passthrough"
+        yield Violation(f"{at}.protocol", f"{to.protocol[:40]!r} is not a protocol", remedy)
 
 
 def _tls(spec: IngressSpec) -> Iterator[Violation]:
@@ -154,7 +164,7 @@ def _options(spec: IngressSpec) -> Iterator[Violation]:
     if not 0 <= spec.max_body_size_bytes <= BODY_BYTES_MAX:
         yield Violation("spec.maxBodySize", "the size is out of range", "use a size such as 100Mi, or leave it out")
     if not 0 <= spec.timeout_ms <= TIMEOUT_MS_MAX:
-        yield Violation("spec.timeout", "the time is out of range", "use at most 24h")
+        yield Violation("spec.timeout", "the time is out of range", "use at most 576h")
     if (auth := spec.basic_auth) is not None:
         if not _SECRET_NAME.fullmatch(auth.secret):
             what = f"{auth.secret[:80]!r} is not the name of a secret"
@@ -162,7 +172,18 @@ def _options(spec: IngressSpec) -> Iterator[Violation]:
         if not _REALM.fullmatch(auth.realm):
             remedy = "use at most 128 printable ASCII characters, without double quotes or backslashes"
             yield Violation("spec.basicAuth.realm", "the realm cannot be sent in a header", remedy)
-    for index, text in enumerate(spec.allow_from):
-        if parse_network(text) is None:
-            what = f"{text[:60]!r} is not an address or a network"
-            yield Violation(f"spec.allowFrom[{index}]", what, "write it as 192.0.2.7 or 192.0.2.0/24")
+    yield from validate_networks(spec.allow_from, "spec.allowFrom")
+    yield from validate_options(spec)
+
+
+def _passthrough(spec: IngressSpec) -> Iterator[Violation]:
+    """The proxy sees no request of such a rule, so it could not honour most options."""
+    routes = [route for route in routes_of(spec) if route.protocol == model.PASSTHROUGH]
+    if any(route.fallback or route.path != "/" or route.when or not route.host for route in routes):
+        yield Violation(
+            "spec.rules", "passthrough goes by the host alone", "use a rule with a host and no path or when"
+        )
+    for field in dataclasses.fields(spec) if routes else ():
+        if field.name not in _PASSTHROUGH_FIELDS and getattr(spec, field.name):
+            remedy = "keep only allowFrom, denyFrom and timeout, and move other rules to an ingress of their own"
+            yield Violation("spec", f"passthrough cannot honour the option for {field.name.replace('_', ' ')}", remedy)

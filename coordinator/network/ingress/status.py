@@ -71,7 +71,7 @@ class Statuses:
                 IngressProblem("HostDenied", message, "remove the host, or change the policy", warning=True)
             )
         routes = list(routes_of(ingress.spec))
-        problems += filter(None, (self._backend_problem(key[0], route) for route in routes))
+        problems += filter(None, (self._backend_problem(key[0], route) for route in routes if route.service))
         if (auth := ingress.spec.basic_auth) is not None:
             users = self._users.of(self.state, key, auth.secret, now_ms=self._now_ms)
             if isinstance(users, IngressProblem):

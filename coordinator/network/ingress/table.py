@@ -8,7 +8,9 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.api.v1 import ingress_options_pb2 as options_pb
 from cloudless.api.v1 import ingress_table_pb2 as pb
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -21,6 +23,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import CloudlessError
+from cloudless.resources.ingress import strict
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import Route, precedence, routes_of
 from cloudless.resources.ingress.model import ACME, SECRET, TIMEOUT_MS_DEFAULT, Ingress, IngressProblem, IngressSpec
@@ -47,7 +50,9 @@ def routes_message(specs: Mapping[Key, IngressSpec]) -> list[pb.IngressRoute]:
 def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[Key] = ()) -> list[pb.IngressRoute]:
     """`confined`: the ingresses that policies limit to their own hosts."""
     # A client chooses its Host header, so this must not be a way around the protection of another route.
-    guarded = {each.namespace for _, each in routes if each.user_list or each.allow_from or each.closed}
+    guarded = {
+        each.namespace for _, each in routes if each.user_list or each.allow_from or each.deny_from or each.closed
+    }
     fallbacks = [pair for pair in routes if pair[0].fallback and pair[1].namespace not in guarded]
     fallbacks = [pair for pair in fallbacks if (pair[1].namespace, pair[1].ingress) not in confined]
     if fallbacks and all(route.host for route, _ in routes):
@@ -58,7 +63,11 @@ def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[K
         rest.id, rest.host = f"{first.namespace}/{first.ingress}/default-any", ""
         if not first.redirect_to_https:  # no certificate would match
             routes = [*routes, (replace(route, host=""), rest)]
-    return [message for _, message in sorted(routes, key=lambda pair: precedence(pair[0]))]
+    # Every coordinator breaks ties alike: by ingress, then in the order of its rules.
+    routes = sorted(routes, key=lambda pair: (precedence(pair[0]), pair[1].namespace, pair[1].ingress))
+    ordered = [message for _, message in routes]
+    strict.mark(ordered)
+    return ordered
 
 
 def _routes(
@@ -69,6 +78,7 @@ def _routes(
     networks = [str(network) for text in spec.allow_from if (network := parse_network(text)) is not None]
     if len(networks) != len(spec.allow_from):
         closed = closed or "InvalidSpec"
+    middlewares = [to_proto(step, options_pb.IngressMiddleware) for step in spec.middlewares]
     for route in routes_of(spec):
         redirect = spec.redirect_to_https
         if redirect is None:  # few clients trust the fabric's CA
@@ -89,6 +99,13 @@ def _routes(
             timeout_ms=spec.timeout_ms or TIMEOUT_MS_DEFAULT,
             allow_from=networks,
             closed=closed,
+            middlewares=middlewares,
+            sticky_cookie=spec.sticky_cookie and to_proto(spec.sticky_cookie, options_pb.IngressStickyCookie),
+            backend_tls=spec.backend_tls and to_proto(spec.backend_tls, options_pb.IngressBackendTls),
+            deny_from=spec.deny_from,
+            trusted_proxies=spec.trusted_proxies,
+            when=[to_proto(each, options_pb.IngressCondition) for each in route.when],
+            priority=route.priority,
         )
         if auth is not None and not closed:
             message.user_list, message.realm = f"{namespace}/{auth.secret}", auth.realm or name

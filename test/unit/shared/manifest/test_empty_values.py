@@ -23,7 +23,7 @@ HAS_DEFAULT = re.compile(r"by default|left out|[Tt]he default|\(default\)")
 # The empty value means what it says: no delay, no port, no entries. A field that is not listed must be reported.
 AS_WRITTEN = """
     ServiceSpec.allowFrom SnapshotPolicy.schedule ServiceAccountSpec.role BucketSpec.versioning
-    AppUpdatePolicy.schedule
+    AppUpdatePolicy.schedule IngressRule.priority
     WorkloadSpec.replicas WorkloadSpec.priority ContainerPort.hostPort Probe.initialDelay Ulimit.soft Ulimit.hard
     RestartPolicy.maxRetries Rollout.maxUnavailable Rollout.minAvailable Rollout.minReady Rollout.minReadySeconds
     CanaryStep.pause Ordinals.start Ordinals.partition PolicySpec.priority ServicePort.nodePort

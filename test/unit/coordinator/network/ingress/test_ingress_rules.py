@@ -72,7 +72,7 @@ def test_a_default_backend_without_rules_gets_every_unnamed_host():
         (spec_of(path_type="prefix"), "not a path type"),
         (spec_of(path="/a", strip_prefix="/b"), "does not start with"),
         (spec_of(service=""), "no service"),
-        (spec_of(protocol="https"), "not a protocol"),
+        (spec_of(protocol="fastcgi"), "not a protocol"),
         (IngressSpec(), "needs rules"),
         (IngressSpec(tuple(IngressRule(path=path, service="a") for path in ("/a", "/a/"))), "same host and path"),
         (IngressSpec((IngressRule(service="a"),) * 1001), "at most 1000"),

@@ -1,0 +1,87 @@
+"""Descriptions of the manifest fields of `options`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.resources.ingress import options
+
+OPTION_DOCS: Final[dict[type, dict[str, str]]] = {
+    options.IngressCondition: {
+        "type": (
+            "What is tested: method, header, query, path, host, client (its address) or scheme (of the connection)."
+        ),
+        "name": "Name of the header or query parameter.",
+        "values": (
+            "One of these must be equal; for client, networks. Without values and regex, the name must be present."
+        ),
+        "regex": "Regular expression that must match, instead of values.",
+        "negate": "Whether the test must fail instead.",
+    },
+    options.IngressHeaders: {
+        "remove": "Names of the headers to remove.",
+        "set": "Headers that replace those of the same name.",
+        "add": "Headers that are added to those of the same name.",
+        "https_only": "Whether requests over plain HTTP are left alone, as Strict-Transport-Security requires.",
+    },
+    options.IngressRedirect: {
+        "scheme": "http or https: redirects the requests that have the other scheme.",
+        "port": "Port to go with the scheme; that of the ingress node when left out.",
+        "regex": "Redirects only if this matches the whole URL or a part of it, such as ^https://www\\.(.*).",
+        "to": "The new URL. With a regex, it replaces the first match, and $1 to $9 are the groups.",
+        "status": "301, 302, 303, 307 or 308. When left out, 302 for GET and 307 for other methods.",
+        "permanent": "Instead of a status: 301 for GET and 308 for other methods.",
+    },
+    options.IngressRewrite: {
+        "strip_prefixes": "Removes the first of these that starts the path, and sends it as X-Forwarded-Prefix.",
+        "strip_regex": "Removes what this matches at the start of the path, and sends it as X-Forwarded-Prefix.",
+        "add_prefix": "Text to put before the path.",
+        "regex": "Rewrites only if this matches the path.",
+        "to": "The new path. With a regex, it replaces the first match, and $1 to $9 are the groups.",
+    },
+    options.IngressCors: {
+        "allow_origins": "Origins such as https://app.example.org, or * for all.",
+        "allow_origin_regexes": "Regular expressions for further origins.",
+        "allow_methods": "Methods that scripts may use, beside GET, HEAD and POST.",
+        "allow_headers": "Request headers that scripts may set.",
+        "expose_headers": "Response headers that scripts may read.",
+        "allow_credentials": "Whether scripts may send cookies.",
+        "max_age_ms": "How long a browser may keep the answer to a preflight request.",
+    },
+    options.IngressCompress: {
+        "types": "Media types, or their beginnings. When left out, the common text formats.",
+    },
+    options.IngressRateLimit: {
+        "requests": "Requests allowed in each period, on average.",
+        "period_ms": "The period; 1s when left out.",
+        "burst": "Requests allowed at once; as many as requests when left out.",
+        "by": "What has a limit of its own: each client (the default), each host, or each value of header:NAME.",
+    },
+    options.IngressInFlightLimit: {
+        "requests": "Requests allowed at the same time.",
+        "by": "What has a limit of its own: each client (the default), each host, or each value of header:NAME.",
+    },
+    options.IngressMiddleware: {
+        "request_headers": "Changes the headers of the request.",
+        "response_headers": "Changes the headers of the response, also if a later step gives it.",
+        "redirect": "Answers with another URL.",
+        "rewrite": "Changes the path.",
+        "cors": "Lets scripts of other origins use the routes.",
+        "compress": "Compresses responses with gzip.",
+        "rate_limit": "Limits the rate of requests.",
+        "in_flight_limit": "Limits the requests in progress.",
+        "check": "addresses (allowFrom and denyFrom) or credentials: checks them here, instead of before all steps.",
+    },
+    options.IngressStickyCookie: {
+        "name": "Name of the cookie; derived from the service when left out.",
+        "secure": "Whether browsers send it only over HTTPS.",
+        "http_only": "Whether it is hidden from scripts.",
+        "same_site": "none, lax or strict.",
+        "max_age_ms": "Its lifetime; until the browser closes when left out.",
+    },
+    options.IngressBackendTls: {
+        "server_name": "Name that their certificates must have; the request's host when left out.",
+        "ca": "PEM certificates of the CAs to trust, instead of the ingress node's.",
+        "insecure_skip_verify": "Accepts any certificate, such as a self-signed one.",
+    },
+}
