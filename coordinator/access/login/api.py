@@ -45,7 +45,12 @@ class Logins:
 
     async def StartDeviceLogin(self, request: pb.StartDeviceLoginRequest, context: Any) -> pb.StartDeviceLoginResponse:
         with self._limited(context) as provider:
-            answer = await provider.post("device_authorization_endpoint", {"scope": self._scope})
+            form, kept = {"scope": self._scope}, {}
+            methods = (await provider.metadata()).get("code_challenge_methods_supported")
+            if isinstance(methods, list) and "S256" in methods:  # Keycloak can require PKCE for device codes too
+                kept["code_verifier"] = secrets.token_urlsafe(32)
+                form |= _challenge(kept["code_verifier"])
+            answer = await provider.post("device_authorization_endpoint", form)
             if "error" in answer:
                 raise _refusal(answer)
         answer.setdefault("verification_uri", answer.get("verification_url"))  # Google's name for it
@@ -58,7 +63,7 @@ class Logins:
             raise misconfigured("its device authorization lacks a code or an HTTPS link")
         expires_in_ms = _duration_ms(answer.get("expires_in"), default_ms=LOGIN_MS)
         return pb.StartDeviceLoginResponse(
-            login=self._seal(_DEVICE, {"device_code": answer["device_code"]}, expires_in_ms),
+            login=self._seal(_DEVICE, {"device_code": answer["device_code"], **kept}, expires_in_ms),
             user_code=answer["user_code"],
             interval_ms=_duration_ms(answer.get("interval"), default_ms=5_000),
             expires_in_ms=expires_in_ms,
@@ -91,8 +96,7 @@ class Logins:
             "response_type": "code",
             "client_id": self._config.client_id,
             "scope": self._scope,
-            "code_challenge": base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).rstrip(b"="),
-            "code_challenge_method": "S256",
+            **_challenge(verifier),
             **shared,
         }
         return pb.StartBrowserLoginResponse(
@@ -146,7 +150,7 @@ class Logins:
         if "error" in answer:
             raise _refusal(answer)
         backend, config, description = self._backend, self._config, f"login by {flow}"
-        claims = await self._claims(provider, answer.get("id_token"), nonce)
+        claims = await self._claims(provider, answer, nonce)
         actor = identity.actor_of(claims, config)
         note_for_audit(actor=actor, detail=description)
         bindings = identity.bindings_of(claims, config, actor=actor)
@@ -165,20 +169,26 @@ class Logins:
             trust_bundle_pem=backend.authority.trust_bundle_pem.decode(),
         )
 
-    async def _claims(self, provider: Provider, token: object, nonce: str) -> dict[str, Any]:
+    async def _claims(self, provider: Provider, answer: Mapping[str, Any], nonce: str) -> dict[str, Any]:
+        """The user's claims, from the token endpoint's answer."""
+        token = answer.get("id_token")
+
         def validated(keys: list[dict[str, Any]]) -> dict[str, Any]:
             config, now_ms = self._config, self._backend.clock.now_ms()
             return id_tokens.validate(
                 token, keys, issuer=config.issuer, client_id=config.client_id, nonce=nonce, now_ms=now_ms
             )
 
-        keys = await provider.keys()
-        try:
-            return validated(keys)
-        except Unauthenticated as error:
-            if error.reason != id_tokens.UNKNOWN_KEY:
-                raise
-        return validated(await provider.keys(instead_of=keys))
+        claims = await id_tokens.with_keys_of(provider, validated)
+        if identity.is_complete(claims, self._config):
+            return claims
+        return identity.completed(claims, await provider.user_info(answer.get("access_token"), subject=claims["sub"]))
+
+
+def _challenge(verifier: str) -> dict[str, str]:
+    """RFC 7636, section 4.2."""
+    digest = base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest())
+    return {"code_challenge": digest.rstrip(b"=").decode(), "code_challenge_method": "S256"}
 
 
 def _refusal(answer: Mapping[str, Any]) -> CloudlessError:

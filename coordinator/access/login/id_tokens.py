@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import jwt
 
-from cloudless.coordinator.access.login.provider import quoted
+from cloudless.coordinator.access.login.provider import Provider, quoted
 from cloudless.errors import Unauthenticated
 
 # Asymmetric algorithms only: with HS256, anyone who knows the client secret could sign.
@@ -41,6 +41,17 @@ def validate(
     if nonce and not is_same(claims.get("nonce"), nonce):
         raise _invalid("its nonce is not that of this login")
     return claims
+
+
+async def with_keys_of(provider: Provider, check: Callable[[list[dict[str, Any]]], dict[str, Any]]) -> dict[str, Any]:
+    """Runs `check` with the provider's keys, and again with fresh ones if it finds no signer among them."""
+    keys = await provider.keys()
+    try:
+        return check(keys)
+    except Unauthenticated as error:
+        if error.reason != UNKNOWN_KEY:
+            raise
+    return check(await provider.keys(instead_of=keys))
 
 
 def is_same(given: object, secret: str) -> bool:

@@ -13,6 +13,7 @@ from cloudless.errors import PermissionDenied, Unauthenticated
 PREFIX: Final = "oidc/"  # certificate users are `user/NAME`
 NAME_LENGTH_MAX: Final = 200
 GROUPS_MAX: Final = 200  # most groups that a token stores
+_VERIFICATIONS: Final = ("email_verified", "xms_edov")  # Entra ID has only the second
 
 
 def actor_of(claims: Mapping[str, Any], config: OidcConfig) -> str:
@@ -24,8 +25,15 @@ def actor_of(claims: Mapping[str, Any], config: OidcConfig) -> str:
             reason="UserClaimInvalid",
             remedy="ask an administrator to check oidc.user_claim and oidc.scopes",
         )
-    verified = claims.get("email_verified")
-    if config.user_claim == "email" and verified is not True and verified != "true":  # Cognito sends a string
+    verified = _email_verified(claims)
+    if config.user_claim == "email" and verified is None:
+        raise Unauthenticated(
+            f"the identity provider does not state that it has verified the e-mail address {name}",
+            reason="EmailNotVerified",
+            remedy="ask an administrator to have it send email_verified (Entra ID: the optional claim xms_edov), or to "
+            "set oidc.user_claim to a claim that users cannot change",
+        )
+    if config.user_claim == "email" and not verified:
         raise Unauthenticated(
             f"the identity provider has not verified the e-mail address {name}",
             reason="EmailNotVerified",
@@ -43,7 +51,8 @@ def bindings_of(claims: Mapping[str, Any], config: OidcConfig, *, actor: str) ->
         raise PermissionDenied(
             f"{actor} has no role in this fabric: the ID token {has}",
             reason="NoMappedGroup",
-            remedy="ask an administrator to add you to a group that the setting oidc.roles lists",
+            remedy="ask an administrator to add you to a group that the setting oidc.roles lists"
+            + ("" if groups else ", or to check oidc.scopes: Authelia and Okta need the scope groups"),
         )
     return tuple(RoleBinding(Role(role), namespace) for role, namespace in sorted(granted))
 
@@ -52,6 +61,29 @@ def groups_of(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ...]:
     """The user's groups that a task can name. Above `GROUPS_MAX`, groups with roles are kept first."""
     groups = {group for group in _groups(claims, config) if len(group) <= NAME_LENGTH_MAX and group.isprintable()}
     return tuple(sorted(groups, key=lambda group: (group not in config.roles, group))[:GROUPS_MAX])
+
+
+def is_complete(claims: Mapping[str, Any], config: OidcConfig) -> bool:
+    """Whether an ID token makes a request for UserInfo unnecessary."""
+    if config.user_claim == "email" and _email_verified(claims) is None:
+        return False
+    return all(_claim(claims, name) is not None for name in (config.user_claim, config.groups_claim))
+
+
+def completed(claims: Mapping[str, Any], user_info: Mapping[str, Any]) -> dict[str, Any]:
+    """Adds the claims that an ID token lacks. A verification counts only for the address that it came with."""
+    email = claims.get("email", user_info.get("email"))
+    return {
+        name: value
+        for source in (user_info, claims)
+        for name, value in source.items()
+        if name not in _VERIFICATIONS or source.get("email") == email
+    }
+
+
+def _email_verified(claims: Mapping[str, Any]) -> bool | None:
+    """None if the provider does not say. Cognito and Entra ID may send a string."""
+    return next((str(claims[name]).lower() in ("true", "1") for name in _VERIFICATIONS if name in claims), None)
 
 
 def _groups(claims: Mapping[str, Any], config: OidcConfig) -> list[str]:

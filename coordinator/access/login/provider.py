@@ -1,4 +1,4 @@
-"""Requests to the OpenID provider: discovery, signing keys, device authorization and the token endpoint."""
+"""Requests to the OpenID provider: discovery, signing keys, device authorization, tokens and UserInfo."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ CACHE_MS: Final = 10 * 60_000  # also how long a key that the provider has withd
 REFETCH_MS: Final = 1_000  # minimum interval between two requests for the keys
 KEYS_MAX: Final = 100
 _SECRET_BYTES_MAX: Final = 4096
+_CLIENT_ERRORS: Final = ("invalid_request", "invalid_client")
 
 
 class Provider:
@@ -81,21 +82,40 @@ class Provider:
     async def post(self, endpoint: str, form: Mapping[str, str]) -> dict[str, Any]:
         """The answer to a request that is authenticated as the client. A refusal has the key `error`."""
         url, client_id = await self.endpoint(endpoint), self._config.client_id
-        form, headers = {**form, "client_id": client_id}, {}
-        if secret := self._client_secret():
-            methods = (await self.metadata()).get("token_endpoint_auth_methods_supported")
-            if isinstance(methods, list) and "client_secret_basic" not in methods:
-                form["client_secret"] = secret
-            else:  # RFC 6749, section 2.3.1
-                pair = f"{quote_plus(client_id)}:{quote_plus(secret)}"
-                headers["Authorization"] = f"Basic {base64.b64encode(pair.encode()).decode()}"
+        named, secret = {**form, "client_id": client_id}, self._client_secret()
+        if not secret:
+            return await self._post(url, named, {})
+        methods = (await self.metadata()).get("token_endpoint_auth_methods_supported")
+        if isinstance(methods, list) and "client_secret_basic" not in methods:
+            return await self._post(url, {**named, "client_secret": secret}, {})
+        pair = f"{quote_plus(client_id)}:{quote_plus(secret)}"  # RFC 6749, section 2.3.1
+        headers = {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
+        # Okta refuses `client_id` beside this header, and others require it, mostly for device codes. Discovery does
+        # not tell which, but a request that is refused for this reason spends no code.
+        first, second = (form, named) if form.get("grant_type") == "authorization_code" else (named, form)
+        answer = await self._post(url, first, headers)
+        if answer.get("error") not in _CLIENT_ERRORS:
+            return answer
+        again = await self._post(url, second, headers)
+        return answer if again.get("error") == "invalid_request" else again
+
+    async def user_info(self, access_token: object, *, subject: str) -> dict[str, Any]:
+        """The user's claims (OpenID Connect Core 1.0, section 5.3); empty if the provider has no such endpoint."""
+        if not isinstance(access_token, str) or "userinfo_endpoint" not in await self.metadata():
+            return {}
+        claims = await self._get(await self.endpoint("userinfo_endpoint"), {"Authorization": f"Bearer {access_token}"})
+        if claims.get("sub") != subject:
+            raise misconfigured("its UserInfo endpoint describes another user than the ID token")
+        return claims
+
+    async def _post(self, url: str, form: Mapping[str, str], headers: Mapping[str, str]) -> dict[str, Any]:
         status, answer = await self._request("POST", url, form, headers)
         if status != 200 and "error" not in answer:
             raise misconfigured(f"{url} answered with status {status}")
         return answer
 
-    async def _get(self, url: str) -> dict[str, Any]:
-        status, answer = await self._request("GET", url, None, {})
+    async def _get(self, url: str, headers: Mapping[str, str] | None = None) -> dict[str, Any]:
+        status, answer = await self._request("GET", url, None, headers or {})
         if status != 200:
             raise misconfigured(f"{url} answered with status {status}")
         return answer
