@@ -58,6 +58,7 @@ nav:
       - Connect them:
           - Reach a service: services.md
           - Publish with a host name and HTTPS: ingress.md
+          - Certificates: certificates.md
       - Store data:
           - Keep data in volumes: volumes.md
           - Snapshot, restore and move volumes: volume-snapshots.md

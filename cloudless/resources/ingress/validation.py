@@ -152,9 +152,8 @@ def _tls(spec: IngressSpec) -> Iterator[Violation]:
             seen.add(host)
     for host, source in tls_of(spec).items():
         name = host[:80] or "a rule without a host"
-        if source.issuer == model.ACME and (is_private(host) or host.startswith("*.")):
-            why = "a private name" if is_private(host) else "a wildcard"
-            yield Violation("spec.tls", f"ACME cannot issue for {name}: it is {why}", "use fabric or a secret")
+        if source.issuer == model.ACME and is_private(host):
+            yield Violation("spec.tls", f"ACME cannot issue for {name}: it is a private name", "use fabric or a secret")
         if source.issuer == model.NONE and spec.redirect_to_https:
             what = f"{name} has no certificate, so HTTPS would not answer"
             yield Violation("spec.redirectToHttps", what, "give it one in spec.tls, or remove the redirect")

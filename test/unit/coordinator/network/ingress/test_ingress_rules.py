@@ -77,7 +77,6 @@ def test_a_default_backend_without_rules_gets_every_unnamed_host():
         (IngressSpec(tuple(IngressRule(path=path, service="a") for path in ("/a", "/a/"))), "same host and path"),
         (IngressSpec((IngressRule(service="a"),) * 1001), "at most 1000"),
         (spec_of(options={"tls": (IngressTls(issuer="acme"),)}), "a private name"),
-        (spec_of("*.example.org", options={"tls": (IngressTls(issuer="acme"),)}), "a wildcard"),
         (spec_of(options={"tls": (IngressTls(("b.test",)),)}), "no rule has the host"),
         (spec_of(options={"tls": (IngressTls(issuer="acme", secret="s"),)}), "both"),
         (spec_of(options={"tls": (IngressTls(issuer="none"),), "redirect_to_https": True}), "no certificate"),
