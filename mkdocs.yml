@@ -53,6 +53,7 @@ nav:
           - Use secrets: secrets.md
           - Update, roll back and drain: rollouts.md
           - Scale automatically: autoscaling.md
+          - Use GPUs: gpus.md
           - Debug a replica: debugging.md
           - Keep and search logs: logs.md
       - Connect them:

@@ -24,6 +24,7 @@ from typing import Final, Protocol
 from cloudless.core.model import (
     ConfigMapData,
     Feature,
+    GpuAllocation,
     NodeGrant,
     PortBinding,
     RuntimeInfo,
@@ -58,6 +59,7 @@ class Sandbox:
     config_maps: tuple[ConfigMapData, ...] = ()
     image_digests: Mapping[str, str] = field(default_factory=dict)
     host_grant: NodeGrant | None = field(default=None, kw_only=True)
+    gpus: tuple[GpuAllocation, ...] = field(default=(), kw_only=True)
     granted_paths: tuple[str, ...] = field(default=(), kw_only=True)
     more_capabilities: tuple[str, ...] = field(default=(), kw_only=True)
 

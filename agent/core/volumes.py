@@ -112,7 +112,7 @@ def older_writer(attachment: VolumeAttachment, replicas: Iterable[ReplicaState])
         if state.assignment is None:  # the replica was found after a restart, so its volumes are unknown
             if state.sandbox is not SandboxStage.GONE:
                 return state.replica_id
-        elif _may_run(state) and any(
+        elif may_run(state) and any(
             each.uid == attachment.uid and each.epoch < attachment.epoch for each in state.assignment.volumes
         ):
             return state.replica_id
@@ -164,7 +164,7 @@ def task_obstacle(
     return ""
 
 
-def _may_run(state: ReplicaState) -> bool:
+def may_run(state: ReplicaState) -> bool:
     if state.sandbox is SandboxStage.GONE:
         return False
     # A failed start may have taken effect anyway; the next observation shows whether it did.

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from cloudless.agent.core.owner import Claim, Terms, surplus
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.state.status import StatusReports
+from cloudless.core.gpus import is_lent
 from cloudless.core.host_access import host_access_refusal
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.rules.security import reaches_out
@@ -87,6 +88,9 @@ class OwnerRules:
             return ""
         if not terms.allow_privileged and (what := reaches_out(assignment.spec)):
             return f"the owner of this device does not allow privileged access: {what}"
+        for each in assignment.gpus:
+            if not is_lent(each.device, terms.devices, dedicated=terms.dedicated):
+                return f"device {each.device.name} is not listed by the node's owner"
         return host_access_refusal(assignment.spec, host_paths=terms.host_paths, devices=terms.devices)
 
     def _refuse(self) -> None:

@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.runtime_api import Sandbox
+from cloudless.core.gpus import is_lent
 from cloudless.core.host_access import is_device_listed, is_within, path_refusal, split_entry
-from cloudless.core.model import OwnerTerms
+from cloudless.core.model import CdiDevice, OwnerTerms
 from cloudless.errors import FailedPrecondition
 
 NOT_ALLOWED: Final = "HostAccessDenied"
@@ -68,6 +69,12 @@ class HostAccess:
         if _may_be_planted(name, (*terms.host_paths, *self._others)) and not is_device_listed(real, terms.devices):
             raise self._denied(f"{name} is a link to {real}, which is not listed by the node's owner", "--devices")
         return real
+
+    def gpu(self, device: CdiDevice) -> str:
+        """The name of a device that the scheduler selected. Raises FailedPrecondition (HostAccessDenied)."""
+        if not is_lent(device, self.terms().devices, dedicated=self.is_dedicated()):
+            raise self._denied(f"device {device.name} is not listed by the node's owner", "--devices")
+        return device.name
 
     def _denied(self, refusal: str, flag: str) -> FailedPrecondition:
         remedy = f"the owner can allow it with `cloudless-agent owner set {flag}`"

@@ -13,6 +13,8 @@ from typing import Final
 
 import structlog
 
+from cloudless.agent.device import System
+from cloudless.agent.device.gpus import GpuScanner
 from cloudless.agent.network.netlink import watch_addresses
 from cloudless.agent.overlay import service as overlay_service
 from cloudless.agent.overlay.service import Overlay
@@ -24,6 +26,7 @@ from cloudless.agent.volumes.filesystems import FEATURE
 from cloudless.aio.clock import Clock
 from cloudless.backups import parts
 from cloudless.config import AgentConfig
+from cloudless.core.gpus import is_lent
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus
 
 log = structlog.get_logger(__name__)
@@ -44,11 +47,13 @@ class DeviceWatch:
         self._clock = clock
         self._overlay: Overlay | None = None
         self._describing = asyncio.Lock()
+        self._gpus = GpuScanner(config.runtime.cdi_dirs, System.here())
 
     async def detect(self, runtimes: Runtimes, owner: OwnerWatch) -> None:
         """Rebuilds the whole description."""
         from cloudless.agent import device
 
+        await self._scan_gpus()
         async with self._describing:
             described = await runtimes.describe()
             config = dataclasses.replace(self._config, owner=owner.limits)
@@ -57,6 +62,10 @@ class DeviceWatch:
             self.take_owner(owner)
             self._add_overlay()
 
+    async def _scan_gpus(self) -> bool:
+        async with self._describing:
+            return await asyncio.to_thread(self._gpus.scan)
+
     def take_owner(self, owner: OwnerWatch) -> None:
         """Updates the description with the owner's current terms."""
         known, lent_bytes = self.known, 0
@@ -64,6 +73,9 @@ class DeviceWatch:
             lent_bytes = owner.terms.volume_bytes(offered_bytes=known.capacity.storage_bytes)
         self.known = dataclasses.replace(known, owner=dataclasses.replace(owner.reported, volume_bytes=lent_bytes))
         if owner.terms is not None:
+            listed, dedicated = owner.terms.devices, owner.terms.dedicated
+            lent = tuple(each for each in self._gpus.devices if is_lent(each, listed, dedicated=dedicated))
+            self.known = dataclasses.replace(self.known, cdi_devices=lent)
             phone = known.device_class is DeviceClass.PHONE
             self.object_bytes = owner.terms.object_bytes(offered_bytes=known.capacity.storage_bytes, phone=phone)
             self.recovery_bytes = owner.terms.recovery_disk_bytes if self.object_bytes else 0
@@ -110,6 +122,7 @@ class DeviceWatch:
                     await self.detect(runtimes, owner)
                     rules.fit(self.known.capacity)
                 else:
+                    await self._scan_gpus()
                     self.take_owner(owner)
                 session.device_changed()
 
@@ -128,7 +141,6 @@ class DeviceWatch:
     ) -> None:
         """Polls cheaply for rare changes: a new runtime, addresses, power and the link. A change of the source address
         used to reach the coordinators (`towards`) is detected immediately. Runs until cancelled."""
-        from cloudless.agent.device import System
         from cloudless.agent.device.network import addresses, source_address
 
         system, bridge = System.here(), self._config.runtime.bridge
@@ -147,7 +159,7 @@ class DeviceWatch:
             now, known = usage(), self.known
             link = (now.power_source or known.power_source, now.metered if now.power_source else known.metered)
             moved = addresses(system, bridge=bridge) != known.addresses
-            if came or moved or link != (known.power_source, known.metered):
+            if await self._scan_gpus() or came or moved or link != (known.power_source, known.metered):
                 await self.detect(runtimes, owner)
                 log.info("device.changed", addresses=list(self.known.addresses), power=self.known.power_source)
                 session.device_changed()

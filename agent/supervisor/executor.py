@@ -19,6 +19,7 @@ from typing import Any, Final
 import structlog
 
 from cloudless.agent.core import model as m
+from cloudless.agent.core.gpu_fence import DEVICE_IN_USE, gpu_obstacle
 from cloudless.agent.runtime.variables import REFUSALS
 from cloudless.agent.state.status import StatusReports
 from cloudless.agent.supervisor.events import announce, count_containers, labels_of
@@ -29,7 +30,8 @@ from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.tracing import ReplicaTrace
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.aio.tasks import TaskSet, cancel_all
-from cloudless.core.model import ReplicaPhase, ReplicaStatus
+from cloudless.core.gpus import uses_devices
+from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
 from cloudless.observe import redaction
@@ -79,6 +81,7 @@ class EffectExecutor:
 
     def __post_init__(self) -> None:
         self._tasks = TaskSet()
+        self._stepped = asyncio.Event()  # set and cleared immediately, to wake the starts that wait for a GPU
 
     def carry_out(self, replica_id: str, local: LocalReplica, effects: Iterable[m.Effect]) -> None:
         """Executes or starts the effects of the replica's latest step."""
@@ -95,6 +98,8 @@ class EffectExecutor:
                 preparing.cancel()
         for effect in effects:
             self._carry_out(replica_id, local, effect)
+        self._stepped.set()
+        self._stepped.clear()
 
     async def close(self) -> None:
         """Cancels the work in progress. Containers keep running."""
@@ -182,8 +187,8 @@ class EffectExecutor:
             self._post_redacted(replica_id, event)
 
     async def _prepare_image(self, replica_id: str, local: LocalReplica, operation: m.StartContainer) -> m.Event | None:
-        """Returns None once the image and the volumes are ready. The wait is cancelled if the replica is stopped, held
-        or fails meanwhile."""
+        """Returns None once the image, volumes and GPUs are ready. The wait is cancelled if the replica is stopped,
+        held or fails meanwhile."""
 
         def tell(reason: str, message: str) -> None:
             if self.replicas.get(replica_id) is local:
@@ -193,6 +198,8 @@ class EffectExecutor:
             failure = await self.runner.prepare_image(operation, tell=tell, parent=local.trace.parent)
             if failure is None and operation.assignment.volumes and self.volumes is not None:
                 await self.volumes.admit(lambda: local.state.assignment, tell=tell)
+            if failure is None and uses_devices(operation.assignment.spec):
+                await self._await_gpus(operation.assignment, tell)
             return failure
 
         preparing = asyncio.ensure_future(prepare())
@@ -207,6 +214,15 @@ class EffectExecutor:
                 operation.container, "StartGivenUp", "the start is no longer needed", ambiguous=False
             )
         return preparing.result()
+
+    async def _await_gpus(self, assignment: Assignment, tell: Callable[[str, str], None]) -> None:
+        told = ""
+        while (obstacle := gpu_obstacle(assignment, (each.state for each in self.replicas.values()))) or told:
+            if obstacle == told:
+                await self._stepped.wait()
+            else:
+                told = obstacle
+                tell(obstacle and DEVICE_IN_USE, obstacle)
 
     async def _probe(self, replica_id: str, check: m.RunProbe) -> None:
         local = self.replicas.get(replica_id)

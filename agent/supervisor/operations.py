@@ -48,6 +48,7 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
         assignment.config_maps,
         image_digests=assignment.image_digests,
         host_grant=assignment.host_grant,
+        gpus=assignment.gpus,
         granted_paths=assignment.granted_paths,
         more_capabilities=assignment.more_capabilities,
     )

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
 from typing import Final
 
-from cloudless.core.spec import Volume, WorkloadSpec, all_containers
+from cloudless.core.spec import Device, Volume, WorkloadSpec, all_containers
 
 READ_ONLY_SUFFIX: Final = ":ro"
 
@@ -42,8 +42,20 @@ def is_written(spec: WorkloadSpec, volume: Volume) -> bool:
 
 
 def device_names(spec: WorkloadSpec) -> Iterator[str]:
-    """The device files and CDI names of all containers."""
-    return (device.host_path or device.cdi for container in all_containers(spec) for device in container.devices)
+    """The device files and CDI names of all containers, without counted requests."""
+    return (
+        access_name(each) for container in all_containers(spec) for each in container.devices if not is_counted(each)
+    )
+
+
+def is_counted(device: Device) -> bool:
+    """Whether it asks for a number of devices of a CDI kind, instead of naming one."""
+    return bool(device.cdi) and "=" not in device.cdi
+
+
+def access_name(device: Device) -> str:
+    """What a policy or a grant must allow. A counted request may get any device of its kind."""
+    return f"{device.cdi}=*" if is_counted(device) else device.host_path or device.cdi
 
 
 def split_entry(entry: str) -> tuple[str, bool]:

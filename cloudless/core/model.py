@@ -176,6 +176,26 @@ class ReleaseStatus:
 
 
 @quick_frozen
+class CdiDevice:
+    """One GPU, or another device of the Container Device Interface."""
+
+    name: str = ""
+    aliases: tuple[str, ...] = ()  # the other CDI names that give access to it, also groups such as `all`
+    files: tuple[str, ...] = ()  # the device files that no other device of its kind has
+    model: str = ""
+    memory_bytes: int = 0  # 0: not known
+
+
+@quick_frozen
+class GpuAllocation:
+    """A device that the scheduler selected for a container, as its node described it then."""
+
+    container: str = ""
+    device: CdiDevice = CdiDevice()
+    shared: bool = False
+
+
+@quick_frozen
 class DeviceInfo:
     device_class: DeviceClass | None = None
     arch: str = ""
@@ -195,6 +215,7 @@ class DeviceInfo:
     owner: OwnerTerms | None = None  # None: the agent does not support terms, and accepts all work
     spec_schema: int = 0  # log schema of the newest workload spec that the agent understands; 0: 13 or older
     release: Annotated[ReleaseStatus | None, Since(17)] = None  # None: the agent cannot be upgraded through the fabric
+    cdi_devices: Annotated[tuple[CdiDevice, ...], Since(17)] = ()  # those that the owner lends
 
     def has_feature(self, name: str) -> bool:
         return any(feature.name == name and feature.available for feature in self.features)
@@ -304,6 +325,7 @@ class PlacementDecision:
     nodes_considered: int = 0
     decided_at_ms: int = 0
     summary: str = ""
+    gpus: Annotated[tuple[GpuAllocation, ...], Since(17)] = ()  # on the chosen node
 
 
 @quick_frozen
@@ -623,3 +645,4 @@ class Assignment:
     granted_paths: tuple[str, ...] = ()  # with `host_grant`: the host paths of all grants on this node
     more_capabilities: tuple[str, ...] = ()  # default capabilities beyond those of every container
     image_digests: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the generation's, by tag
+    gpus: tuple[GpuAllocation, ...] = ()

@@ -414,7 +414,10 @@ class Device:
     host_path: str = ""
     container_path: str = ""
     permissions: str = ""
-    cdi: str = ""
+    cdi: str = ""  # the name of a device, or only a kind, from which the scheduler selects
+    count: Annotated[int, Since(17)] = 0  # this and the following fields are for a kind
+    min_memory_bytes: Annotated[int, Since(17)] = quantity("bytes", key="minMemory")
+    shared: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen

@@ -460,7 +460,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "host_path": "Device file on the node, such as /dev/ttyUSB0.",
         "container_path": "Its path in the container; hostPath when left out.",
         "permissions": "Any of r, w and m; rwm when left out.",
-        "cdi": "Name of a Container Device Interface device, such as nvidia.com/gpu=all.",
+        "cdi": "Container Device Interface kind, such as nvidia.com/gpu, or a name, such as nvidia.com/gpu=all.",
+        "count": "Number of devices of the kind; 1 when left out.",
+        "min_memory_bytes": "Least memory of each device of the kind.",
+        "shared": "Lets other replicas that also share use the same devices of the kind.",
     },
     spec.LabelRequirement: {
         "key": "Key of the label.",

@@ -43,6 +43,7 @@ REPLACED: Final[Mapping[str, str]] = {
     "ResourceFieldReference.containerName": "the container with the variable is meant",
     "ResourceFieldReference.divisor": "the divisor is 1",
     "Device.containerPath": "hostPath applies",
+    "Device.count": "one device is reserved, if cdi is a kind",
     "Device.permissions": "the permissions are rwm",
     "HostPathVolume.type": "anything that exists at the path is accepted",
     "Completion.ttlAfterFinished": "the job is never deleted",

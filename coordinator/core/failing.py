@@ -27,6 +27,7 @@ _TRANSIENT: Final = frozenset(
         "VolumeCreating",
         "VolumeImporting",
         "VolumeInUse",
+        "DeviceInUse",
         "VolumeMoving",
         "VolumeRestoring",
     }

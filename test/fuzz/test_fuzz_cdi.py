@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from cloudless.agent.core import health_checks
 from cloudless.agent.runtime.containerd.oci import cdi
+from cloudless.agent.runtime.containerd.oci.cdi_inventory import MEMORY, MODEL, inventory
 from cloudless.core.spec import HealthCheck
 
 FUZZ = settings(max_examples=150, deadline=None)
@@ -44,3 +45,14 @@ def test_any_health_check_of_an_image_has_positive_times(stated, shell):
     image = health_checks.of_image({"Healthcheck": stated, "Shell": shell})
     check = health_checks.effective(HealthCheck(("x",)), image)
     assert min(check.interval_ms, check.timeout_ms, check.start_interval_ms, check.retries) > 0
+
+
+@FUZZ
+@given(st.lists(st.tuples(st.sampled_from(("0", "1", "all")) | scalars, st.none() | values, scalars), max_size=4))
+def test_any_devices_are_counted_at_most_once(tmp_path_factory, stated):
+    devices = [{"name": n, "containerEdits": e, "annotations": {MODEL: a, MEMORY: a}} for n, e, a in stated]
+    (directory := tmp_path_factory.getbasetemp() / "cdi").mkdir(exist_ok=True)
+    (directory / "a.json").write_text(json.dumps({"cdiVersion": "1", "kind": "a/b", "devices": devices}))
+    found = inventory([directory], [])
+    assert len({each.name for each in found}) == len(found) <= len(stated)
+    assert all(each.model.isprintable() and 0 <= each.memory_bytes < 2**63 for each in found)

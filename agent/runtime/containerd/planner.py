@@ -290,7 +290,12 @@ class Planner:
     async def _with_devices(self, plan: Plan, sandbox: Sandbox, container: Container) -> Plan:
         cdi_dirs = [Path(directory) for directory in self.config.cdi_dirs]
         edited = await asyncio.to_thread(
-            with_devices, plan.spec, container.devices, access=self.host_access.of(sandbox), cdi_dirs=cdi_dirs
+            with_devices,
+            plan.spec,
+            container.devices,
+            access=self.host_access.of(sandbox),
+            cdi_dirs=cdi_dirs,
+            allocated=[each.device.name for each in sandbox.gpus if each.container == container.name],
         )
         return replace(plan, spec=edited)
 

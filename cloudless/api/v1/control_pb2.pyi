@@ -167,7 +167,7 @@ class RevokeTokenResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class NodeView(_message.Message):
-    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms", "heartbeat_interval_ms", "machine_id")
+    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms", "heartbeat_interval_ms", "machine_id", "gpu_uses")
     NODE_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_AGE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -176,6 +176,7 @@ class NodeView(_message.Message):
     CLOCK_SKEW_MS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
+    GPU_USES_FIELD_NUMBER: _ClassVar[int]
     node: _types_pb2.Node
     usage: _types_pb2.NodeUsage
     heartbeat_age_ms: int
@@ -184,7 +185,18 @@ class NodeView(_message.Message):
     clock_skew_ms: int
     heartbeat_interval_ms: int
     machine_id: str
-    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ..., heartbeat_interval_ms: _Optional[int] = ..., machine_id: _Optional[str] = ...) -> None: ...
+    gpu_uses: _containers.RepeatedCompositeFieldContainer[GpuUse]
+    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ..., heartbeat_interval_ms: _Optional[int] = ..., machine_id: _Optional[str] = ..., gpu_uses: _Optional[_Iterable[_Union[GpuUse, _Mapping]]] = ...) -> None: ...
+
+class GpuUse(_message.Message):
+    __slots__ = ("name", "replicas", "exclusive")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    EXCLUSIVE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    replicas: int
+    exclusive: bool
+    def __init__(self, name: _Optional[str] = ..., replicas: _Optional[int] = ..., exclusive: bool = ...) -> None: ...
 
 class GetPathRequest(_message.Message):
     __slots__ = ("source", "target")

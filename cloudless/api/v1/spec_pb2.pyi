@@ -568,16 +568,22 @@ class Ulimit(_message.Message):
     def __init__(self, name: _Optional[str] = ..., soft: _Optional[int] = ..., hard: _Optional[int] = ...) -> None: ...
 
 class Device(_message.Message):
-    __slots__ = ("host_path", "container_path", "permissions", "cdi")
+    __slots__ = ("host_path", "container_path", "permissions", "cdi", "count", "min_memory_bytes", "shared")
     HOST_PATH_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_PATH_FIELD_NUMBER: _ClassVar[int]
     PERMISSIONS_FIELD_NUMBER: _ClassVar[int]
     CDI_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    MIN_MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     host_path: str
     container_path: str
     permissions: str
     cdi: str
-    def __init__(self, host_path: _Optional[str] = ..., container_path: _Optional[str] = ..., permissions: _Optional[str] = ..., cdi: _Optional[str] = ...) -> None: ...
+    count: int
+    min_memory_bytes: int
+    shared: bool
+    def __init__(self, host_path: _Optional[str] = ..., container_path: _Optional[str] = ..., permissions: _Optional[str] = ..., cdi: _Optional[str] = ..., count: _Optional[int] = ..., min_memory_bytes: _Optional[int] = ..., shared: bool = ...) -> None: ...
 
 class Container(_message.Message):
     __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts", "init", "env_from", "substitution", "health_check", "post_start", "stop_signal", "stdin", "tty", "ulimits", "devices", "sidecar", "pre_stop")

@@ -195,7 +195,7 @@ class RuntimeInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., available: bool = ..., detail: _Optional[str] = ...) -> None: ...
 
 class DeviceInfo(_message.Message):
-    __slots__ = ("device_class", "arch", "os", "kernel", "hostname", "agent_version", "capacity", "iops_class", "gpus", "power_source", "metered", "runtimes", "features", "addresses", "labels", "owner", "spec_schema", "release")
+    __slots__ = ("device_class", "arch", "os", "kernel", "hostname", "agent_version", "capacity", "iops_class", "gpus", "power_source", "metered", "runtimes", "features", "addresses", "labels", "owner", "spec_schema", "release", "cdi_devices")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -221,6 +221,7 @@ class DeviceInfo(_message.Message):
     OWNER_FIELD_NUMBER: _ClassVar[int]
     SPEC_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
+    CDI_DEVICES_FIELD_NUMBER: _ClassVar[int]
     device_class: DeviceClass
     arch: str
     os: str
@@ -239,7 +240,32 @@ class DeviceInfo(_message.Message):
     owner: OwnerTerms
     spec_schema: int
     release: ReleaseStatus
-    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ..., spec_schema: _Optional[int] = ..., release: _Optional[_Union[ReleaseStatus, _Mapping]] = ...) -> None: ...
+    cdi_devices: _containers.RepeatedCompositeFieldContainer[CdiDevice]
+    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ..., spec_schema: _Optional[int] = ..., release: _Optional[_Union[ReleaseStatus, _Mapping]] = ..., cdi_devices: _Optional[_Iterable[_Union[CdiDevice, _Mapping]]] = ...) -> None: ...
+
+class CdiDevice(_message.Message):
+    __slots__ = ("name", "aliases", "files", "model", "memory_bytes")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ALIASES_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    MODEL_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    aliases: _containers.RepeatedScalarFieldContainer[str]
+    files: _containers.RepeatedScalarFieldContainer[str]
+    model: str
+    memory_bytes: int
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., files: _Optional[_Iterable[str]] = ..., model: _Optional[str] = ..., memory_bytes: _Optional[int] = ...) -> None: ...
+
+class GpuAllocation(_message.Message):
+    __slots__ = ("container", "device", "shared")
+    CONTAINER_FIELD_NUMBER: _ClassVar[int]
+    DEVICE_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
+    container: str
+    device: CdiDevice
+    shared: bool
+    def __init__(self, container: _Optional[str] = ..., device: _Optional[_Union[CdiDevice, _Mapping]] = ..., shared: bool = ...) -> None: ...
 
 class ReleaseStatus(_message.Message):
     __slots__ = ("version", "serial", "arch", "root_id", "unable_reason", "unable_message", "installing", "result")
@@ -473,20 +499,22 @@ class FilterRejection(_message.Message):
     def __init__(self, filter: _Optional[str] = ..., reason: _Optional[str] = ..., node_ids: _Optional[_Iterable[str]] = ..., node_count: _Optional[int] = ...) -> None: ...
 
 class PlacementDecision(_message.Message):
-    __slots__ = ("node_id", "candidates", "rejections", "nodes_considered", "decided_at_ms", "summary")
+    __slots__ = ("node_id", "candidates", "rejections", "nodes_considered", "decided_at_ms", "summary", "gpus")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     CANDIDATES_FIELD_NUMBER: _ClassVar[int]
     REJECTIONS_FIELD_NUMBER: _ClassVar[int]
     NODES_CONSIDERED_FIELD_NUMBER: _ClassVar[int]
     DECIDED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    GPUS_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     candidates: _containers.RepeatedCompositeFieldContainer[CandidateScore]
     rejections: _containers.RepeatedCompositeFieldContainer[FilterRejection]
     nodes_considered: int
     decided_at_ms: int
     summary: str
-    def __init__(self, node_id: _Optional[str] = ..., candidates: _Optional[_Iterable[_Union[CandidateScore, _Mapping]]] = ..., rejections: _Optional[_Iterable[_Union[FilterRejection, _Mapping]]] = ..., nodes_considered: _Optional[int] = ..., decided_at_ms: _Optional[int] = ..., summary: _Optional[str] = ...) -> None: ...
+    gpus: _containers.RepeatedCompositeFieldContainer[GpuAllocation]
+    def __init__(self, node_id: _Optional[str] = ..., candidates: _Optional[_Iterable[_Union[CandidateScore, _Mapping]]] = ..., rejections: _Optional[_Iterable[_Union[FilterRejection, _Mapping]]] = ..., nodes_considered: _Optional[int] = ..., decided_at_ms: _Optional[int] = ..., summary: _Optional[str] = ..., gpus: _Optional[_Iterable[_Union[GpuAllocation, _Mapping]]] = ...) -> None: ...
 
 class ContainerStatus(_message.Message):
     __slots__ = ("name", "state", "reason", "exit_code", "restart_count", "started_at_ms", "finished_at_ms", "ready", "image_digest", "last_reason", "last_exit_code", "message", "retry_at_ms", "requested_volumes", "tag_digest")

@@ -11,6 +11,7 @@ import dataclasses
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from cloudless.core.host_access import is_counted
 from cloudless.core.leases import LEASE_MS
 from cloudless.core.quick import replace
 from cloudless.core.rules.host_access import normalized
@@ -168,6 +169,8 @@ def _hook(hook: Hook) -> Hook:
 
 
 def _device(device: Device) -> Device:
+    if is_counted(device):
+        return replace(device, count=device.count or 1)
     return replace(device, host_path=normalized(device.host_path), container_path=normalized(device.container_path))
 
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.host_access import split_entry
+from cloudless.core.host_access import is_counted, split_entry
 from cloudless.core.spec import Container, Device, HostPathVolume, WorkloadSpec, containers_by_path
-from cloudless.core.violations import Violation, at_most
+from cloudless.core.violations import Violation, at_most, bounded
 
 DEVICES_MAX: Final = 64
 ENTRIES_MAX: Final = 256  # per list of an owner
@@ -24,7 +24,7 @@ HOST_PATH_TYPES: Final = (
 )
 
 _CDI_KIND: Final = r"[A-Za-z][A-Za-z0-9_.-]{0,252}/[A-Za-z][A-Za-z0-9_.-]{0,62}"
-_CDI_NAME: Final = re.compile(_CDI_KIND + r"=[A-Za-z0-9][A-Za-z0-9_.:-]{0,252}")
+CDI_NAME: Final = re.compile(_CDI_KIND + r"=[A-Za-z0-9][A-Za-z0-9_.:-]{0,252}")
 _CDI_PATTERN: Final = re.compile(_CDI_KIND + r"=[A-Za-z0-9_.:*-]{1,253}")
 _PERMISSIONS: Final = re.compile(r"[rwm]{0,3}")
 
@@ -79,10 +79,22 @@ def _devices(container: Container, path: str) -> Iterator[Violation]:
     for index, device in enumerate(container.devices):
         here = f"{path}[{index}]"
         yield from _device(device, here)
+        yield from _request(device, here)
         target = normalized(device.container_path or device.host_path or device.cdi)
         if target and target in targets:
             yield Violation(here, f"{target[:80]!r} is listed twice", "remove one of the two")
         targets.add(target)
+
+
+def _request(device: Device, path: str) -> Iterator[Violation]:
+    if is_counted(device):
+        yield from bounded(device.count, f"{path}.count", lowest=0, highest=DEVICES_MAX)
+        yield from bounded(device.min_memory_bytes, f"{path}.minMemory", lowest=0, highest=2**50)
+        return
+    for key, stated in (("count", device.count), ("minMemory", device.min_memory_bytes), ("shared", device.shared)):
+        if stated:
+            remedy = "remove it, or write only the kind, as in cdi: nvidia.com/gpu"
+            yield Violation(f"{path}.{key}", "a named device is not selected, and is always shared", remedy)
 
 
 def _device(device: Device, path: str) -> Iterator[Violation]:
@@ -90,9 +102,9 @@ def _device(device: Device, path: str) -> Iterator[Violation]:
         remedy = "write hostPath: /dev/ttyUSB0, or cdi: nvidia.com/gpu=all"
         yield Violation(path, "exactly one of hostPath and cdi is required", remedy)
     elif device.cdi:
-        if _CDI_NAME.fullmatch(device.cdi) is None:
+        if re.fullmatch(_CDI_KIND if is_counted(device) else CDI_NAME, device.cdi) is None:
             what = f"{device.cdi[:80]!r} is not the name of a CDI device"
-            yield Violation(f"{path}.cdi", what, "write VENDOR/CLASS=NAME, such as nvidia.com/gpu=all")
+            yield Violation(f"{path}.cdi", what, "write a kind, nvidia.com/gpu, or a name, nvidia.com/gpu=all")
         for key, stated in (("containerPath", device.container_path), ("permissions", device.permissions)):
             if stated:
                 yield Violation(f"{path}.{key}", "the node's CDI file decides this for a CDI device", "remove it")

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from cloudless.core.host_access import (
     READ_ONLY_SUFFIX,
-    device_names,
+    access_name,
     is_device_listed,
     is_within,
     is_written,
@@ -50,8 +50,8 @@ def requested(spec: WorkloadSpec) -> tuple[Right, ...]:
         for volume in spec.volumes
         if volume.host_path is not None
     ]
-    found += (Right("device", name) for name in device_names(spec))
     containers = tuple(all_containers(spec))
+    found += (Right("device", access_name(device)) for each in containers for device in each.devices)
     for context in filter(None, (spec.security_context, *(each.security_context for each in containers))):
         found += (Right(f"host-{name}") for name in HOST_NAMESPACES if getattr(context, f"host_{name}"))
         found += (Right("sysctl", sysctl.name) for sysctl in context.sysctls)

@@ -41,8 +41,8 @@ def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
     if any(key.startswith(RESTRICTED) for key in device.labels):
         own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
         device = replace(device, labels=own)
-    if device.release is not None and versions.schema_of_all(state) < DEVICE_RELEASE_SCHEMA:
-        device = replace(device, release=None)
+    if (device.release is not None or device.cdi_devices) and versions.schema_of_all(state) < DEVICE_RELEASE_SCHEMA:
+        device = replace(device, release=None, cdi_devices=())
     if versions.schema_of_all(state) < DEVICE_SHARE_SCHEMA:
         device = device_for_schema_13(device)  # the session records the other fields after the last upgrade
     return device if device.owner is None or is_supported(state) else replace(device, owner=None)

@@ -22,6 +22,7 @@ from cloudless.coordinator.volumes.core import fencing
 from cloudless.coordinator.volumes.core.attachments import attach, attach_obstacle
 from cloudless.coordinator.volumes.core.inventory import has_volumes
 from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
+from cloudless.coordinator.workloads.core.gpu_claims import gpu_obstacle
 from cloudless.coordinator.workloads.core.rebalance import may_replace
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.port_sharing import can_share, may_share
@@ -116,7 +117,7 @@ def _place(
     if decision.node_id:
         key = (record.metadata.namespace, record.metadata.name)
         sharing = key if planned.shares_host_ports and may_share(spec) else None
-        obstacle = _obstacle(t, spec, decision.node_id, fragment, sharing)
+        obstacle = _obstacle(t, spec, decision.node_id, fragment, sharing) or gpu_obstacle(t.state, spec, decision)
         if obstacle is not None:
             decision = replace(
                 decision,
@@ -248,7 +249,7 @@ def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision)
                 since_ms=replica.status.since_ms or t.now_ms,
             ),
             phase_since_ms=replica.phase_since_ms or t.now_ms,
-            placement=decision,
+            placement=replace(decision, gpus=()),
         )
     )
     t.emit_replica(

@@ -19,6 +19,7 @@ from cloudless.coordinator.rpc.services.network import NetworkProbes, find_node
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.workloads.core.gpu_claims import claims_on
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
 from cloudless.machine import machine_id_of
@@ -84,6 +85,10 @@ class Nodes(NetworkProbes):
         view = pb.NodeView(heartbeat_age_ms=NOT_CONNECTED_MS, replicas=len(state.replicas_by_node.get(node.id, ())))
         fill(node, view.node)
         fill(node_reserved(state, node.id), view.reserved)
+        claims = claims_on(state, node.id) if node.device.cdi_devices else []
+        for gpu in node.device.cdi_devices:
+            if users := sum(each.uses(gpu) for each in claims):
+                view.gpu_uses.add(name=gpu.name, replicas=users, exclusive=any(each.excludes(gpu) for each in claims))
         live = self._backend.hub.live(node.id)
         if live is not None:
             if live.usage is not None:

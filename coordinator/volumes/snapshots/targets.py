@@ -33,7 +33,7 @@ from cloudless.resources.volume.model import PersistentVolume
 
 _WEIGHTS: Final = weights_of(SchedulerConfig())  # only the boards' filters are used
 _CAUSES_MAX: Final = 4
-_TRANSIENT: Final = ("pressure", "host_ports", "spread", CLAIMED)  # filters about the replicas of the moment
+_TRANSIENT: Final = ("pressure", "host_ports", "gpus", "spread", CLAIMED)  # filters about the replicas of the moment
 
 
 class Target(NamedTuple):

@@ -69,6 +69,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 config_maps=config_maps_of(state, replica.namespace, spec),
                 image_digests=digests_of_replica(state, replica),
                 host_grant=grant,
+                gpus=replica.placement.gpus,
                 granted_paths=_granted_paths(state, node_id) if grant else (),
                 more_capabilities=_more_capabilities(state, record.metadata, spec) if record else (),
             )

@@ -15,6 +15,7 @@ from cloudless.ctl.resources.event.describe import event_lines, recent_events
 from cloudless.ctl.resources.node import device as device_words
 from cloudless.ctl.resources.node.data import volume_rows, volumes_on
 from cloudless.ctl.resources.node.device import node_status
+from cloudless.ctl.resources.node.gpus import gpu_rows, with_gpus
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
 
@@ -60,11 +61,16 @@ def describe(app: App, view: Any) -> Iterator[str]:
     if item.HasField("network"):
         yield from block("Network", network(item.network))
     yield from block("Resources", _resources(view))
+    if device.cdi_devices:
+        yield from block("GPUs", gpu_rows(view))
     yield from block("Runtimes", _runtimes(device.runtimes))
     yield from block("Features", _features(device.features))
     state = field_word(item, "state")
     away = {} if state == "Ready" else {item.id: state}
-    cells = [[r.namespace, r.id, r.workload, replica_status(r, away), amounts(r.fragment)] for r in replicas]
+    cells = [
+        [r.namespace, r.id, r.workload, replica_status(r, away), with_gpus(amounts(r.fragment), r.placement.gpus)]
+        for r in replicas
+    ]
     yield from block("Replicas", rows(["NAMESPACE", "NAME", "WORKLOAD", "STATUS", "RESERVED"], cells))
     if volumes or device.owner.volume_bytes:
         reserved = rough_bytes(sum(each.size_bytes for each in volumes))
@@ -106,8 +112,10 @@ def _resources(view: Any) -> list[str]:
             continue
         usage = write(getattr(used, key)) if live and hasattr(used, key) else "-"
         cells.append([name, write(total), write(getattr(reserved, key)), usage])
-    if view.node.device.gpus:
-        cells.append(["gpus", str(view.node.device.gpus), "-", "-"])
+    if lent := len(view.node.device.cdi_devices):
+        cells.append(["gpus", str(lent), str(len(view.gpu_uses)), "-"])
+    elif view.node.device.gpus:
+        cells.append(["gpus", f"{view.node.device.gpus} (not lent)", "-", "-"])
     return rows(["", "CAPACITY", "RESERVED", "DEVICE IN USE"], cells)
 
 

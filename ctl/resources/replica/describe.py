@@ -10,6 +10,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, instant_and_age, span
 from cloudless.ctl.resources.describe import amounts, block, command, pair
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
+from cloudless.ctl.resources.node.gpus import with_gpus
 from cloudless.ctl.resources.replica import last_lines
 from cloudless.ctl.resources.replica.calls import get_workload
 from cloudless.ctl.resources.replica.placement import placement
@@ -36,7 +37,7 @@ def describe(app: App, item: Any) -> Iterator[str]:
     yield pair("Address", status.address)
     yield pair("Ports", ", ".join(map(port, status.ports)))
     yield pair("Runtime", status.runtime)
-    yield pair("Reserved", amounts(item.fragment))
+    yield pair("Reserved", with_gpus(amounts(item.fragment), item.placement.gpus))
     if item.volumes:
         yield pair("Volumes", ", ".join(attachment.volume for attachment in item.volumes))
     yield pair("Restarts", restarts(item))

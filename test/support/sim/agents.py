@@ -26,7 +26,7 @@ from cloudless.core.storage.volume_tasks import CHECK_FEATURE, SYNC_FEATURE
 from cloudless.core.storage.volume_tasks import FEATURE as SNAPSHOTS
 from cloudless.resources.volume.thin import FEATURE as THIN
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
-from cloudless.testing.sim import authority, workloads
+from cloudless.testing.sim import authority, gpus, workloads
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import NetworkRuntime, NodeNetwork
 from cloudless.testing.sim.persistent import updates
@@ -118,8 +118,8 @@ class _Supervisor(Supervisor):
 class _Owner:
     """Applies the owner's terms like `OwnerWatch`, but considers only the battery."""
 
-    def __init__(self) -> None:
-        self.terms: owner.Terms | None = _TERMS
+    def __init__(self, *, dedicated: bool = False) -> None:
+        self.terms: owner.Terms | None = replace(_TERMS, dedicated=dedicated)
         self.verdict = owner.Verdict()
         self.reported = owner.reported(self.terms, self.verdict)
 
@@ -147,6 +147,7 @@ class SimAgent(Host):
         self._directory = scratch / name
         self.network: NodeNetwork | None = None  # the agent's copy; None if it has no network or has not run yet
         self.boots = 1
+        self.gpus_given: dict[str, dict[str, bool]] = {}  # `gpus.held` of each replica that has started here
         self.sessions = 0  # the number of sessions that it has opened
         self.battery_percent = MAINS_PERCENT
         self.capacity = self._lent(1.0)
@@ -175,6 +176,8 @@ class SimAgent(Host):
         grants = authority.grants(self.identity)
         journal = Journal(self._directory / "journal", fabric=authority.TRUST_DOMAIN, grants=grants)
         runtime = _VolumeRuntime(self) if world.profile.volumes else FakeRuntime(self.device, name="containerd")
+        if world.profile.gpus:
+            runtime = gpus.GpuRuntime(self)
         network: NodeNetwork | None = None
         if world.profile.network:
             network = self.network = NodeNetwork(self.identity, self._directory)
@@ -188,7 +191,7 @@ class SimAgent(Host):
         supervisor.agent = self
         self.supervisor = supervisor
         supervisor.load()
-        self._owner = _Owner()
+        self._owner = _Owner(dedicated=world.profile.gpus)
         self._look_at_battery()
         self._rules = OwnerRules(cast(OwnerWatch, self._owner), supervisor)
         self._rules.apply()
@@ -237,6 +240,8 @@ class SimAgent(Host):
             owner=self._owner.reported,
             spec_schema=SPEC_SCHEMA,
         )
+        if self.world.profile.gpus:
+            return replace(info, cdi_devices=gpus.MANY if self.capacity is ROOMY else gpus.FEW)
         if not self.world.profile.volumes:
             return info
         lent_gib = 14 if self.world.profile.transfers else 6

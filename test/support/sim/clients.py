@@ -15,6 +15,7 @@ from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import Event, RolloutAction
 from cloudless.core.spec import WorkloadSpec, WorkloadType
 from cloudless.errors import CloudlessError, Compacted, FailedPrecondition, WatchLagged
+from cloudless.testing.sim import gpus
 from cloudless.testing.sim.workloads import NAMESPACE, Author, kind_of, names
 from cloudless.testing.sim.world import World
 
@@ -39,6 +40,7 @@ class Work:
             graces_ms=profile.offline_graces_ms,
             cpu_millis=profile.asked_millis,
             init_containers=profile.init_containers,
+            devices=gpus.REQUESTS if profile.gpus else (),
         )
         self.wanted: dict[str, int] = {}
         self._specs: dict[str, WorkloadSpec] = {}

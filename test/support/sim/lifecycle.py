@@ -219,6 +219,8 @@ class Lifecycle:
             return
         _, floor = bounds(spec.rollout, spec.replicas)
         others = [r for r in planned_on.replicas_of(*key) if not r.stopping]
+        if any(each.filter == "gpus" for r in others if not r.node_id for each in r.placement.rejections):
+            floor = min(floor, max(spec.replicas - 1, spec.rollout.min_available))  # one may hand its GPU over
         if all(_keeps(s, n, record) for s in (planned_on, state) for n in s.nodes):
             least = floor
         elif self._merely_moves(plan) and not _troubled(planned_on, others, record) and _all_in_reach(planned_on):

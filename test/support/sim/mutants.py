@@ -58,6 +58,8 @@ MOVES: Final = replace(_VOLUMES, transfers=True, faults=(("drain_holder", 1.0),)
 FAILOVERS: Final = replace(MOVES, faults=(("lose_holder", 1.0),), pause_s=12.0, safety_s=40.0, think_s=3.0)
 STANDBYS: Final = replace(FAILOVERS, standbys=True, think_s=1.5, safety_s=60.0, pause_s=15.0)
 UPDATES: Final = replace(MOVES, apps=True, faults=(("crash", 1.0),), pause_s=15.0, safety_s=30.0, think_s=1.5)
+_GPU_FAULTS: Final = (("kill_agent", 2.0), ("cut_agent", 2.0), ("power_cycle_agent", 0.5), ("pressure", 2.0))
+GPUS: Final = _with(gpus=True, agents=3, faults=_GPU_FAULTS, pause_s=1.0, node_lease_ms=4_000, deletions=0.1)
 RESTORES: Final = replace(MOVES, restores=True)
 
 
@@ -81,6 +83,21 @@ _RETIRING: Final = "coordinator.workloads.core.reconcile.scale_down:"
 _TARGETS: Final = "coordinator.workloads.core.reconcile.targets:"
 
 MUTANTS: Final = (
+    Mutant(
+        "a stopping replica's GPU counts as free",
+        "are assigned the same GPU",
+        "coordinator.workloads.core.gpu_claims:claims_on",
+        (("not is_result(replica)", "not is_result(replica) and not replica.stopping"),),
+        profile=GPUS,
+    ),
+    Mutant(
+        "a node does not wait for a GPU's last user",
+        "run on the same GPU",
+        "agent.core.gpu_fence:gpu_obstacle",
+        (("for state in replicas:", "for state in ():"),),
+        profile=GPUS,
+        first=7,
+    ),
     Mutant(
         "the floor is ignored where old replicas are retired",
         "ready replicas, and",

@@ -104,6 +104,7 @@ class Profile:
     start_order: bool = False  # the simulated users in `start_order` act
     stops: bool = False  # they also stop and start their workloads
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
+    gpus: bool = False  # devices lend two GPUs, and all workloads of `workloads.Author` ask for some
     moving_tags: bool = False  # a tag resolves to a new digest each time
     adaptive_heartbeats: bool = False  # the fabric counts as large, and devices on battery send heartbeats less often
 

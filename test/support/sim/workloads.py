@@ -30,6 +30,7 @@ from cloudless.core.spec import (
     Completion,
     ConcurrencyPolicy,
     Container,
+    Device,
     Disruption,
     ExecProbe,
     Metadata,
@@ -120,6 +121,7 @@ class Author:
         cpu_millis: tuple[int, ...],
         graces_ms: tuple[int, ...],
         init_containers: bool = False,
+        devices: tuple[Device, ...] = (),
     ) -> None:
         self._rng = rng
         self._agents = agents
@@ -127,6 +129,7 @@ class Author:
         self._graces_ms = graces_ms
         self._cpu_millis = cpu_millis
         self._init_containers = _INIT_CONTAINERS if init_containers else ()
+        self._devices = devices
         self._version = 0
 
     def first(self, name: str) -> tuple[Metadata, WorkloadSpec]:
@@ -182,6 +185,8 @@ class Author:
             return "unready", 0
         if choice < 0.2:
             return "crash", self._rng.choice((50, 400))
+        if self._devices and choice > 0.5:
+            return "lingers", 1_500
         return ("slow", self._rng.choice((300, 1_500))) if choice < 0.35 else ("ok", 0)
 
     def _work(self) -> tuple[str, int]:
@@ -195,7 +200,12 @@ class Author:
         requests = ResourceAmounts(
             cpu_millis=self._rng.choice(self._cpu_millis), memory_bytes=self._rng.choice((64, 256)) * 2**20
         )
-        return (Container(name="main", image="example.local/app:1", resources=Resources(requests=requests)),)
+        devices = (self._rng.choice(self._devices),) if self._devices else ()
+        return (
+            Container(
+                name="main", image="example.local/app:1", resources=Resources(requests=requests), devices=devices
+            ),
+        )
 
     def _disruption(self) -> Disruption:
         return Disruption(

@@ -44,18 +44,25 @@ class SpecFile:
 
     common: Any
     devices: Mapping[str, Any]  # by full name
+    annotations: Mapping[str, Mapping[str, str]]  # of each device
 
 
-def resolve(names: Sequence[str], directories: Sequence[Path]) -> list[Edits]:
-    """The edits for these devices, in the order in which they apply. Raises FailedPrecondition (DeviceUnavailable)."""
+def definitions(directories: Sequence[Path], problems: list[str]) -> dict[str, list[tuple[Path, SpecFile]]]:
+    """The files that define each name. Appends the unreadable ones to `problems`."""
     known: dict[str, list[tuple[Path, SpecFile]]] = {}
-    problems: list[str] = []
     for directory in directories:
         here: dict[str, list[tuple[Path, SpecFile]]] = {}
         for path, file in _files(directory, problems):
             for name in file.devices:
                 here.setdefault(name, []).append((path, file))
         known |= here
+    return known
+
+
+def resolve(names: Sequence[str], directories: Sequence[Path]) -> list[Edits]:
+    """The edits for these devices, in the order in which they apply. Raises FailedPrecondition (DeviceUnavailable)."""
+    problems: list[str] = []
+    known = definitions(directories, problems)
     found, used = [], set()
     for name in names:
         if name not in known:
@@ -102,12 +109,14 @@ def parse(data: bytes, *, is_json: bool) -> SpecFile:
         raise ValueError("it has no kind")
     if not document.get("cdiVersion"):
         raise ValueError("it has no cdiVersion")
-    devices = {}
+    devices, annotations = {}, {}
     for device in _list(document, "devices", dict):
         if type(device.get("name")) not in (str, int):
             raise ValueError("a device has no name")
-        devices[f"{kind}={device['name']}"] = device.get("containerEdits")
-    return SpecFile(document.get("containerEdits"), devices)
+        name, stated = f"{kind}={device['name']}", device.get("annotations")
+        devices[name] = device.get("containerEdits")
+        annotations[name] = {k: v for k, v in stated.items() if isinstance(v, str)} if isinstance(stated, dict) else {}
+    return SpecFile(document.get("containerEdits"), devices, annotations)
 
 
 def edits_of(stated: Any) -> Edits:

@@ -10,27 +10,52 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent.runtime.containerd.oci import cdi
+from cloudless.agent.runtime.containerd.oci.cdi_inventory import inventory
 from cloudless.agent.runtime.host_access import HostAccess
+from cloudless.core.gpus import covers, kind_of
+from cloudless.core.host_access import is_counted
+from cloudless.core.model import CdiDevice
 from cloudless.core.spec import Device
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import FailedPrecondition, InvalidArgument
 
 _ALL_ACCESS: Final = "rwm"
 _KINDS: Final = {stat.S_IFCHR: "c", stat.S_IFBLK: "b", stat.S_IFIFO: "p"}
 
 
 def with_devices(
-    spec: Mapping[str, Any], devices: Sequence[Device], *, access: HostAccess, cdi_dirs: Sequence[Path]
+    spec: Mapping[str, Any],
+    devices: Sequence[Device],
+    *,
+    access: HostAccess,
+    cdi_dirs: Sequence[Path],
+    allocated: Sequence[str] = (),
 ) -> dict[str, Any]:
-    """Blocks: call it in a thread. Raises FailedPrecondition (HostAccessDenied, DeviceUnavailable)."""
+    """`allocated` names the devices for the counted requests. Blocks: call it in a thread. Raises FailedPrecondition
+    (HostAccessDenied, DeviceUnavailable), and InvalidArgument if the replica needs a new allocation."""
     edited = copy.deepcopy(dict(spec))
     for device in devices:
         if device.host_path:
             for node in _nodes(device, access.device(device.host_path)):
                 _add_node(edited, node, device.permissions)
-    if names := [access.device(device.cdi) for device in devices if device.cdi]:
+    named = [access.device(device.cdi) for device in devices if device.cdi and not is_counted(device)]
+    if names := [*named, *map(access.gpu, _present(allocated, cdi_dirs))]:
         for edits in cdi.resolve(names, cdi_dirs):
             _apply(edited, edits)
     return edited
+
+
+def _present(allocated: Sequence[str], cdi_dirs: Sequence[Path]) -> Iterator[CdiDevice]:
+    """The node's own description of each device: the owner's consent does not rest on a coordinator's aliases."""
+    devices = inventory(cdi_dirs, []) if allocated else ()
+    for name in allocated:
+        found = [each for each in devices if covers(name, each)]
+        if len(found) == 1:
+            yield found[0]
+        elif any(kind_of(each.name) == kind_of(name) for each in devices):
+            raise InvalidArgument(f"the device {name} was removed or replaced", reason=cdi.UNAVAILABLE)
+        else:  # after a boot, the vendor's tool may not have written its file yet
+            remedy = "generate one with the vendor's tool, or delete the replica to place it again"
+            raise FailedPrecondition(f"no CDI file defines the device {name}", reason=cdi.UNAVAILABLE, remedy=remedy)
 
 
 def _nodes(device: Device, real: str) -> list[dict[str, Any]]:

@@ -65,11 +65,16 @@ BUILD: Final = _table(
     *("context", "dockerfile", "dockerfile_inline", "args", "ssh", "labels", "no_cache", "additional_contexts"),
     *("network", "pull", "target", "shm_size", "extra_hosts", "tags"),
 )
+OWN_GPU: Final = Table(
+    "GPU x-cloudless",
+    {"shared": honoured("others that share may use the same GPUs"), "minMemory": honoured("of each GPU, such as 15Gi")},
+)
 GPU: Final = _table(
     "gpus and reserved devices",
     {
         "driver": honoured("nvidia, amd or cdi"),
-        "count": honoured("the first devices of the node, or all"),
+        "count": honoured("a number of GPUs for each replica alone; all shares those of the node"),
+        "x-cloudless": honoured(of=OWN_GPU),
         "capabilities": honoured("gpu and its subsets; the CDI device provides them all"),
         "options": refused("CDI devices take no options"),
     },

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final
 
 from cloudless.core.rules.container import CAPABILITIES
 from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.values import append, at_of, native, pairs, put, strings, switch
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.yamlfile.loader import Mapping, Scalar
+from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 _CONTEXT: Final = "spec.securityContext"
 _RUNTIMES: Final = {"runsc": "gvisor", "kata-runtime": "kata", "io.containerd.runc.v2": "runc", "nvidia": ""} | {
@@ -44,13 +44,20 @@ def privileges(source: Reader, target: Writer, container: Writer) -> None:
         source.refuse("runtime", "nodes have no containerd shims for WebAssembly", remedy)
     else:
         put(target, f"{_CONTEXT}.runtimeClassName", _RUNTIMES.get(runtime, runtime), at)
-    if runtime == "nvidia":
+    if runtime == "nvidia" and not _selects_gpus(source):
         add_device(source, container, {"cdi": "nvidia.com/gpu=all"}, at)
     _devices(source, container)
     if source.peek("gpus") == "all":
         add_device(source, container, {"cdi": f"nvidia.com/gpu={source.word('gpus')}"}, source.place("gpus"))
     for request in source.items("gpus"):
         request_devices(request, container)
+
+
+def _selects_gpus(source: Reader) -> bool:
+    node: Node | None = source.node
+    for key in ("gpus",) if "gpus" in source else ("deploy", "resources", "reservations", "devices"):
+        node = node.items.get(key) if isinstance(node, Mapping) else None
+    return isinstance(node, Sequence) and bool(node.items)
 
 
 def set_user(source: Reader, target: Writer, context: str) -> None:
@@ -101,7 +108,7 @@ def _devices(source: Reader, container: Writer) -> None:
         add_device(source, container, device_fields, at)
 
 
-def add_device(source: Reader, container: Writer, device: dict[str, str | None], at: At) -> None:
+def add_device(source: Reader, container: Writer, device: dict[str, Any], at: At) -> None:
     name = device.get("cdi") or device.get("hostPath") or ""
     there = container.node.items.get("devices")
     for row in getattr(there, "items", ()):
@@ -121,10 +128,26 @@ def request_devices(request: Reader, container: Writer) -> None:
         request.refuse("driver", "this driver has no CDI name here", "write driver: cdi, and the names as device_ids")
     elif count not in ("", "all", "-1") and (ids or count not in map(str, range(_GPUS_MAX + 1))):
         request.refuse("count", f"this is not all or 0 to {_GPUS_MAX}, or device_ids is set too", "set one of the two")
+    elif count.isdigit():
+        _count_devices(request, container, driver, int(count))
     else:
-        numbers = ids or ([str(number) for number in range(int(count))] if count.isdigit() else ["all"])
-        for each in numbers[:_GPUS_MAX]:
+        if "x-cloudless" in request:
+            request.refuse("x-cloudless", "this applies only to a number of GPUs", "set count to a number")
+        for each in (ids or ["all"])[:_GPUS_MAX]:
             add_device(
                 request, container, {"cdi": each if driver == "cdi" else f"{_VENDORS[driver]}={each}"}, request.at
             )
     request.close()
+
+
+def _count_devices(request: Reader, container: Writer, driver: str, count: int) -> None:
+    own = request.inner("x-cloudless")
+    shared, memory = switch(own, "shared"), own.take("minMemory")
+    if count and driver == "cdi":
+        request.refuse("count", "the driver cdi has no kind to count", "write driver: nvidia or amd, or set device_ids")
+    elif count:
+        device = {"cdi": _VENDORS[driver], "count": count, "shared": shared or None, "minMemory": memory}
+        add_device(request, container, device, request.at)
+        if not shared:
+            remedy = "to share them as Docker does, add x-cloudless: {shared: true} beside each count"
+            request.translation.warn(request.place("count"), "", "each replica gets its GPUs alone", remedy)

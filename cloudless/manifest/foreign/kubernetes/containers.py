@@ -28,6 +28,7 @@ from cloudless.manifest.foreign.reading import Reader, Writer
 from cloudless.yamlfile.loader import Node, Scalar
 
 _GPUS: Final = ("nvidia.com/gpu", "amd.com/gpu")  # also their CDI kinds
+_SHARED: Final = ".shared"  # as NVIDIA's device plugin names time-sliced GPUs
 _GPUS_MAX: Final = 16
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
@@ -80,16 +81,19 @@ def _resources(source: Reader, target: Writer) -> None:
             put_bytes(target, f"resources.{side}.{native}", amount(amounts, key), amounts.place(key))
         for key in amounts.names():
             count = amount(amounts, key)
-            if count and key in _GPUS and count <= _GPUS_MAX:
+            if count and key.removesuffix(_SHARED) in _GPUS and count <= _GPUS_MAX:
                 gpus[key] = count, amounts.place(key)
             elif count:
                 remedy = f"use cpu, memory, ephemeral-storage, or up to {_GPUS_MAX} of {' or '.join(_GPUS)}"
                 amounts.refuse(key, "not supported: nodes do not offer this resource", remedy)
     devices: list[Node] = []
     for kind, (count, at) in gpus.items():
-        message = "GPUs are not reserved, so replicas on one node share them"
-        source.translation.warn(at, source.path, message, "use podAntiAffinity to keep them apart")
-        devices += [cdi_device(f"{kind}={index}", at) for index in range(count)]
+        request = Writer(at)
+        request.text("cdi", kind.removesuffix(_SHARED), at)
+        request.number("count", count, at)
+        if kind.endswith(_SHARED):
+            request.switch("shared", on=True, at=at)
+        devices.append(request.node)
     target.list("devices", devices, source.at)
 
 

@@ -153,8 +153,8 @@ CONTAINER: Final = table(
             "ResourceRequirements",
             requests=honoured("without a request or limit, 50m of CPU and 64Mi of memory are reserved"),
             limits=honoured(
-                "cpu, memory, ephemeral-storage, and nvidia.com/gpu and amd.com/gpu as CDI devices, which are not "
-                "exclusive; huge pages and other resources are refused"
+                "cpu, memory, ephemeral-storage, and nvidia.com/gpu and amd.com/gpu for the container alone, or shared "
+                "with the suffix .shared; huge pages and other resources are refused"
             ),
             claims=_NO_DRA,
         )

@@ -71,6 +71,23 @@ function OwnerTerms({ node }: { node: Node }) {
   );
 }
 
+function Gpus({ view }: { view: NodeView }) {
+  const devices = view.node.device?.cdiDevices ?? [];
+  if (devices.length === 0) return null;
+  return (
+    <Card title="GPUs">
+      <KeyValue
+        items={devices.map(({ name, model, memoryBytes }, index) => {
+          const use = view.gpuUses.find((each) => each.name === name);
+          const state = use ? (use.exclusive ? "Reserved" : `Shared by ${use.replicas}`) : "Free";
+          const memory = Number(memoryBytes) > 0 && formatBytes(memoryBytes);
+          return [`GPU ${index + 1}`, [state, model, memory, name].filter(Boolean).join(" · ")];
+        })}
+      />
+    </Card>
+  );
+}
+
 export function NodeDetails({ view }: { view: NodeView }) {
   const { node } = view;
   const { device, network } = node;
@@ -90,7 +107,7 @@ export function NodeDetails({ view }: { view: NodeView }) {
               ["System", device && [device.os, device.kernel, device.arch].filter(Boolean).join(" · ")],
               ["Agent", device?.agentVersion],
               ["Runtimes", runtimes?.join(", ")],
-              !!device?.gpus && ["GPUs", device.gpus],
+              !!device?.gpus && device.cdiDevices.length === 0 && ["GPUs", `${device.gpus} (not lent)`],
               ["Region and zone", [node.region, node.zone].filter(Boolean).join("/")],
               ["Labels", <Labels key="labels" labels={{ ...device?.labels, ...node.labels }} />],
               taints.length > 0 && ["Taints", <Tags key="taints" texts={taints} />],
@@ -111,6 +128,7 @@ export function NodeDetails({ view }: { view: NodeView }) {
         </Card>
       </div>
       <div className="stack">
+        <Gpus view={view} />
         <Reliability node={node} />
         <OwnerTerms node={node} />
       </div>

@@ -79,6 +79,10 @@ function Overview({ replica }: { replica: Replica }) {
             ["Address", status?.address],
             ["Ports", ports?.join(", ")],
             ["Reserved", amounts(replica.fragment)],
+            !!replica.placement?.gpus.length && [
+              "GPUs",
+              replica.placement.gpus.map(({ device, shared }) => device?.name + (shared ? " (shared)" : "")).join(", "),
+            ],
             [
               "In use",
               !!usage?.length && `CPU ${formatCpu(total("cpuMillis"))}, memory ${formatBytes(total("memoryBytes"))}`,

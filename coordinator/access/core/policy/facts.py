@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.access.core.policy.view import key_of, view_of
-from cloudless.core.host_access import is_written
+from cloudless.core.host_access import access_name, is_written
 from cloudless.core.rules.security import displaced_by
 from cloudless.core.spec import (
     Container,
@@ -124,7 +124,7 @@ class Facts:
             if volume.host_path is not None
         ]
         found += [
-            Item(f"{path}.devices[{n}]", ("device", device.host_path or device.cdi, False))
+            Item(f"{path}.devices[{n}]", ("device", access_name(device), False))
             for path, container in self._containers
             for n, device in enumerate(container.devices)
         ]

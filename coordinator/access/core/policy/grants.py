@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from cloudless.coordinator.access.core.policy.evaluation import Decision
 from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State
+from cloudless.core.gpus import allocate
 from cloudless.core.model import DeviceClass, Node, NodeGrant, NodeState
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.rules.security import DEDICATED_FEATURE
@@ -75,6 +76,7 @@ def _likely_nodes(state: State, workloads: Sequence[Workload]) -> list[str]:
     def rank(node: Node) -> tuple[bool | str, ...]:
         return (
             any(topology.value_of(node, key) != value for key, value in selector),
+            any(isinstance(allocate(spec, node.device.cdi_devices, ()), str) for _, spec in workloads),
             node.id not in with_data,
             node.id not in granted,
             node.id not in running,

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cloudless.coordinator.workloads.core.reconcile.gpu_handover import during_handover, hand_over
 from cloudless.coordinator.workloads.core.reconcile.offline_grace import grace_ms
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.rebalance import note_failures, rebalance
@@ -62,6 +63,7 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
     )
     if completed := groups.completed(record.generation):
         target = replace(target, floor=max(0, target.floor - completed))
+    target = during_handover(builder, position, target)
     serving = AvailableReplicas(groups)
     missing = target.new - len(held) - len(groups.pending)
     if missing < 0:
@@ -83,6 +85,7 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
     builder.place_all(_kept_pending(builder, target.new - len(held)), attempts, ignoring=_going(groups))
     release(builder, deadlines, target, serving)
     retire(builder, position, target, serving, old)
+    hand_over(builder, position, target, serving)
     abandon_crashing_version(builder, position)
     if rebalancing:
         rebalance(builder, deadlines)

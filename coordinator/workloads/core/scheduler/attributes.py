@@ -36,6 +36,7 @@ _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
     "runtimes": lambda node: node.device.runtimes,
     "features": lambda node: node.device.features,
     "host_access": _host_access,
+    "cdi_devices": lambda node: node.device.cdi_devices,
     "spec_schema": lambda node: node.device.spec_schema,
     "place": lambda node: (node.region, node.zone),
 }

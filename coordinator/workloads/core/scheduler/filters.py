@@ -16,8 +16,9 @@ from cloudless.coordinator.network.core import policies
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import node_affinity
 from cloudless.coordinator.workloads.core.scheduler.attributes import PRESSURE, VALUE
+from cloudless.core import gpus
 from cloudless.core.host_access import host_access_refusal, uses_host
-from cloudless.core.model import NodeState, Taint, WorkloadRecord
+from cloudless.core.model import CdiDevice, NodeState, Taint, WorkloadRecord
 from cloudless.core.references import secret_names
 from cloudless.core.rules.security import (
     CONTAINER_CLASSES,
@@ -44,6 +45,8 @@ _RUNTIMES_FOR: Final = {
 }
 _SOURCE_WORDS: Final = {Source.IMAGE: "images", Source.MODULE: "modules", Source.PROCESS: "processes"}
 _RUNTIME_OF_CLASS: Final = {"runc": ("containerd", "fake"), "process": ("process", "fake"), "wasm": ("wasm", "fake")}
+
+LENT_GPUS: Final = "lent_gpus"  # a filter's name
 
 Check = Callable[[Any], str | None]
 
@@ -112,6 +115,8 @@ def _kind_filters(spec: WorkloadSpec, granted: Sequence[Filter], features: Seque
     yield from granted
     if uses_host(spec) and not granted:
         yield Filter("host_access", (FacetCheck("host_access", _host_access(spec)),))
+    if gpus.requests_of(spec):
+        yield Filter(LENT_GPUS, (FacetCheck("cdi_devices", _lent_gpus(spec)),))
     runtime = [FacetCheck("runtimes", _runtime(spec))]
     if classes := _container_classes(spec):
         reasons = {runtime_class_feature(name): f"no runtime class {name}" for name in classes}
@@ -212,6 +217,22 @@ def _agent(needed: int) -> Callable[[int], str | None]:
 def _host_access(spec: WorkloadSpec) -> Check:
     def check(listed: tuple[tuple[str, ...], tuple[str, ...]]) -> str | None:
         return host_access_refusal(spec, host_paths=listed[0], devices=listed[1]) or None
+
+    return check
+
+
+def _lent_gpus(spec: WorkloadSpec) -> Check:
+    requests = gpus.requests_of(spec)
+
+    def check(devices: tuple[CdiDevice, ...]) -> str | None:
+        if not isinstance(gpus.allocate(spec, devices, ()), str):
+            return None
+        kinds = {gpus.kind_of(each.name) for each in devices}
+        if kind := next((each.cdi for each in requests if each.cdi not in kinds), ""):
+            return f"lends no {kind}: that needs a CDI file, and `cloudless-agent owner set --devices '{kind}=*'`"
+        sizes = [each.memory_bytes for each in devices if any(gpus.kind_of(each.name) == r.cdi for r in requests)]
+        lent = ", ".join(quantity.format_bytes(size) if size else "unknown memory" for size in sorted(set(sizes)))
+        return f"asks {' and '.join(map(gpus.describe_request, requests))}, lends {len(sizes)} ({lent})"
 
     return check
 

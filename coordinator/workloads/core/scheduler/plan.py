@@ -22,6 +22,7 @@ from cloudless.coordinator.workloads.core.scheduler import (
 )
 from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas, Term, affinity_terms
 from cloudless.coordinator.workloads.core.scheduler.affinity_columns import DomainCounts
+from cloudless.coordinator.workloads.core.scheduler.gpu_pools import GpuPools
 from cloudless.coordinator.workloads.core.scheduler.host_grants import CONSENT, grant_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
 from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict, Verdicts, judge, judge_capacity
@@ -29,7 +30,16 @@ from cloudless.coordinator.workloads.core.scheduler.relations import relations_o
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.table import COST, NETWORK, Bools, Floats, Ints, table_of
 from cloudless.coordinator.workloads.core.scheduler.volumes import volume_needs
-from cloudless.core.model import CandidateScore, FilterRejection, NodeUsage, PlacementDecision, Taint, WorkloadRecord
+from cloudless.core.gpus import uses_devices
+from cloudless.core.model import (
+    CandidateScore,
+    FilterRejection,
+    GpuAllocation,
+    NodeUsage,
+    PlacementDecision,
+    Taint,
+    WorkloadRecord,
+)
 from cloudless.core.spec import ResourceAmounts, TaintEffect
 
 CANDIDATES_SHOWN: Final = 5
@@ -96,6 +106,8 @@ class Planner:
         self._terms = self._domain_counts(around.terms, static)
         required_terms = affinity_columns.verdicts(self._terms, nodes=len(table))
         capacities = [judge_capacity(table, room) for room in filters.capacity_filters(self._fragment)]
+        self.gpus = GpuPools(state, table, record.spec, static) if uses_devices(record.spec) else None
+        capacities += [self.gpus.verdict] if self.gpus else []
         self.me = (record.metadata.namespace, record.metadata.name)
         self._sharing = port_sharing.may_share(record.spec) and schema_of_all(state) >= port_sharing.SCHEMA
         self._port_verdict = self._judge_ports(state)
@@ -149,8 +161,8 @@ class Planner:
         node_id = scores[0].node_id
         others = f"; {obstacles}" if obstacles else ""
         summary = f"placed on {node_id}: score {scores[0].total:.3f}, best of {self.feasible}{others}"
-        self._take(ranked[0][1])
-        return PlacementDecision(node_id, scores, rejections, considered, self._now_ms, summary)
+        gpus = self._take(ranked[0][1])
+        return PlacementDecision(node_id, scores, rejections, considered, self._now_ms, summary, gpus)
 
     def shares_ports(self, node_id: str) -> bool:
         """Whether a replica may share its host ports on that node with others of its workload."""
@@ -181,13 +193,14 @@ class Planner:
                 summary=f"cannot run on its node: {why}",
             )
         shown = self._score(row)
-        self._take(row)
+        gpus = self._take(row)
         return PlacementDecision(
             node_id=node_id,
             candidates=(shown,),
             nodes_considered=1,
             decided_at_ms=self._now_ms,
             summary=f"placed on {node_id}, as on each matching node",
+            gpus=gpus,
         )
 
     def _domain_counts(self, terms: list[Term], static: list[Verdict]) -> list[DomainCounts]:
@@ -281,7 +294,8 @@ class Planner:
         self._cutoff = self._front[-1] if self.feasible > len(self._front) else None
         self._stale = False
 
-    def _take(self, row: int) -> None:
+    def _take(self, row: int) -> tuple[GpuAllocation, ...]:
+        gpus = self.gpus.take(row) if self.gpus else ()
         self._nowhere = None
         used = self._used.get(row)
         if used is None:
@@ -291,7 +305,9 @@ class Planner:
         fits = self.verdicts.take(row)
         if self._port_verdict is not None and not self.shares_ports(self.table.ids[row]):
             fits = False
-            self._close_ports(self._port_verdict, row)
+            self._port_verdict.reject(row, filters.host_port_reason(sorted(self._ports)))
+        if self.gpus is not None and self.gpus.verdict.codes[row]:
+            fits = False
         self._rescore(row, used)
         concerned = [each.take(row) for each in self._terms]
         if not fits:
@@ -304,6 +320,7 @@ class Planner:
             self._weigh_after(concerned)
         else:
             self._reorder(row, fits=fits)
+        return gpus
 
     def _weigh_after(self, concerned: list[Ints | None]) -> None:
         """Rescores the nodes that share a domain with the last placement. If there are more than a few, marks all as
@@ -317,13 +334,6 @@ class Planner:
         self._weigh_at(np.array(sorted(rows), np.int64))
         for row in sorted(rows):
             self._reorder(row, fits=not self._blocked[row])
-
-    def _close_ports(self, verdict: Verdict, row: int) -> None:
-        reason = filters.host_port_reason(sorted(self._ports))
-        if reason not in verdict.reasons:
-            verdict.reasons.append(reason)
-        verdict.codes[row] = verdict.reasons.index(reason) + 1
-        verdict.rows = None
 
     def _rescore(self, row: int, used: ResourceAmounts) -> None:
         capacity = self.table.nodes[row].device.capacity

@@ -11,6 +11,7 @@ from typing import Final
 import numpy as np
 
 from cloudless.coordinator.core.state import State, WorkloadKey, is_preempted
+from cloudless.coordinator.workloads.core.gpu_claims import GPUS
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.port_sharing import may_share
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
@@ -66,9 +67,10 @@ class PreemptionSearch:
         )
         self._shares = planner.shares_ports
         self._table = planner.table
+        self._gpus = planner.gpus
         self._rooms = capacity_filters(self._fragment)
-        # The nodes that lack only capacity or host ports.
-        self._rows: Ints = planner.verdicts.only("host_ports", CLAIMED, *(room.name for room in self._rooms))
+        # The nodes that lack only capacity, GPUs or host ports.
+        self._rows: Ints = planner.verdicts.only("host_ports", GPUS, CLAIMED, *(room.name for room in self._rooms))
         self._fits_now = bool(planner.feasible)
         self._available: dict[WorkloadKey, int] = {}
         self._promised: Counter[int] = Counter()  # by row: how many replicas will use the capacity that is being freed
@@ -206,14 +208,20 @@ class PreemptionSearch:
         needed = 1 + self._promised[row]
         if (needed > 1 and self._one_at_most(row)) or not self._ports_free(row, without):
             return False
+        if self._with_gpus(row, without, needed) < needed:
+            return False
         return all(have >= ask * needed for have, ask in zip(free, asked, strict=True))
 
     def _fit_after(self, row: int, without: Sequence[Replica], count: int) -> int:
         """How many of `count` replicas would fit."""
         if not self._ports_free(row, without):
             return 0
+        count = self._with_gpus(row, without, count)
         pairs = zip(self._free(row, without), self._asked(row), strict=True)
         return min(1 if self._one_at_most(row) else count, *(max(0, have) // ask for have, ask in pairs), count)
+
+    def _with_gpus(self, row: int, without: Sequence[Replica], count: int) -> int:
+        return self._gpus.fit_without(row, {replica.id for replica in without}, count) if self._gpus else count
 
     def _one_at_most(self, row: int) -> bool:
         """Whether the host ports allow only one replica on the node."""

@@ -31,6 +31,12 @@ class Verdict:
         self.free: Ints = _NOTHING
         self.limited: Bools | None = None  # None: every node
 
+    def reject(self, row: int, reason: str) -> None:
+        if reason not in self.reasons:
+            self.reasons.append(reason)
+        self.codes[row] = self.reasons.index(reason) + 1
+        self.rows = None
+
     def reason_at(self, row: int) -> str | None:
         code = int(self.codes[row])
         return self.reasons[code - 1] if code else None

@@ -12,16 +12,24 @@ from typing import Final, TypeVar
 from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.demand import volume_demand
+from cloudless.coordinator.workloads.core.gpu_claims import GPUS
 from cloudless.coordinator.workloads.core.records import resources as amounts
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
-from cloudless.coordinator.workloads.core.scheduler.filters import FORMAT, CapacityFilter, capacity_filters, untolerated
+from cloudless.coordinator.workloads.core.scheduler.filters import (
+    FORMAT,
+    LENT_GPUS,
+    CapacityFilter,
+    capacity_filters,
+    untolerated,
+)
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
 from cloudless.coordinator.workloads.core.scheduler.preemption_search import Preemption
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.volumes import SPACE
 from cloudless.core.fields import KEY
-from cloudless.core.host_access import READ_ONLY_SUFFIX, device_names, is_written
+from cloudless.core.gpus import describe_request
+from cloudless.core.host_access import READ_ONLY_SUFFIX, device_names, is_counted, is_written
 from cloudless.core.model import Node, NodeState, NodeUsage, OwnerTerms, Taint, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ResourceAmounts, Toleration, WorkloadSpec
@@ -108,6 +116,7 @@ def _trials(state: State, record: WorkloadRecord, planner: Planner) -> Iterator[
     yield from _other_ports(state, spec, planner)
     yield from _relaxed_terms(spec, planner)
     yield from _smaller(spec, planner)
+    yield from _other_gpus(spec, planner)
 
 
 def _nodes(planner: Planner, filter_name: str) -> Iterator[Node]:
@@ -265,6 +274,27 @@ def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator
             changed = replace(spec, containers=_at(spec.containers, at, replace(container, ports=ports)))
             path = f"spec.containers[{at}].ports[{number}].hostPort"
             yield _Trial(f"use host port {free} instead of {port.host_port}", path, changed)
+
+
+def _other_gpus(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    if not len(planner.verdicts.only(GPUS, LENT_GPUS)):
+        return
+    requests = ((c, d) for c, each in enumerate(spec.containers) for d, it in enumerate(each.devices) if is_counted(it))
+    for at, number in islice(requests, ALTERNATIVES_MAX):
+        container = spec.containers[at]
+        asked = container.devices[number]
+        for key, request in (
+            ("count", replace(asked, count=1)),
+            ("minMemory", replace(asked, min_memory_bytes=0)),
+            ("shared", replace(asked, shared=True)),
+        ):
+            if request != asked:
+                changed = replace(container, devices=_at(container.devices, number, request))
+                yield _Trial(
+                    f"ask for {describe_request(request)} instead of {describe_request(asked)}",
+                    f"spec.containers[{at}].devices[{number}].{key}",
+                    replace(spec, containers=_at(spec.containers, at, changed)),
+                )
 
 
 def _smaller(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:

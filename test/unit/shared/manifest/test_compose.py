@@ -163,6 +163,23 @@ def test_a_health_check():
     assert spec_of(healthcheck={"test": ["NONE"]}).containers[0].health_check is None
 
 
+@pytest.mark.parametrize(
+    ("stated", "device"),
+    [
+        ({"count": 2}, Device(cdi="nvidia.com/gpu", count=2)),
+        (
+            {"count": 1, "x-cloudless": {"shared": True, "minMemory": "1Gi"}},
+            Device(cdi="nvidia.com/gpu", count=1, shared=True, min_memory_bytes=2**30),
+        ),
+        ({"count": "all"}, Device(cdi="nvidia.com/gpu=all")),
+        ({"device_ids": ["1"]}, Device(cdi="nvidia.com/gpu=1")),
+    ],
+)
+def test_reserved_gpus_are_all_that_the_nvidia_runtime_gets(stated, device):
+    deploy = {"resources": {"reservations": {"devices": [{"capabilities": ["gpu"], **stated}]}}}
+    assert spec_of(runtime="nvidia", deploy=deploy).containers[0].devices == (device,)
+
+
 def test_privileges_and_the_process():
     spec = spec_of(
         user="www:100", read_only="yes", cap_drop=["all"], cap_add=["cap_net_raw"], group_add=["dialout", 44],
@@ -180,7 +197,7 @@ def test_privileges_and_the_process():
     assert (spec.termination.grace_period_ms, main.stop_signal, main.tty) == (30_000, "SIGQUIT", True)
     assert main.ulimits == (Ulimit("memlock", -1, -1),)
     serial = Device("/dev/ttyUSB0", "/dev/zigbee", "rw")
-    assert main.devices == (serial, Device(cdi="vendor.com/fpga=0"), Device(cdi="nvidia.com/gpu=0"))
+    assert main.devices == (serial, Device(cdi="vendor.com/fpga=0"), Device(cdi="nvidia.com/gpu", count=1))
     assert [alias.ip for alias in spec.host_aliases] == ["self", "192.0.2.1", "2001:db8::1", "host-gateway"]
     assert spec.dns.nameservers == ("127.0.0.11", "192.0.2.53")
     assert main.post_start[0].exec.command == ("env", "A=1", "warm", "up")

@@ -215,8 +215,9 @@ def test_zero_means_the_default_in_a_probe_and_no_wait_in_a_grace_period():
 
 def test_gpus_are_cdi_devices():
     document = pod("resources: {requests: {nvidia.com/gpu: 2}, limits: {nvidia.com/gpu: 2}}")
-    assert spec_of(document).containers[0].devices == (Device(cdi="nvidia.com/gpu=0"), Device(cdi="nvidia.com/gpu=1"))
-    assert "GPUs are not reserved" in warnings(document)
+    assert spec_of(document).containers[0].devices == (Device(cdi="nvidia.com/gpu", count=2),)
+    shared = spec_of(pod("resources: {limits: {nvidia.com/gpu.shared: 1}}"))
+    assert shared.containers[0].devices == (Device(cdi="nvidia.com/gpu", count=1, shared=True),)
 
 
 def test_set_based_node_affinity():

@@ -1,0 +1,56 @@
+"""A working copy of the nodes' free GPUs, for the replicas of one spec."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+import numpy as np
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.gpu_claims import GPUS, claims_on
+from cloudless.coordinator.workloads.core.scheduler.filters import LENT_GPUS
+from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict
+from cloudless.coordinator.workloads.core.scheduler.table import NodeTable
+from cloudless.core import gpus
+from cloudless.core.model import GpuAllocation
+from cloudless.core.spec import WorkloadSpec
+
+
+class GpuPools:
+    """Evaluates node by node, and so skips the nodes that `static` rejects for not offering the devices."""
+
+    def __init__(self, state: State, table: NodeTable, spec: WorkloadSpec, static: Iterable[Verdict]) -> None:
+        self._state, self._table, self._spec = state, table, spec
+        self.verdict = Verdict(GPUS, np.zeros(len(table), np.int32), [])
+        offering = np.ones(len(table), np.bool_)
+        for each in static:
+            if each.name in (LENT_GPUS, "host_access", "host_grant"):
+                offering &= each.codes == 0
+        self._claims = {row: claims_on(state, table.ids[row]) for row in np.flatnonzero(offering).tolist()}
+        self._next: dict[int, gpus.Claim] = {}  # by row: what one more replica would get
+        for row in self._claims:
+            self._judge(row)
+
+    def take(self, row: int) -> tuple[GpuAllocation, ...]:
+        """Adds a replica to a node that the verdict admits."""
+        claim = self._next.pop(row)
+        self._claims[row].append(claim)
+        self._judge(row)
+        return claim.allocated
+
+    def fit_without(self, row: int, replica_ids: Collection[str], count: int) -> int:
+        """How many of `count` replicas would get their devices once these replicas have stopped."""
+        claims = claims_on(self._state, self._table.ids[row], without=replica_ids)
+        for placed in range(count):
+            found = gpus.allocate(self._spec, self._table.nodes[row].device.cdi_devices, claims)
+            if isinstance(found, str):
+                return placed
+            claims.append(found)
+        return count
+
+    def _judge(self, row: int) -> None:
+        found = gpus.allocate(self._spec, self._table.nodes[row].device.cdi_devices, self._claims[row])
+        if isinstance(found, str):
+            self.verdict.reject(row, found)
+        else:
+            self._next[row] = found

@@ -1,0 +1,23 @@
+"""The GPUs of a node and of a replica, for `describe`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.describe import rows
+
+
+def gpu_rows(view: Any) -> list[str]:
+    uses, cells = {each.name: each for each in view.gpu_uses}, []
+    for device in view.node.device.cdi_devices:
+        use = uses.get(device.name)
+        state = "free" if use is None else "reserved" if use.exclusive else f"shared by {use.replicas}"
+        memory = rough_bytes(device.memory_bytes) if device.memory_bytes else "unknown"
+        cells.append([device.name, device.model or "unknown", memory, state])
+    return rows(["NAME", "MODEL", "MEMORY", "USE"], cells)
+
+
+def with_gpus(reserved: str, allocations: Iterable[Any]) -> str:
+    return ", ".join([reserved, *dict.fromkeys(each.device.name + " (shared)" * each.shared for each in allocations)])
