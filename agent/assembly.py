@@ -394,6 +394,7 @@ class Agent:
             log_recorder=log_recorder,
             blobs=blobs,
             usage_samples=usage_samples,
+            in_flight=self._ingress.in_flight,
             overlay=network.overlay,
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             admit_round=rounds.admit,

@@ -53,6 +53,9 @@ class IngressRole:
         if self._node is not None:
             await self._node.proxy.refresh_metrics()
 
+    async def in_flight(self) -> dict[tuple[str, str], int]:
+        return {} if self._node is None else await self._node.proxy.in_flight()
+
     async def take_request_counts(self) -> dict[tuple[str, str, str], tuple[int, int]]:
         return {} if self._node is None else await self._node.proxy.take_request_counts()
 

@@ -61,6 +61,8 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.usage.collector import UsageCollector
 from cloudless.coordinator.usage.history import UsageHistory
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.runs.worker_steps import count_steps
 from cloudless.discovery.choice import MDNS
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 from cloudless.host.files import write_private
@@ -186,7 +188,7 @@ class Coordinator:
         await keyring.refresh()
         self.usage_history = UsageHistory(config.data_dir, bytes_max=config.metrics.history_bytes)
         stack.push_async_callback(self.usage_history.close)
-        backend = Backend(
+        backend: Backend = Backend(
             config,
             store,
             self.hub,
@@ -198,6 +200,7 @@ class Coordinator:
             cluster_id=self.engine.cluster_id,
             backups=lambda: backups.status,
             peer_statuses=peers.statuses,
+            worker_steps=lambda keys: count_steps(engine_of(backend), keys),
             peers=peers,
             ready=lambda: self._serving and self.presence.ready,
             staging=Staging(COORDINATOR),

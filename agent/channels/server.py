@@ -26,6 +26,7 @@ from cloudless.agent import metrics
 from cloudless.agent.channels import chunk_calls, cp, diagnostics, port_forward, stats, volume_rounds
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
+from cloudless.agent.channels.requests_in_flight import InFlight, averaged
 from cloudless.agent.channels.usage_samples import UsageSamples
 from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.images.archive_import import receive_archive
@@ -96,6 +97,7 @@ class ChannelServer:
     log_recorder: LogRecorder | None = None
     blobs: BlobServer | None = None
     usage_samples: UsageSamples | None = None
+    in_flight: InFlight | None = None
     overlay: Overlay | None = None
     volumes: VolumeCopies | None = None
     admit_round: volume_rounds.Admit | None = None
@@ -342,6 +344,9 @@ class ChannelServer:
         ]
 
         async def work() -> None:
+            if asked.requests and self.in_flight is not None:
+                requests = await averaged(self.in_flight, interval_ms=asked.interval_ms)
+                await send(stream, pb.ChannelRequest(requests=requests))
             if asked.image_volumes:
                 answers = await stats.image_volumes(self.runtime, frozenset(asked.replica_ids))
             else:

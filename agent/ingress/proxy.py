@@ -150,6 +150,13 @@ class Proxy:
                 if self.generation is not None:
                     self.metrics.read(await processes.ask(self.generation.directory, [metrics.QUESTION]))
 
+    async def in_flight(self) -> dict[tuple[str, str], int]:
+        """See `RequestCounts.in_flight`. Raises OSError."""
+        async with self._switching:
+            if self.generation is None:
+                return {}
+            return self._requests.in_flight(await processes.ask(self.generation.directory, [request_counts.BACKENDS]))
+
     async def take_request_counts(self) -> dict[tuple[str, str, str], tuple[int, int]]:
         """See `RequestCounts.take`."""
         async with self._switching:

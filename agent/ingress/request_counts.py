@@ -9,6 +9,7 @@ from cloudless.agent.ingress.processes import rows
 from cloudless.agent.ingress.routes import Route
 
 QUESTION: Final = "show stat -1 6 -1"  # all backends and servers
+BACKENDS: Final = "show stat -1 2 -1"
 _CODES: Final = tuple(f"hrsp_{code}" for code in ("1xx", "2xx", "3xx", "4xx", "5xx", "other"))
 _BACKEND: Final = "BACKEND"
 
@@ -38,6 +39,14 @@ class RequestCounts:
             else:  # the backend's row includes these
                 self._add((*service, row["addr"]), requests, errors)
                 self._add((*service, ""), -requests, -errors)
+
+    def in_flight(self, answer: str) -> dict[tuple[str, str], int]:
+        """The queued and running requests by namespace and service, from the answer to `BACKENDS`."""
+        found: dict[tuple[str, str], int] = {}
+        for row in rows(answer, ("pxname", "scur")):
+            if (service := self._services.get(row["pxname"])) is not None:
+                found[service] = found.get(service, 0) + int(row["scur"] or 0)
+        return found
 
     def take(self) -> dict[tuple[str, str, str], tuple[int, int]]:
         """(requests, errors) since the last call, by namespace, service and endpoint; "": the proxy answered."""

@@ -44,6 +44,7 @@ REPLACED: Final[Mapping[str, str]] = {
     "ResourceFieldReference.divisor": "the divisor is 1",
     "Device.containerPath": "hostPath applies",
     "Device.count": "one device is reserved, if cdi is a kind",
+    "Device.minMemory": "any device of the kind is accepted",
     "Device.permissions": "the permissions are rwm",
     "HostPathVolume.type": "anything that exists at the path is accepted",
     "Completion.ttlAfterFinished": "the job is never deleted",

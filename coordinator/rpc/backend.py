@@ -66,6 +66,8 @@ class Backend:
     supersede: Callable[[int], Awaitable[None]] = field(kw_only=True)
     left_behind: Callable[[], Mapping[str, str]] = dict  # nodes not seen since it moved, with the address they used
     recovery: Callable[[], Awaitable[RecoveryStatus]] = field(kw_only=True)
+    # The waiting and running steps of each (namespace, worker type), for subsystems below the workflow engine.
+    worker_steps: Callable[[Iterable[tuple[str, str]]], dict[tuple[str, str], int]] = field(kw_only=True)
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
 

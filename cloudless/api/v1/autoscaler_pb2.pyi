@@ -9,16 +9,18 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AutoscalerMetric(_message.Message):
-    __slots__ = ("resource", "container", "utilization", "average")
+    __slots__ = ("resource", "container", "utilization", "average", "worker_type")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     UTILIZATION_FIELD_NUMBER: _ClassVar[int]
     AVERAGE_FIELD_NUMBER: _ClassVar[int]
+    WORKER_TYPE_FIELD_NUMBER: _ClassVar[int]
     resource: str
     container: str
     utilization: int
     average: str
-    def __init__(self, resource: _Optional[str] = ..., container: _Optional[str] = ..., utilization: _Optional[int] = ..., average: _Optional[str] = ...) -> None: ...
+    worker_type: str
+    def __init__(self, resource: _Optional[str] = ..., container: _Optional[str] = ..., utilization: _Optional[int] = ..., average: _Optional[str] = ..., worker_type: _Optional[str] = ...) -> None: ...
 
 class ScalingPolicy(_message.Message):
     __slots__ = ("replicas", "percent", "period_ms")

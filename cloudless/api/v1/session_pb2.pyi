@@ -781,14 +781,29 @@ class NetworkFinding(_message.Message):
     def __init__(self, level: _Optional[str] = ..., check: _Optional[str] = ..., text: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class UsageOpen(_message.Message):
-    __slots__ = ("replica_ids", "interval_ms", "image_volumes")
+    __slots__ = ("replica_ids", "interval_ms", "image_volumes", "requests")
     REPLICA_IDS_FIELD_NUMBER: _ClassVar[int]
     INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     IMAGE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
     replica_ids: _containers.RepeatedScalarFieldContainer[str]
     interval_ms: int
     image_volumes: bool
-    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: bool = ...) -> None: ...
+    requests: bool
+    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: bool = ..., requests: bool = ...) -> None: ...
+
+class RequestsInFlight(_message.Message):
+    __slots__ = ("millis",)
+    class MillisEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    MILLIS_FIELD_NUMBER: _ClassVar[int]
+    millis: _containers.ScalarMap[str, int]
+    def __init__(self, millis: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class ContainerUsage(_message.Message):
     __slots__ = ("replica_id", "container", "cpu_millis", "memory_bytes", "pids", "error", "image_volumes", "unwritten_volumes")
@@ -894,7 +909,7 @@ class TerminalSize(_message.Message):
     def __init__(self, columns: _Optional[int] = ..., rows: _Optional[int] = ...) -> None: ...
 
 class ChannelRequest(_message.Message):
-    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "usage", "usage_sample", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
+    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "usage", "usage_sample", "requests", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
@@ -908,6 +923,7 @@ class ChannelRequest(_message.Message):
     COPIED_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     USAGE_SAMPLE_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
     RECEIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     PONG_FIELD_NUMBER: _ClassVar[int]
@@ -927,13 +943,14 @@ class ChannelRequest(_message.Message):
     copied: CopyReport
     usage: ContainerUsage
     usage_sample: _usage_pb2.UsageSample
+    requests: RequestsInFlight
     received_bytes: int
     path: NetworkPath
     pong: Pong
     finding: NetworkFinding
     wanted: BundleRange
     recovery_listing: _recovery_copy_pb2.RecoveryListing
-    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., requests: _Optional[_Union[RequestsInFlight, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
 
 class ChannelResponse(_message.Message):
     __slots__ = ("stdin", "stdin_closed", "resize", "data", "data_end", "signal", "received_bytes")

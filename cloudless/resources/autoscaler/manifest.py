@@ -27,10 +27,11 @@ class AutoscalerManifest(Document):
     }
     spec_docs = {
         AutoscalerMetric: {
-            "resource": "cpu or memory.",
+            "resource": "cpu, memory, requests (in flight at the ingress) or steps (waiting or running).",
+            "worker_type": "Type of the worker steps that count.",
             "container": "Container whose use counts; all containers when left out.",
             "utilization": "Target as a percentage of the request.",
-            "average": "Target as a quantity, such as 200m or 500Mi.",
+            "average": "Target per replica, such as 200m, 500Mi or 10.",
         },
         ScalingPolicy: {
             "replicas": "Largest change in replicas.",

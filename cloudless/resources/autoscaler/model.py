@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import REPLICAS_MAX, validate_metadata, validate_name
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import QuantityError, format_bytes, format_cpu, parse_bytes, parse_cpu
 from cloudless.core.violations import Violation, bounded
 
 UNKNOWN: Final = -1
+REQUESTS: Final = "requests"
+STEPS: Final = "steps"
+OF_DEMAND: Final = (REQUESTS, STEPS)  # measured for the whole workload
 METRICS_MAX: Final = 16
 POLICIES_MAX: Final = 16
 WINDOW_S_MAX: Final = 3600  # as in Kubernetes
 PERIOD_MS_MAX: Final = 1_800_000  # likewise
+_COUNT: Final = re.compile(r"[0-9]{1,6}(\.[0-9]{1,3})?")
+_TYPE_LENGTH_MAX: Final = 255
 _PERCENT_MAX: Final = 100_000
 
 
@@ -28,6 +35,7 @@ class AutoscalerMetric:
     container: str = ""
     utilization: int = 0
     average: str = quantity("scalar_string", key="average", default="")
+    worker_type: Annotated[str, Since(17)] = ""  # for the resource steps
 
 
 @quick_frozen
@@ -86,19 +94,27 @@ def metrics_of(spec: AutoscalerSpec) -> tuple[AutoscalerMetric, ...]:
 
 
 def target_of(metric: AutoscalerMetric) -> int:
-    """Percent of the request, milli-CPUs or bytes. Raises QuantityError for an `average` that is not a quantity."""
+    """Percent of the request, bytes, or thousandths of a CPU, request or step. Raises QuantityError."""
     if metric.utilization:
         return metric.utilization
+    if metric.resource in OF_DEMAND:
+        return round(1000 * float(metric.average))
     return parse_cpu(metric.average) if metric.resource == "cpu" else parse_bytes(metric.average)
 
 
 def describe_use(metric: AutoscalerMetric, current: int) -> str:
     """The use against the target, as in `cpu: 35%/80%`."""
     write = "{}%".format if metric.utilization else format_cpu if metric.resource == "cpu" else format_bytes
-    whose = f" of {metric.container}" if metric.container else ""
+    if metric.resource in OF_DEMAND:
+        write = _format_count
+    whose = f" of {name}" if (name := metric.container or metric.worker_type) else ""
     if current > 2**20 and metric.resource == "memory" and not metric.utilization:
         current -= current % 2**20
     return f"{metric.resource}{whose}: {'?' if current == UNKNOWN else write(current)}/{write(target_of(metric))}"
+
+
+def _format_count(millis: int) -> str:
+    return f"{millis / 1000:g}"
 
 
 def validate_autoscaler(metadata: Metadata, spec: AutoscalerSpec) -> Iterator[Violation]:
@@ -121,9 +137,16 @@ def validate_autoscaler(metadata: Metadata, spec: AutoscalerSpec) -> Iterator[Vi
 def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
     if metric.container:
         yield from validate_name(metric.container, f"{path}.container")
-    if metric.resource not in ("cpu", "memory"):
+    if bool(metric.worker_type) is not (metric.resource == STEPS):
+        what = "the resource steps needs a worker type, and no other resource has one"
+        yield Violation(f"{path}.workerType", what, "write {resource: steps, workerType: TYPE, average: 4}")
+    if metric.resource in OF_DEMAND:
+        yield from _demand_metric(metric, path)
+    elif metric.resource not in ("cpu", "memory"):
         yield Violation(
-            f"{path}.resource", f"{metric.resource[:40]!r} is not a supported resource", "use cpu or memory"
+            f"{path}.resource",
+            f"{metric.resource[:40]!r} is not a supported resource",
+            "use cpu, memory, requests or steps",
         )
     elif bool(metric.utilization) is bool(metric.average):
         yield Violation(path, "a metric needs exactly one of utilization and average", "set one of the two")
@@ -135,6 +158,18 @@ def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
                 yield Violation(f"{path}.average", "the target must be above 0", "write it like 200m or 500Mi")
         except QuantityError as error:
             yield Violation(f"{path}.average", str(error), "write it like 200m or 500Mi")
+
+
+def _demand_metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
+    for key, stated in (("container", metric.container), ("utilization", metric.utilization)):
+        if stated:
+            yield Violation(f"{path}.{key}", f"{metric.resource} are counted for each replica", "set only average")
+    if not _COUNT.fullmatch(metric.average) or not target_of(metric):
+        what = f"the target must be a number of {metric.resource} per replica, above 0"
+        yield Violation(f"{path}.average", what, "write it like 10 or 0.5")
+    if len(metric.worker_type) > _TYPE_LENGTH_MAX or not metric.worker_type.isprintable():
+        what = f"a worker type has at most {_TYPE_LENGTH_MAX} printable characters"
+        yield Violation(f"{path}.workerType", what, "copy it from the step's worker.type")
 
 
 def _rules(rules: ScalingRules, path: str) -> Iterator[Violation]:

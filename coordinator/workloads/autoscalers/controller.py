@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import Final
 
 import structlog
@@ -15,6 +15,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.usage import usage_by_node
 from cloudless.coordinator.store.leader_loop import LeaderLoop
+from cloudless.coordinator.workloads.autoscalers.demand import measure
 from cloudless.coordinator.workloads.autoscalers.state import ReportAutoscaler
 from cloudless.coordinator.workloads.core.autoscaling.behavior import History
 from cloudless.coordinator.workloads.core.autoscaling.decision import MEASURED, Sample, decide, is_worth_recording
@@ -22,7 +23,7 @@ from cloudless.coordinator.workloads.core.autoscaling.targets import why_inactiv
 from cloudless.core.model import Role
 from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError
-from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerStatus
+from cloudless.resources.autoscaler.model import OF_DEMAND, Autoscaler, AutoscalerStatus, metrics_of
 
 log = structlog.get_logger(__name__)
 
@@ -70,22 +71,26 @@ class AutoscalerLoop(LeaderLoop):
             except CloudlessError as error:  # the next period decides again
                 log.info("autoscaler.refused", autoscaler="/".join(key), reason=error.reason, cause=error.message)
 
-    async def _sample(self, autoscalers: Iterable[Autoscaler], sample_ms: int) -> Sample:
+    async def _sample(self, autoscalers: Collection[Autoscaler], sample_ms: int) -> Sample:
         state, began_at_ms = self._backend.state, self._store.now_ms()
         replicas = [
             replica
             for autoscaler in autoscalers
+            if any(metric.resource not in OF_DEMAND for metric in metrics_of(autoscaler.spec))
             for replica in state.replicas_of(autoscaler.metadata.namespace, autoscaler.spec.workload)
             if replica.status.phase in MEASURED and not replica.stopping
         ]
-        answers = await usage_by_node(self._backend.hub, replicas, interval_ms=sample_ms)
+        answers, demand = await asyncio.gather(
+            usage_by_node(self._backend.hub, replicas, interval_ms=sample_ms),
+            measure(self._backend, autoscalers, interval_ms=sample_ms),
+        )
         used = {
             (each.replica_id, each.container): ResourceAmounts(max(0, each.cpu_millis), max(0, each.memory_bytes))
             for answer in answers
             for each in answer.containers
             if not each.error and each.replica_id in answer.replica_ids  # a node may report only on its own replicas
         }
-        return Sample(used, began_at_ms)
+        return Sample(used, began_at_ms, demand)
 
     async def _evaluate(self, autoscaler: Autoscaler, sample: Sample, term: int) -> None:
         state, metadata, identity = self._backend.state, autoscaler.metadata, _identity(autoscaler)

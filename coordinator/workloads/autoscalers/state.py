@@ -15,7 +15,7 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound
-from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec, AutoscalerStatus
+from cloudless.resources.autoscaler.model import OF_DEMAND, Autoscaler, AutoscalerSpec, AutoscalerStatus
 
 
 @quick_frozen
@@ -70,8 +70,13 @@ def report_autoscaler(t: Transition, command: ReportAutoscaler) -> ApplyResult:
     return t.accepted("updated")
 
 
+def _schema_of(command: PutAutoscaler) -> int:
+    """An older leader would take an unknown resource for memory."""
+    return 17 if any(each.resource in OF_DEMAND for each in command.spec.metrics) else 14
+
+
 COMMANDS: Final = (
-    CommandType(PutAutoscaler, _KIND.put, since=14),
+    CommandType(PutAutoscaler, _KIND.put, since=14, needs=_schema_of),
     CommandType(ReportAutoscaler, report_autoscaler, since=14),
     CommandType(DeleteAutoscaler, _KIND.delete, since=14),
 )

@@ -12,10 +12,10 @@ from cloudless.ctl.output.times import age, instant, instant_and_age, span
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.describe import amounts, block, labels, pair, rows
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
+from cloudless.ctl.resources.gpus import gpu_rows, with_gpus
 from cloudless.ctl.resources.node import device as device_words
 from cloudless.ctl.resources.node.data import volume_rows, volumes_on
 from cloudless.ctl.resources.node.device import node_status
-from cloudless.ctl.resources.node.gpus import gpu_rows, with_gpus
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
 

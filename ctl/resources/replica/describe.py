@@ -10,7 +10,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, instant_and_age, span
 from cloudless.ctl.resources.describe import amounts, block, command, pair
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
-from cloudless.ctl.resources.node.gpus import with_gpus
+from cloudless.ctl.resources.gpus import with_gpus
 from cloudless.ctl.resources.replica import last_lines
 from cloudless.ctl.resources.replica.calls import get_workload
 from cloudless.ctl.resources.replica.placement import placement

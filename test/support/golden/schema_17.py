@@ -15,12 +15,14 @@ from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.snapshots.commands import BeginVolumeSnapshot, PutVolumeSnapshot
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.coordinator.workflows.runs.commands import ChangeRuns, RunChange, RunTransaction, StoredRun
+from cloudless.coordinator.workloads.autoscalers.state import PutAutoscaler
 from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.access.master_key import CoordinatorReport, ExternalKey
 from cloudless.core.policy import IngressHostCondition, PolicyEffect, PolicyRule, PolicySpec
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import FEATURE
+from cloudless.resources.autoscaler.model import AutoscalerMetric, AutoscalerSpec
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, SnapshotPolicy
@@ -87,3 +89,15 @@ def commands() -> Iterator[tuple[str, c.Command]]:
 
     manual = replace(spec, ordinals=s.Ordinals(), rollout=s.Rollout(on_delete=True), share_process_namespace=True)
     yield admin, c.PutWorkload(s.Metadata("vault", "shop"), manual)
+
+    steps = AutoscalerSpec(
+        "db", max_replicas=3, metrics=(AutoscalerMetric("steps", average="4", worker_type="resize"),)
+    )
+    yield admin, PutAutoscaler(s.Metadata("workers", "shop"), steps)
+    gpu = m.CdiDevice("a.com/gpu=0", ("a.com/gpu=all",), ("/dev/gpu0",), "Model", GIB)
+    yield node, c.ReportNode("a", m.NodeState.READY, "connected", replace(device, cdi_devices=(gpu,)))
+    llm = s.Container("llm", "llm", devices=(s.Device(cdi="a.com/gpu", count=1, min_memory_bytes=GIB, shared=True),))
+    yield admin, c.PutWorkload(s.Metadata("llm", "shop"), replace(spec, containers=(llm,)))
+    on_gpu = m.PlacementDecision("a", gpus=(m.GpuAllocation("llm", gpu, shared=True),))
+    planned = (c.PlannedReplica("llm-aaaaa", 1, on_gpu),)
+    yield system, c.ApplyPlan("shop", "llm", replicas=planned, policies_revision=23)

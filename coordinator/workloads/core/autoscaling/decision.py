@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.autoscaling.behavior import History, rate_limited, stabilized
+from cloudless.coordinator.workloads.core.autoscaling.demand import Demand, recommend_for
 from cloudless.coordinator.workloads.core.autoscaling.recommendation import Reading, Recommendation, recommend
 from cloudless.coordinator.workloads.core.records.resources import requested
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import ResourceAmounts, running_containers
 from cloudless.resources.autoscaler.model import (
+    OF_DEMAND,
     UNKNOWN,
     Autoscaler,
     AutoscalerMetric,
@@ -33,6 +36,7 @@ _REPORT_EVERY_MS: Final = 60_000
 class Sample:
     used: Mapping[tuple[str, str], ResourceAmounts]  # by replica id and container; no entry: not measured
     began_at_ms: int  # the fabric's time
+    demand: Demand = dataclasses.field(default_factory=Demand)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +95,8 @@ def _recommendation(
     state: State, record: WorkloadRecord, metric: AutoscalerMetric, sample: Sample
 ) -> Recommendation | str:
     """The metric's recommendation, or why it has none."""
+    if metric.resource in OF_DEMAND:
+        return recommend_for(state, record, metric, sample.demand)
     if metric.container and all(each.name != metric.container for each in running_containers(record.spec)):
         return f"workload {record.metadata.name} has no container {metric.container}"
     field = "cpu_millis" if metric.resource == "cpu" else "memory_bytes"

@@ -1,0 +1,64 @@
+"""Measures the work that waits for workloads: requests at the ingress nodes, and steps in the workflow engine."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Collection, Mapping
+
+from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.services.channels import frames
+from cloudless.coordinator.rpc.services.usage import USAGE_TIMEOUT_S
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.workloads.core.autoscaling.demand import Demand, requests_by_workload
+from cloudless.errors import CloudlessError
+from cloudless.resources.autoscaler.model import REQUESTS, Autoscaler
+from cloudless.resources.ingress.model import INGRESS_LABEL
+
+
+async def measure(backend: Backend, autoscalers: Collection[Autoscaler], *, interval_ms: int) -> Demand:
+    """Measures only what the autoscalers' metrics need."""
+    nodes = []
+    if any(metric.resource == REQUESTS for each in autoscalers for metric in each.spec.metrics):
+        labelled = (each.id for each in backend.state.nodes.values() if each.labels.get(INGRESS_LABEL) == "true")
+        nodes = [each for each in sorted(labelled) if backend.state.is_ready(each)]
+    requests: Counter[str] = Counter()
+    incomplete = ""
+    for answer in await asyncio.gather(*(_ask(backend.hub, each, interval_ms) for each in nodes)):
+        if isinstance(answer, str):
+            incomplete = answer
+        else:
+            requests.update(answer)
+    return Demand(requests_by_workload(backend.state, requests), incomplete, _steps(backend, autoscalers))
+
+
+def steps_of(backend: Backend, autoscaler: Autoscaler) -> int | None:
+    """The waiting and running steps of the autoscaler's worker types; None if it has no such metric."""
+    counts = _steps(backend, (autoscaler,))
+    return sum(counts.values()) if counts else None
+
+
+def _steps(backend: Backend, autoscalers: Collection[Autoscaler]) -> dict[tuple[str, str], int]:
+    return backend.worker_steps(
+        (each.metadata.namespace, m.worker_type) for each in autoscalers for m in each.spec.metrics if m.worker_type
+    )
+
+
+async def _ask(hub: SessionHub, node_id: str, interval_ms: int) -> Mapping[str, int] | str:
+    """As `RequestsInFlight.millis`, or why the node gave no answer."""
+    opening = session_pb2.OpenChannel(usage=session_pb2.UsageOpen(interval_ms=interval_ms, requests=True))
+    found, cause = None, "upgrade its agent"
+    try:
+        async with (
+            asyncio.timeout(USAGE_TIMEOUT_S + interval_ms / 1000),
+            await hub.open_channel(node_id, opening) as channel,
+        ):
+            async for frame in frames(channel):
+                if frame.HasField("requests"):
+                    found = dict(frame.requests.millis)
+    except TimeoutError:
+        cause = "it did not answer in time"
+    except CloudlessError as error:
+        cause = error.message[:200]
+    return f"the requests at ingress node {node_id} are not known: {cause}" if found is None else found
