@@ -89,6 +89,7 @@ class ContainerView:
     finished_at_ms: int = 0
     image_digest: str = ""
     tag_digest: str = field(default="", kw_only=True)  # as in ContainerStatus
+    image_port: int = field(default=0, kw_only=True)  # likewise
     image_health_check: HealthCheck | None = None  # set for a running container that has a `health_check`
     volumes: tuple[ReplicaVolume, ...] = field(default=(), compare=False)  # from `list` only
     missing_capability: str = ""  # one that its last output suggests it failed for, such as NET_ADMIN

@@ -146,6 +146,7 @@ def running(track: ContainerTrack, container: Container | None, view: ContainerV
         finished_at_wall_ms=0,
         image_digest=view.image_digest or track.image_digest,
         tag_digest=view.tag_digest if view.image_digest else track.tag_digest,
+        image_port=view.image_port if view.image_digest else track.image_port,
         probes=probes.ContainerProbes(),
     )
     if container is None:
@@ -253,6 +254,7 @@ def _ended(
         finished_at_wall_ms=finished,
         image_digest=view.image_digest or track.image_digest,
         tag_digest=view.tag_digest if view.image_digest else track.tag_digest,
+        image_port=view.image_port if view.image_digest else track.image_port,
         last_reason=reason,
         last_exit_code=view.exit_code,
         message=_cause(track, spec, reason) or _lacks(view.missing_capability),

@@ -70,6 +70,7 @@ class ContainerTrack:
     finished_at_wall_ms: int = 0
     image_digest: str = ""
     tag_digest: str = ""
+    image_port: int = 0
     last_reason: str = ""
     last_exit_code: int = 0
     stop_cause: str = ""  # with STOPPING: the cause of the stop

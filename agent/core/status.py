@@ -126,6 +126,7 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         ready=_ready(track) and track.role is not Role.INIT,
         image_digest=track.image_digest,
         tag_digest=track.tag_digest,
+        image_port=track.image_port,
         last_reason="" if completed else track.last_reason,
         last_exit_code=track.last_exit_code,
         message=message,

@@ -345,6 +345,7 @@ class ContainerStatus:
     retry_at_ms: int = 0  # waiting: the next start, by the node's clock; 0: unknown, or immediately
     requested_volumes: Annotated[tuple[str, ...], Since(17)] = ()  # waiting: see `image_volumes`
     tag_digest: Annotated[str, Since(17)] = ""  # what its tag resolved to, for all platforms; empty if imported
+    image_port: Annotated[int, Since(17)] = 0  # see `image_port`
 
 
 @quick_frozen

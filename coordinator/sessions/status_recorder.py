@@ -382,9 +382,11 @@ class StatusRecorder:
 def _storable(report: ReportedReplica, state: State) -> ReportedReplica:
     """Omits fields that an older coordinator would drop: one refused report would block the node's others."""
     containers = report.status.containers
-    if schema_of_all(state) >= image_volumes.SCHEMA or not any(c.requested_volumes or c.tag_digest for c in containers):
+    if schema_of_all(state) >= image_volumes.SCHEMA or not any(
+        c.requested_volumes or c.tag_digest or c.image_port for c in containers
+    ):
         return report
-    containers = tuple(replace(each, requested_volumes=(), tag_digest="") for each in containers)
+    containers = tuple(replace(each, requested_volumes=(), tag_digest="", image_port=0) for each in containers)
     return replace(report, status=replace(report.status, containers=containers))
 
 

@@ -32,6 +32,7 @@ _FIRST_USER = _PREFIX + "first-user"
 _ATTEMPT = _PREFIX + "attempt"
 _IMAGE_DIGEST = _PREFIX + "image-digest"
 TAG_DIGEST = _PREFIX + "tag-digest"
+IMAGE_PORT = _PREFIX + "image-port"
 _STOP_SIGNAL = _PREFIX + "stop-signal"
 _HEALTH_CHECK = _PREFIX + "health-check-"  # a number follows, as one label holds at most 4096 bytes
 _HEALTH_CHECK_PART = 3000
@@ -221,6 +222,7 @@ def container_view(labels: Mapping[str, str], *, pid: int | None = None, startin
         attempt=attempt_of(labels),
         image_digest=labels.get(_IMAGE_DIGEST, ""),
         tag_digest=labels.get(TAG_DIGEST, ""),
+        image_port=_integer(labels, IMAGE_PORT),
     )
     if pid is not None:
         return dataclasses.replace(

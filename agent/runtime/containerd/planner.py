@@ -34,6 +34,7 @@ from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import Clock
 from cloudless.config import RuntimeConfig
 from cloudless.core.downward import NodeFacts, ReplicaFacts
+from cloudless.core.image_port import choose_port
 from cloudless.core.rules import security as security_rules
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.rules.volume import mount_target
@@ -229,6 +230,8 @@ class Planner:
             started_at_ms=self.clock.now_ms(),
             stop_signal=container.stop_signal or str(image.config.get("StopSignal") or ""),
         )
+        if port := choose_port(image.config.get("ExposedPorts")):
+            written[labels.IMAGE_PORT] = str(port)
         if container.health_check is not None:
             written |= labels.health_check_labels(health_checks.of_image(image.config))
         return Plan(

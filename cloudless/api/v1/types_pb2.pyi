@@ -517,7 +517,7 @@ class PlacementDecision(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., candidates: _Optional[_Iterable[_Union[CandidateScore, _Mapping]]] = ..., rejections: _Optional[_Iterable[_Union[FilterRejection, _Mapping]]] = ..., nodes_considered: _Optional[int] = ..., decided_at_ms: _Optional[int] = ..., summary: _Optional[str] = ..., gpus: _Optional[_Iterable[_Union[GpuAllocation, _Mapping]]] = ...) -> None: ...
 
 class ContainerStatus(_message.Message):
-    __slots__ = ("name", "state", "reason", "exit_code", "restart_count", "started_at_ms", "finished_at_ms", "ready", "image_digest", "last_reason", "last_exit_code", "message", "retry_at_ms", "requested_volumes", "tag_digest")
+    __slots__ = ("name", "state", "reason", "exit_code", "restart_count", "started_at_ms", "finished_at_ms", "ready", "image_digest", "last_reason", "last_exit_code", "message", "retry_at_ms", "requested_volumes", "tag_digest", "image_port")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -533,6 +533,7 @@ class ContainerStatus(_message.Message):
     RETRY_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REQUESTED_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     TAG_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_PORT_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: str
     reason: str
@@ -548,7 +549,8 @@ class ContainerStatus(_message.Message):
     retry_at_ms: int
     requested_volumes: _containers.RepeatedScalarFieldContainer[str]
     tag_digest: str
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: bool = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ..., tag_digest: _Optional[str] = ...) -> None: ...
+    image_port: int
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: bool = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ..., tag_digest: _Optional[str] = ..., image_port: _Optional[int] = ...) -> None: ...
 
 class PortBinding(_message.Message):
     __slots__ = ("name", "container_port", "host_port", "protocol")

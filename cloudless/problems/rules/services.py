@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.core.image_port import IMAGE_PORT
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.service.publication import REMEDY, closed_ports
 
@@ -38,6 +39,11 @@ def _missing_target_ports(facts: Facts) -> Iterator[Problem]:
             namespace, name = service.metadata.namespace, service.metadata.name
             cause = f"none of its replicas has a port named {missing[0]}"
             step = "set targetPort to a number, or to the name of a container's port with the same protocol"
+            if missing[0] == IMAGE_PORT:
+                if all(endpoint.not_ready for endpoint in service.endpoints):
+                    continue  # the image may not be there yet
+                cause = "its replicas report no TCP port that their image exposes"
+                step = "name the port: with expose in a Compose file, otherwise as targetPort"
             yield Problem(Severity.ERROR, "service", name, "TargetPortMissing", cause, step, namespace)
 
 

@@ -49,7 +49,8 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "name": "Name of the port, for SRV records; required when there are several.",
         "port": "Port of the virtual IP.",
         "target_port": (
-            "Port of the replicas: a number, or the name of a container's port; equal to port when left out."
+            "Port of the replicas: a number, the name of a container's port, or image-port for the one that the image "
+            "exposes; equal to port when left out."
         ),
         "protocol": "TCP or UDP; TCP when left out.",
         "node_port": (

@@ -14,6 +14,7 @@ from cloudless.coordinator.core.state import State, Touched, WorkloadKey, touche
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.topology import value_of
 from cloudless.coordinator.network.core.address_owners import has_address
+from cloudless.core.image_port import IMAGE_PORT, image_port
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.ordinals import ORDINAL_LABELS, ordinal_labels, replica_name
 from cloudless.core.replacing import replace
@@ -132,7 +133,7 @@ def endpoints_of(state: State, service: Service, selection: Selection | None = N
                 node_id=node.id,
                 zone=node.zone,
                 address=replica.status.address,
-                ports=tuple(_target(port, spec) for port in service.spec.ports),
+                ports=tuple(_target(port, spec, replica) for port in service.spec.ports),
                 backend=backend,
                 hostname=_hostname(service, replica, spec),
                 not_ready=replica.status.phase is not ReplicaPhase.READY,
@@ -167,7 +168,7 @@ def _hostname(service: Service, replica: Replica, spec: WorkloadSpec | None) -> 
     return "" if replica.ordinal is None else replica_name(replica)
 
 
-def _target(port: ServicePort, spec: WorkloadSpec | None) -> int:
+def _target(port: ServicePort, spec: WorkloadSpec | None, replica: Replica | None = None) -> int:
     """The target port on a replica; 0 if its generation has no port of that name."""
     text = port.target_port
     if text.isascii() and text.isdigit():
@@ -177,7 +178,7 @@ def _target(port: ServicePort, spec: WorkloadSpec | None) -> int:
             same = (candidate.protocol or Protocol.TCP) is (port.protocol or Protocol.TCP)
             if candidate.name == text and same:
                 return candidate.container_port
-    return 0
+    return image_port(spec, replica.status) if replica is not None and text == IMAGE_PORT else 0
 
 
 def entrances_of(state: State, service: Service) -> tuple[str, ...]:
@@ -247,7 +248,8 @@ def _endpoint_fields(state: State, replica_id: str) -> tuple[object, ...] | None
     replica = state.replicas.get(replica_id)
     if replica is None or not _serves(replica, not_ready=True) or not is_reachable(replica.status.address):
         return None
-    return replica.node_id, replica.status.address, replica.generation, replica.status.phase is ReplicaPhase.READY
+    status, exposed = replica.status, [each.image_port for each in replica.status.containers if each.image_port]
+    return replica.node_id, status.address, replica.generation, status.phase is ReplicaPhase.READY, exposed
 
 
 def _reachability(state: State, node_id: str) -> tuple[object, ...] | None:

@@ -15,6 +15,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.coordinator.network.core.endpoints import labels_of
 from cloudless.coordinator.workloads.core.assignments import same_for_nodes
+from cloudless.core.image_port import IMAGE_PORT, image_port
 from cloudless.core.model import Replica
 from cloudless.core.ordinals import ORDINAL_LABELS
 from cloudless.core.service import CatalogueReplica
@@ -95,14 +96,16 @@ def _member(state: State, replica: Replica, referenced: ReferencedNames, *, is_n
         namespace=replica.namespace,
         address=replica.status.address if is_newest and has_address(state.nodes[replica.node_id], replica) else "",
         labels={key: value for key, value in labels.items() if key in referenced.labels},
-        ports=tuple(port for port in _named_ports(state.spec_of(replica)) if port.name in referenced.ports),
+        ports=tuple(port for port in _named_ports(state.spec_of(replica), replica) if port.name in referenced.ports),
         app=app,
         compose_service=metadata.labels[COMPOSE_SERVICE] if app else "",
         static_addresses=static_addresses_of(metadata),
     )
 
 
-def _named_ports(spec: WorkloadSpec | None) -> Iterator[ContainerPort]:
+def _named_ports(spec: WorkloadSpec | None, replica: Replica) -> Iterator[ContainerPort]:
+    if exposed := image_port(spec, replica.status):
+        yield ContainerPort(IMAGE_PORT, exposed)
     for container in running_containers(spec) if spec is not None else ():
         yield from (
             ContainerPort(port.name, port.container_port, port.protocol) for port in container.ports if port.name
@@ -117,7 +120,7 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
             continue
         if change.kind == "replica":
             places = {_place(before, change.key), _place(after, change.key)}
-            touched.update(node_id for node_id, _ in (places if len(places) == 2 else ()))
+            touched.update(node_id for node_id, *_ in (places if len(places) == 2 else ()))
         elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
             touched.update(replica.node_id for replica in after.replicas_of(change.namespace, change.key))
     return frozenset(touched - {""})
@@ -128,9 +131,11 @@ def _is_of_app(before: State, after: State, change: Change) -> bool:
     return any(has_compose_network(each.workloads[key].metadata) for each in (before, after) if key in each.workloads)
 
 
-def _place(state: State, replica_id: str) -> tuple[str, int]:
+def _place(state: State, replica_id: str) -> tuple[str, int, int]:
     replica = state.replicas.get(replica_id)
-    return ("", 0) if replica is None else (replica.node_id, replica.generation)
+    if replica is None:
+        return "", 0, 0
+    return replica.node_id, replica.generation, image_port(state.spec_of(replica), replica.status)
 
 
 def needs_app_networks(metadata: Metadata, spec: WorkloadSpec) -> bool:
@@ -174,7 +179,7 @@ def admits_process(state: State, replica: Replica, port: int) -> bool:
     """Whether a replica's policies let a client without an address of its own connect to a TCP port."""
     if not has_policies(state):
         return True
-    ports = tuple(_named_ports(state.spec_of(replica)))
+    ports = tuple(_named_ports(state.spec_of(replica), replica))
     member = CatalogueReplica(replica.id, replica.namespace, labels=labels_of(state, replica), ports=ports)
     return admits_anyone(policies_of(state), member, port)
 

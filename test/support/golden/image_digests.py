@@ -32,3 +32,5 @@ def commands() -> Iterator[tuple[str, Command]]:
     yield "node/pi", ReportReplicas("pi", (ReportedReplica("web-1", status),))  # ignored: there is no such replica
     yield "user/alice", PutApp(Metadata("shop", "default"))
     yield "user/alice", RecordPulledImages("default", "shop", {"web": new})
+    status = ReplicaStatus(ReplicaPhase.READY, containers=(ContainerStatus("main", image_port=80),))
+    yield "node/pi", ReportReplicas("pi", (ReportedReplica("web-1", status),))

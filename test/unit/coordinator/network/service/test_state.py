@@ -19,8 +19,10 @@ from cloudless.coordinator.core.commands import (
 from cloudless.coordinator.fsm.machine import Applied
 from cloudless.coordinator.network.core.address_owners import address_owners_of, nodes_touched
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, entry_of, services_touched
+from cloudless.coordinator.network.core.policies import ReferencedNames, members_of
 from cloudless.coordinator.network.services.state import DeleteService, PutService
-from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus
+from cloudless.core.image_port import IMAGE_PORT, choose_port
+from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import Service, ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec
 from cloudless.core.spec import ContainerPort, Metadata, Protocol
@@ -165,6 +167,23 @@ def test_endpoint_address_must_belong_to_the_replica_node(fabric: Fabric) -> Non
         say(fabric, mine, address=address)
         found = endpoints_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "web"])
         assert {each.node_id for each in found if each.replica_id == mine} == served_by, address
+
+
+@pytest.mark.parametrize(
+    ("exposed", "port"), [("9000/tcp 53/udp 3000", 3000), ("22/tcp 80/tcp", 80), ("53/udp 70000/tcp x", 0)]
+)
+def test_services_and_policies_can_name_the_port_of_the_image(fabric: Fabric, exposed: str, port: int) -> None:
+    put(fabric, "web", workload="web", ports=(ServicePort("http", 80, IMAGE_PORT),))
+    (mine,) = (replica.id for replica in fabric.replicas("web") if replica.node_id == "n1")
+    say(fabric, mine)
+    before, replica = fabric.state, fabric.state.replicas[mine]
+    container = ContainerStatus(service().containers[0].name, image_port=choose_port(dict.fromkeys(exposed.split())))
+    status = dataclasses.replace(replica.status, containers=(container,))
+    applied = fabric.apply(ReportReplicas("n1", (ReportedReplica(mine, status),)))
+    assert ("n1", (port,)) in served(fabric, "web")
+    assert bool(services_touched(before, fabric.state, applied.changes)) == bool(port)
+    members = members_of(fabric.state, "n1", ReferencedNames(frozenset(), frozenset({IMAGE_PORT})))
+    assert [each.container_port for member in members for each in member.ports] == ([port] if port else [])
 
 
 STEPS = st.lists(
