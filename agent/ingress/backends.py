@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import hashlib
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
+from cloudless.agent.ingress import forwarding, middlewares, passthrough
 from cloudless.agent.ingress.endpoints import Endpoints
-from cloudless.agent.ingress.frontends import IS_IPV6
 from cloudless.agent.ingress.passwords import Users
+from cloudless.agent.ingress.paths import DOT_SEGMENT
 from cloudless.agent.ingress.routes import Route
+from cloudless.agent.ingress.syntax import literal, network_acl, word
+from cloudless.resources.ingress.options import ADDRESSES, CREDENTIALS, IngressStickyCookie
 
 UNUSED: Final = "127.0.0.1:1"  # the address of a spare server, which is disabled
 FAILURES_MAX: Final = 10  # wrong passwords from one address in 10 s
@@ -17,12 +21,7 @@ _CREDENTIALS_BYTES_MAX: Final = 1024
 # Keeping a copy of each request for a retry costs a tenth of the proxy's CPU time. The copy is needed if a replica
 # closes an idle connection during its reuse, which is rare on a busy route.
 _BUSY_PER_S: Final = 1000
-_NETWORKS_PER_LINE: Final = 32
-
-
-def word(text: str) -> str:
-    """Quotes any text as one word of HAProxy's configuration, by escaping every byte."""
-    return "".join(f"\\x{byte:02x}" for byte in text.encode())
+TUNNEL_TIMEOUT_MS: Final = 3_600_000
 
 
 def slots_for(endpoints: Endpoints) -> int:
@@ -30,29 +29,86 @@ def slots_for(endpoints: Endpoints) -> int:
     return 2 * len(endpoints.weights) + 2
 
 
-def lines(route: Route, endpoints: Endpoints, *, https_port: int, filters: bool) -> Iterator[str]:
-    """`https_port`: the public HTTPS port; 0: none. `filters`: this HAProxy has Lua filters."""
+def lines(
+    route: Route, endpoints: Endpoints, *, ports: Mapping[str, int], proxies: Sequence[str], filters: bool
+) -> Iterator[str]:
+    """`ports`: the public ports, by scheme. `proxies`: the networks that the node trusts.
+    `filters`: this HAProxy has Lua filters."""
     if route.closed:
         yield "http-request deny deny_status 503"
         return
-    yield f"timeout server {route.timeout_ms}ms"
-    yield from _address_checks(route)
-    if route.redirect_to_https and https_port:
-        port = "" if https_port == 443 else f":{https_port}"
-        yield f"http-request redirect location https://%[var(txn.host)]{port}%[pathq] code 308 if {{ fe_name http }}"
-    elif route.redirect_to_https:
-        yield "http-request deny deny_status 503"
-    yield from _credential_checks(route)
+    yield from _timeouts(route.timeout_ms)
+    if route.passthrough:
+        yield from (*passthrough.BACKEND, *_address_checks(route), *_servers(route, endpoints))
+        return
+    if route.trusted_proxies:
+        yield from forwarding.believe((*proxies, *route.trusted_proxies))
+    checks = {ADDRESSES: _address_checks(route), CREDENTIALS: _credential_checks(route)}
+    placed = {step.check: checks.pop(step.check) for step in route.middlewares if step.check}
+    yield from checks.get(ADDRESSES, ())
+    if route.redirect_to_https:
+        yield _to_https(ports.get("https", 0))
+    yield from checks.get(CREDENTIALS, ())
     if route.max_body_size_bytes:
         yield from _body_limit(route.max_body_size_bytes, filters=filters)
     if prefix := route.strip_prefix.rstrip("/"):
         yield rf"http-request replace-path '^(%..|[^%]){{{len(unquote_to_bytes(prefix))}}}/?(.*)' '/\2'"
-        yield f"http-request set-header x-forwarded-prefix {word(prefix.replace('%', '%%'))}"
+        yield f"http-request set-header x-forwarded-prefix {literal(prefix)}"
+        yield f"http-request deny deny_status 400 if {{ path {DOT_SEGMENT} }}"
+    yield from middlewares.lines(route, placed, ports)
+    if not route.service and any(step.redirect for step in route.middlewares):
+        yield "http-request deny deny_status 404"
     yield f"http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }} {{ be_sess_rate lt {_BUSY_PER_S} }}"
+    yield from _servers(route, endpoints)
+
+
+def ca_file(pem: str) -> str:
+    return f"ca-{hashlib.sha256(pem.encode()).hexdigest()}.pem"
+
+
+def _timeouts(timeout_ms: int) -> Iterator[str]:
+    yield f"timeout server {timeout_ms}ms"
+    if timeout_ms > TUNNEL_TIMEOUT_MS:
+        yield f"timeout tunnel {timeout_ms}ms"
+    else:
+        yield "no option abortonclose"  # a client may close its sending side, and wait
+
+
+def _to_https(port: int) -> str:
+    """Port 0: the node has no HTTPS."""
+    redirect = f"redirect location https://%[var(txn.host)]{'' if port == 443 else f':{port}'}%[pathq] code 308"
+    return f"http-request {redirect if port else 'deny deny_status 503'} unless {{ var(txn.scheme) -m str https }}"
+
+
+def _sticky_cookie(cookie: IngressStickyCookie, service: str) -> Iterator[str]:
+    """Its value is a hash of the replica's address, so it holds for all routes, nodes and reloads."""
+    key = hashlib.sha256(service.encode()).hexdigest()
+    attributes = {
+        "secure": cookie.secure,
+        "httponly": cookie.http_only,
+        f"attr SameSite={cookie.same_site.title()}": cookie.same_site,
+        f"attr Max-Age={-(-cookie.max_age_ms // 1000)}": cookie.max_age_ms,
+    }
+    wanted = " ".join(text for text, value in attributes.items() if value)
+    yield f"cookie {word(cookie.name or f'_{key[:5]}')} insert indirect dynamic {wanted}"
+    yield f"dynamic-cookie-key {key}"
+
+
+def _protocol(route: Route) -> str:
+    if (tls := route.backend_tls) is None:
+        return " proto h2" if route.h2c else ""
+    verify = "none" if tls.insecure_skip_verify else f"required ca-file {ca_file(tls.ca) if tls.ca else '@system-ca'}"
+    name = f"str({word(tls.server_name)})" if tls.server_name else "var(txn.host)"
+    return f" ssl verify {verify} sni {name} alpn h2,http/1.1"
+
+
+def _servers(route: Route, endpoints: Endpoints) -> Iterator[str]:
+    if route.sticky_cookie is not None:
+        yield from _sticky_cookie(route.sticky_cookie, f"{route.namespace}/{route.service}:{route.port}")
     if endpoints.sticky:
         yield "balance source"
         yield "hash-type consistent"
-    protocol = " proto h2" if route.h2c else ""
+    protocol = _protocol(route)
     for slot, (address, weight) in enumerate(endpoints.weights.items()):
         yield f"server s{slot} {address} weight {weight}{protocol}"
     for slot in range(len(endpoints.weights), slots_for(endpoints)):
@@ -60,21 +116,16 @@ def lines(route: Route, endpoints: Endpoints, *, https_port: int, filters: bool)
 
 
 def _address_checks(route: Route) -> Iterator[str]:
+    refuse = "tcp-request content reject" if route.passthrough else "http-request deny"
     if route.allow_from:
-        yield from _allow_list(route)
+        yield from (*network_acl("allowed", "var(txn.client)", route.allow_from), f"{refuse} unless allowed")
+    if route.deny_from:
+        yield from (*network_acl("denied", "var(txn.client)", route.deny_from), f"{refuse} if denied")
 
 
 def _credential_checks(route: Route) -> Iterator[str]:
     if route.users is not None:
         yield from _authentication(route.users, route.realm or "Restricted")
-
-
-def _allow_list(route: Route) -> Iterator[str]:
-    for version, family in ((4, f"!{IS_IPV6}"), (6, IS_IPV6)):
-        networks = [str(each) for each in route.allow_from if each.version == version]
-        for at in range(0, len(networks), _NETWORKS_PER_LINE):
-            yield f"acl allowed{version} src {' '.join(networks[at : at + _NETWORKS_PER_LINE])}"
-        yield f"http-request deny if {family}{f' !allowed{version}' if networks else ''}"
 
 
 def _authentication(users: Users, realm: str) -> Iterator[str]:

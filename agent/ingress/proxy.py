@@ -21,6 +21,7 @@ import structlog
 from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, request_counts, servers
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
+from cloudless.agent.ingress.placeholder import with_placeholder
 from cloudless.agent.ingress.processes import Generation, Predecessor, Program
 from cloudless.agent.ingress.routes import Certificate, Route, Routing
 from cloudless.agent.runtime import ids
@@ -103,6 +104,7 @@ class Proxy:
         if self.generation is None:
             await self._adopt(root)
         setup = await asyncio.to_thread(self._setup, root, haproxy)
+        routing = await asyncio.to_thread(with_placeholder, routing, root)
         present = {*routing.routes, *routing.certificates} if self._refused else set()
         self._refused = {item: why for item, why in self._refused.items() if item in present}
         failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, force=force)
@@ -192,7 +194,16 @@ class Proxy:
         (jail := root / "jail").mkdir(exist_ok=True)
         jail.chmod(0o711)
         files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        return config.Setup(found, jail, user, haproxy.version, min(_CONNECTIONS_MAX, (files_max - _SPARE_FILES) // 2))
+        return config.Setup(
+            found,
+            jail,
+            user,
+            haproxy.version,
+            min(_CONNECTIONS_MAX, (files_max - _SPARE_FILES) // 2),
+            trusted_proxies=settings.trusted_proxies,
+            proxy_protocol_from=settings.proxy_protocol_from,
+            header_bytes=settings.header_bytes,
+        )
 
     def _accepted(self, routing: Routing) -> Routing:
         if not (refused := self._refused):

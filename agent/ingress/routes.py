@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 from cloudless.agent.ingress.passwords import Users, users_of, within_budget
 from cloudless.api.v1 import ingress_table_pb2 as pb
-from cloudless.resources.ingress import model, strict
+from cloudless.api.v1.convert import from_proto
+from cloudless.core.violations import Violation
+from cloudless.resources.ingress import model, option_rules, options, strict
 
 GUARDED: Final = ":guarded"  # suffix of a protected route's backend name
 
@@ -29,6 +32,13 @@ _CERTIFICATE: Final = re.compile(_PEM.format(kind="CERTIFICATE"))
 _KEY: Final = re.compile(_PEM.format(kind="(?:RSA |EC )?PRIVATE KEY"))
 _TIMEOUT_MS_MAX: Final = 2**31 - 1  # HAProxy's limit
 _BODY_BYTES_MAX: Final = 2**62
+# Routes that are tried in order cost time on the thread that serves every namespace.
+_ORDERED_MAX: Final = 1000  # of a namespace
+_REGEXES_MAX: Final = 64  # in the conditions of a host
+_PASSTHROUGH_FIELDS: Final = frozenset(
+    ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "priority",
+     "timeout_ms", "allow_from", "deny_from")
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +54,14 @@ class Route:
     service: str = ""
     port: str = ""
     h2c: bool = False
+    passthrough: bool = False
+    backend_tls: options.IngressBackendTls | None = None  # None: the replicas do not speak TLS
+    when: tuple[options.IngressCondition, ...] = ()
+    priority: int = 0
+    middlewares: tuple[options.IngressMiddleware, ...] = field(default=(), hash=False)
+    sticky_cookie: options.IngressStickyCookie | None = None
+    deny_from: tuple[str, ...] = ()
+    trusted_proxies: tuple[str, ...] = ()
     strip_prefix: str = ""
     redirect_to_https: bool = False
     max_body_size_bytes: int = 0
@@ -57,11 +75,38 @@ class Route:
     def backend(self) -> str:
         """The name of its HAProxy backend, which the access log shows."""
         guarded = self.closed or self.users is not None or self.allow_from
+        limited = self.deny_from or any(step.rate_limit or step.in_flight_limit for step in self.middlewares)
         digest = hashlib.sha256(f"{self.id} {self.host} {self.path} {self.path_type}".encode()).hexdigest()[:16]
-        return f"{self.namespace}:{self.ingress}:{digest}{GUARDED if guarded else ''}"
+        return f"{self.namespace}:{self.ingress}:{digest}{GUARDED if guarded or limited else ''}"
+
+    @property
+    def is_guarded(self) -> bool:
+        return self.backend.endswith(GUARDED)
+
+    @property
+    def is_ordered(self) -> bool:
+        """Whether the longest path alone cannot select among the routes of its host."""
+        return bool(self.when or self.priority)
+
+    @property
+    def rewrites(self) -> bool:
+        return bool(self.strip_prefix) or any(step.rewrite for step in self.middlewares)
+
+    def takes_scheme(self, scheme: str) -> bool:
+        return all((scheme in test.values) != test.negate for test in self.when if test.type == "scheme")
 
     def shut(self) -> Route:
-        return Route(self.id, self.namespace, self.ingress, self.host, self.path, self.path_type, closed=True)
+        """Drops the conditions too, which may be what cannot be honoured."""
+        return Route(
+            self.id,
+            self.namespace,
+            self.ingress,
+            self.host,
+            self.path,
+            self.path_type,
+            priority=self.priority,
+            closed=True,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,14 +136,18 @@ def checked(table: pb.IngressTable) -> Routing:
             rejected[entry.id] = "its host or path is not valid"
             continue
         namespace, ingress = (name if _NAME.fullmatch(name) else "invalid" for name in (entry.namespace, entry.ingress))
-        base = Route(entry.id, namespace, ingress, entry.host, entry.path, entry.path_type)
+        base = Route(entry.id, namespace, ingress, entry.host, entry.path, entry.path_type, priority=entry.priority)
         try:
-            route = base.shut() if entry.closed else _with_options(base, strict.understood(entry), lists)
+            known = strict.understood(entry)
+            base = _with_conditions(base, known)
+            route = replace(base, closed=True) if entry.closed else _with_options(base, known, lists)
         except ValueError as error:
-            route, rejected[entry.id] = base.shut(), str(error)
+            route, rejected[entry.id] = replace(base, closed=True), str(error)
         if route.users is not None and route.users.problem:
             rejected[entry.id] = route.users.problem
         routes.setdefault(route.backend, route)
+    for route, why in _conflicts(list(routes.values())):
+        routes[route.backend], rejected[route.id] = replace(route.shut(), priority=0), why
     for each in table.certificates:
         chain, key = [found[0] for found in _CERTIFICATE.finditer(each.chain_pem)], _KEY.search(each.key_pem)
         if not chain or key is None:
@@ -115,10 +164,56 @@ def checked(table: pb.IngressTable) -> Routing:
     return Routing(tuple(routes.values()), tuple(certificates), challenges, rejected)
 
 
+def _conflicts(routes: Sequence[Route]) -> Iterator[tuple[Route, str]]:
+    """The routes that cannot be served beside the others, and why."""
+    decrypted = {route.host for route in routes if not route.passthrough and route.takes_scheme("https")}
+    ordered = {route.host for route in routes if route.is_ordered}
+    tried = Counter(route.namespace for route in routes if route.host in ordered)
+    regexes = Counter(route.host for route in routes for test in route.when if test.regex)
+    crowded = ordered & {route.host for route in routes if tried[route.namespace] > _ORDERED_MAX}
+    for route in routes:
+        if route.passthrough and route.host in decrypted:
+            yield route, "passthrough would bypass the other rules of its host: limit those to the scheme http"
+        elif regexes[route.host] > _REGEXES_MAX:
+            yield route, f"the conditions of its host have more than {_REGEXES_MAX} regular expressions"
+        elif route.host in crowded:
+            yield route, f"a namespace may have {_ORDERED_MAX} rules on hosts with conditions or priorities"
+
+
+def _require(violations: Iterable[Violation]) -> None:
+    for violation in violations:
+        raise ValueError(f"{violation.path}: {violation.message}")
+
+
+def _with_conditions(base: Route, entry: pb.IngressRoute) -> Route:
+    """Raises ValueError."""
+    when = tuple(from_proto(each, options.IngressCondition) for each in entry.when)
+    _require(option_rules.validate_conditions(when, "when"))
+    return replace(base, when=when) if when else base
+
+
+def _with_middlewares(base: Route, entry: pb.IngressRoute) -> Route:
+    """Also with the other options that `option_rules` covers. Raises ValueError."""
+    sticky, tls = entry.HasField("sticky_cookie"), entry.protocol == model.HTTPS
+    route = replace(
+        base,
+        passthrough=entry.protocol == model.PASSTHROUGH,
+        middlewares=tuple(from_proto(each, options.IngressMiddleware) for each in entry.middlewares),
+        sticky_cookie=from_proto(entry.sticky_cookie, options.IngressStickyCookie) if sticky else None,
+        backend_tls=from_proto(entry.backend_tls, options.IngressBackendTls) if tls else None,
+        deny_from=tuple(entry.deny_from),
+        trusted_proxies=tuple(entry.trusted_proxies),
+    )
+    _require(option_rules.validate_options(route))
+    if route.passthrough and (others := {each.name for each, _ in entry.ListFields()} - _PASSTHROUGH_FIELDS):
+        raise ValueError(f"passthrough cannot honour {min(others)}")
+    return route
+
+
 def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users]) -> Route:
     """Raises ValueError."""
     known_type = entry.path_type in (model.EXACT, model.PREFIX, model.STRING_PREFIX)
-    if not known_type or entry.protocol not in ("", model.HTTP, model.H2C):
+    if not known_type or entry.protocol not in ("", *model.PROTOCOLS):
         raise ValueError("this agent does not know its path type or protocol: upgrade the agent")
     if not entry.path.startswith(entry.strip_prefix.rstrip("/")):
         raise ValueError("its path does not start with the prefix to strip")
@@ -130,7 +225,7 @@ def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users
     if any("%" in each for each in entry.allow_from):  # Python takes any text as the zone of an IPv6 address
         raise ValueError("a network of its allow list has a zone")
     return replace(
-        base,
+        _with_middlewares(base, entry),
         service=entry.service,
         port=entry.port,
         h2c=entry.protocol == model.H2C,

@@ -52,7 +52,8 @@ end
 function Reset:http_headers(txn, message)
   if txn.f:fc_http_major() ~= 2 then
     self.http_headers = false
-  elseif message:is_resp() and txn.f:res_hdr_cnt("content-length") == 0 and txn.f:status() ~= 101 then
+  elseif message:is_resp() and (txn.f:res_hdr_cnt("content-length") == 0 or txn:get_var("txn.compress"))
+    and txn.f:status() ~= 101 then
     self.end_analyze = nil
     filter.register_data_filter(self, message.channel)  -- or http_end is not called
   end

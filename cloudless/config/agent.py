@@ -262,6 +262,19 @@ class IngressConfig:
         "ingress.advertise.",
         kinds.ADVERTISED,
     )
+    trusted_proxies: tuple[str, ...] = setting(
+        (), "Addresses or networks of proxies and tunnels whose X-Forwarded-* headers are believed.", kinds.NETWORKS
+    )
+    proxy_protocol_from: tuple[str, ...] = setting(
+        (),
+        "Addresses or networks of load balancers that start each connection with the PROXY protocol.",
+        kinds.NETWORKS,
+    )
+    header_bytes: int = setting(
+        64 * 2**10,
+        "Largest size of a request's or response's headers; it sets the size of each buffer.",
+        kinds.HEADER_SIZE,
+    )
     program: str = setting("haproxy", "Name or path of HAProxy, version 2.4 or later.")
     access_log_bytes: int = setting(
         16 * 2**20, "The access log is rotated at this size, and one rotated file is kept.", kinds.SIZE

@@ -17,6 +17,7 @@ from typing import Any, Final
 from cloudless.core.model import DeviceClass
 from cloudless.core.rules.validation import validate_labels
 from cloudless.core.syntax import hours
+from cloudless.core.syntax.host_names import parse_network
 from cloudless.core.syntax.labels import RESTRICTED, is_dns_label
 from cloudless.discovery.choice import METHODS
 from cloudless.identity.spiffe import COORDINATOR, is_name, is_trust_domain
@@ -179,6 +180,7 @@ NAMESPACES: Final = _each(is_dns_label, "a namespace: at most 63 lower-case lett
 DURATION: Final = Kind("DURATION", lambda ms: _require(ms > 0, f"{ms}ms", "longer than 0"))
 DURATION_OR_NONE: Final = Kind("DURATION", _accept)
 SIZE: Final = _rule("SIZE", lambda size: size > 0, "more than 0 bytes")
+HEADER_SIZE: Final = _rule("SIZE", lambda size: 2**14 <= size <= 2**20, "between 16Ki and 1Mi")
 SIZE_OR_NONE: Final = Kind("SIZE", _accept)
 CPUS: Final = Kind("CPUS", _accept)
 FILE: Final = Kind("FILE", _accept)
@@ -197,6 +199,7 @@ OPTIONAL_HTTPS_URL: Final = _optional(
 DOMAINS: Final = _each(lambda name: _is_host(name) and not _is_ip(name), "a DNS name, for example office.example.org")
 DIALLED: Final = _each(partial(_is_host_port, lowest=1), "HOST:PORT, for example 192.0.2.10:8443")
 ADVERTISED: Final = _each(_is_advertised, "HOST:PORT or HOST")
+NETWORKS: Final = _each(parse_network, "an address or a network, such as 192.0.2.0/24")
 CERTIFICATE_NAMES: Final = _each(lambda name: _is_host(name.removeprefix("*.")), "a DNS name or an IP address")
 IP_ADDRESS: Final = _rule("ADDRESS", _is_ip, "an IP address")
 OPTIONAL_TRUST_DOMAIN: Final = _optional(

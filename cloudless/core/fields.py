@@ -6,7 +6,7 @@ import dataclasses
 from typing import Any, Final, Literal
 
 Kind = Literal[
-    "cpu", "bytes", "bitrate", "duration", "age", "pause", "grace", "port", "scalar_string", "mode",
+    "cpu", "bytes", "bitrate", "duration", "age", "pause", "grace", "timeout", "port", "scalar_string", "mode",
     "json",  # any value, held as canonical JSON text
     "names",  # a list of text, or one text
     "expression",  # text, or true or false

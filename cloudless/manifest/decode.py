@@ -46,6 +46,7 @@ _SCALARS: Final[Mapping[str, tuple[str, str, Callable[[str], int] | None]]] = {
     "duration": ("a duration", "write a duration such as 30s, 1m30s or 250ms", quantity.parse_duration),
     "age": ("a duration", "write a duration such as 30d or 12h", quantity.parse_age),
     "pause": ("a duration or manual", "write a duration such as 1m, or manual", quantity.parse_pause),
+    "timeout": ("a duration or none", "write a duration such as 30s, or none", quantity.parse_timeout),
     "grace": ("a duration or auto", "write a duration such as 30s, or auto", quantity.parse_grace),
 }
 MISSING: Final = object()

@@ -28,6 +28,7 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
     "duration": quantity.format_duration,
     "age": quantity.format_age,
     "pause": quantity.format_pause,
+    "timeout": quantity.format_timeout,
     "grace": quantity.format_grace,
     "mode": "0{:03o}".format,
 }

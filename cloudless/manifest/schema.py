@@ -31,7 +31,7 @@ LATER_KINDS: Final = frozenset(
 
 Kind = Literal[
     "text", "number", "switch", "choice", "object", "list", "map", "cpu", "bytes", "bitrate", "duration", "pause",
-    "age", "grace", "port", "scalar_string", "seconds", "mode", "json", "names", "expression",
+    "age", "grace", "timeout", "port", "scalar_string", "seconds", "mode", "json", "names", "expression",
 ]  # fmt: skip
 
 

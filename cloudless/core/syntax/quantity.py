@@ -16,6 +16,7 @@ _LENGTH_MAX: Final = 32
 _DAY_MS: Final = 86_400_000
 _CONTEXT: Final = Context(prec=80)  # represents 32 digits times the largest unit exactly
 
+TIMEOUT_MS_NONE: Final = 24 * 86_400_000  # the whole days that a 32-bit timer can count
 _BYTE_UNITS: Final = {
     "": 1, "k": 10**3, "K": 10**3, "M": 10**6, "G": 10**9, "T": 10**12, "P": 10**15,
     "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40, "Pi": 2**50,
@@ -124,6 +125,14 @@ def parse_grace(text: str) -> int:
 
 def format_grace(ms: int) -> str:
     return "auto" if ms == -1 else format_duration(ms)
+
+
+def parse_timeout(text: str) -> int:
+    return TIMEOUT_MS_NONE if text == "none" else parse_duration(text)
+
+
+def format_timeout(ms: int) -> str:
+    return "none" if ms == TIMEOUT_MS_NONE else format_duration(ms)
 
 
 def format_cpu(millis: int) -> str:

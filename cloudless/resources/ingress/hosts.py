@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.core.quick import quick_frozen
-from cloudless.resources.ingress.model import ACME, FABRIC, NONE, SECRET, IngressSpec, IngressTls
+from cloudless.resources.ingress.model import ACME, FABRIC, NONE, PASSTHROUGH, SECRET, IngressSpec, IngressTls
 
 # No public CA issues for these: RFC 6761, 6762, 7686, 8375 and 9476, ICANN's .internal, and common undelegated names.
 _PRIVATE_SUFFIXES: Final = tuple(
@@ -42,6 +42,7 @@ def hosts_of(spec: IngressSpec) -> tuple[str, ...]:
 def tls_of(spec: IngressSpec) -> dict[str, HostTls]:
     """The source of the certificate of each host of an ingress."""
     named = {host: entry for entry in spec.tls for host in entry.hosts}
+    named |= {rule.host: IngressTls(issuer=NONE) for rule in spec.rules if rule.protocol == PASSTHROUGH}
     others = next((entry for entry in spec.tls if not entry.hosts), IngressTls())
     return {host: _source(host, named.get(host, others)) for host in hosts_of(spec)}
 

@@ -69,7 +69,7 @@ class IngressManifest(Document):
                 "secret."
             ),
             "max_body_size_bytes": "Largest request body; no limit when left out.",
-            "timeout_ms": "Longest wait for a replica's response, or for more of it; 60s when left out.",
+            "timeout_ms": "Longest wait for a replica's response, or for more of it, or none; 60s when left out.",
             "basic_auth": "Asks for a user name and a password.",
             "allow_from": "Client addresses or networks that may use the routes; all when left out.",
             "share_hosts_with": "Other namespaces that may route other paths of the hosts, if they list this one.",

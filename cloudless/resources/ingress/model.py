@@ -11,6 +11,7 @@ from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.quantity import parse_timeout
 from cloudless.resources.ingress.options import (
     IngressBackendTls,
     IngressCondition,
@@ -32,7 +33,7 @@ FABRIC: Final = "fabric"
 SECRET: Final = "secret"  # noqa: S105
 NONE: Final = "none"
 TIMEOUT_MS_DEFAULT: Final = 60_000
-TIMEOUT_MS_NONE: Final = 24 * 86_400_000  # the whole days that HAProxy's timers can count
+TIMEOUT_MS_NONE: Final = parse_timeout("none")
 
 
 @quick_frozen
@@ -83,7 +84,7 @@ class IngressSpec:
     tls: tuple[IngressTls, ...] = ()
     redirect_to_https: bool | None = None
     max_body_size_bytes: int = quantity("bytes", key="maxBodySize")
-    timeout_ms: int = quantity("duration", key="timeout")
+    timeout_ms: int = quantity("timeout", key="timeout")
     basic_auth: IngressBasicAuth | None = None
     allow_from: tuple[str, ...] = ()
     share_hosts_with: Annotated[tuple[str, ...], Since(17)] = ()

@@ -28,6 +28,8 @@ _TOKEN: Final = re.compile(
     r"|(?P<sign>[)|^$]|\\[bBAz])"
     rf"|(?P<character>{_ESCAPE}|[^\\(\[])"
 )
+# A pattern that starts with .* matches at the start or nowhere; trying each position would take quadratic time.
+_ANCHORED: Final = re.compile(r"(\(\?i\))?(\^|\.[*+]|\(\.[*+]\??\)(?![*?{]))")
 _REFERENCE: Final = re.compile(r"\$(?:\{(\w+)\}|([0-9]|\w+)|\$)|.", re.ASCII | re.DOTALL)
 
 
@@ -66,7 +68,7 @@ def parse(text: str, *, at_start: bool = False) -> Pattern:
     """`at_start`: as if each alternative began with ^. Raises ValueError."""
     parts: list[str] = []
     groups, count, depth, previous = {"0": 0}, 0, 0, ""
-    anchored, stride = text.removeprefix("(?i)").startswith("^"), max(_STRIDE, len(text) // 4)
+    anchored, stride = bool(_ANCHORED.match(text)), max(_STRIDE, len(text) // 4)
     for token in _tokens(text):
         kind, part = token.lastgroup or "", token[0]
         if kind == "repeat":

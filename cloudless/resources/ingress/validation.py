@@ -163,7 +163,7 @@ def _options(spec: IngressSpec) -> Iterator[Violation]:
     if not 0 <= spec.max_body_size_bytes <= BODY_BYTES_MAX:
         yield Violation("spec.maxBodySize", "the size is out of range", "use a size such as 100Mi, or leave it out")
     if not 0 <= spec.timeout_ms <= TIMEOUT_MS_MAX:
-        yield Violation("spec.timeout", "the time is out of range", "use at most 576h")
+        yield Violation("spec.timeout", "the time is out of range", "use at most 576h, or none")
     if (auth := spec.basic_auth) is not None:
         if not _SECRET_NAME.fullmatch(auth.secret):
             what = f"{auth.secret[:80]!r} is not the name of a secret"

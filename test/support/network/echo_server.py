@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import signal
+import ssl
 import sys
 from collections.abc import AsyncIterator
 from typing import Any
@@ -15,7 +16,9 @@ from aiohttp import web
 
 
 @contextlib.asynccontextmanager
-async def http_echo(name: str, host: str = "127.0.0.1", port: int = 0) -> AsyncIterator[int]:
+async def http_echo(
+    name: str, host: str = "127.0.0.1", port: int = 0, *, tls: ssl.SSLContext | None = None
+) -> AsyncIterator[int]:
     """Describes each request as JSON, and returns WebSocket messages. `/hang` is not answered. Yields the port."""
     closing = asyncio.Event()
 
@@ -40,7 +43,7 @@ async def http_echo(name: str, host: str = "127.0.0.1", port: int = 0) -> AsyncI
     runner = web.ServerRunner(web.Server(answer, access_log=None), shutdown_timeout=1)
     await runner.setup()
     try:
-        await web.TCPSite(runner, host, port).start()
+        await web.TCPSite(runner, host, port, ssl_context=tls).start()
         yield runner.addresses[0][1]
     finally:
         closing.set()

@@ -19,8 +19,10 @@ from cloudless.agent.ingress.node import IngressNode, NodeContext
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressRoute, IngressTable
 from cloudless.config.agent import IngressConfig
+from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.errors import FailedPrecondition
+from cloudless.manifest import Source, parse
 from cloudless.testing.addresses import free_port
 from cloudless.testing.missing import missing
 
@@ -38,6 +40,23 @@ def require_haproxy() -> processes.Program:
 def route(host: str, path: str = "/", service: str = "a", **options: Any) -> IngressRoute:
     fields = {"id": host + path, "namespace": NAMESPACE, "ingress": "web", "path_type": "Prefix", **options}
     return IngressRoute(host=host, path=path, service=service, **fields)
+
+
+def site(host: str, *middlewares: object, rule: Mapping[str, object] | None = None, **options: Any) -> dict[str, Any]:
+    """The `spec` of a manifest with one rule."""
+    return {"rules": [{"host": host, "service": "a", **(rule or {})}], "middlewares": middlewares, **options}
+
+
+def parsed(spec: Mapping[str, Any]) -> Any:
+    document = {"apiVersion": "cloudless.dev/v1", "kind": "Ingress", "metadata": {"name": "web"}, "spec": spec}
+    return parse([Source("ingress.json", json.dumps(document))])
+
+
+def routes_from(*specs: Mapping[str, Any]) -> list[IngressRoute]:
+    """The table of the manifests with these specs."""
+    results = [parsed(spec) for spec in specs]
+    assert not (problems := [problem for each in results for problem in each.problems]), problems
+    return routes_message({(NAMESPACE, f"web{n}"): each.documents[0].spec for n, each in enumerate(results)})
 
 
 class LocalIngress:

@@ -16,7 +16,7 @@ from cloudless.manifest.encode import document, to_yaml
 from cloudless.resources.document import field_types
 
 ZEROS = {"number": 0, "seconds": 0, "mode": 0, "cpu": 0, "bytes": 0, "bitrate": "0bps"}
-ZEROS |= dict.fromkeys(("duration", "age", "pause", "grace"), "0s")
+ZEROS |= dict.fromkeys(("duration", "age", "pause", "grace", "timeout"), "0s")
 EMPTY = {"list": [], "names": [], "map": {}} | dict.fromkeys(("text", "port", "scalar_string", "expression"), "")
 HAS_DEFAULT = re.compile(r"by default|left out|[Tt]he default|\(default\)")
 
