@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.agent.paths import INGRESS_DIRECTORY
@@ -12,6 +12,7 @@ from cloudless.api.v1.session_pb2 import AccessLogOpen
 from cloudless.config import AgentConfig
 
 if TYPE_CHECKING:
+    from cloudless.agent.ingress.auth.sockets import Coordinator
     from cloudless.agent.ingress.node import IngressNode
     from cloudless.agent.node_network import NodeNetwork
 
@@ -19,7 +20,8 @@ if TYPE_CHECKING:
 class IngressRole:
     """Event loop only."""
 
-    def __init__(self, config: AgentConfig) -> None:
+    def __init__(self, config: AgentConfig, coordinator: Callable[[], Coordinator]) -> None:
+        self._coordinator = coordinator
         self._config = config
         self._directory = config.data_dir / INGRESS_DIRECTORY
         self._node: IngressNode | None = None
@@ -76,7 +78,7 @@ class IngressRole:
             catalogue = network.catalogue or CatalogueCache(self._directory / "catalogue", fabric=fabric)
             services = catalogue.services.copy if network.services is None else network.services.current
             meshed = network.overlay is not None and bool(self._config.mesh.listen)
-            around = NodeContext(node_id, fabric, catalogue, services, meshed)
+            around = NodeContext(node_id, fabric, catalogue, services, meshed, coordinator=self._coordinator)
             self._node = IngressNode(self._config.ingress, self._directory, around, self._publish)
             if self._table is not None:
                 self._node.take(self._table)

@@ -8,6 +8,8 @@ from typing import Final
 from urllib.parse import unquote_to_bytes
 
 from cloudless.agent.ingress import forwarding, middlewares, passthrough
+from cloudless.agent.ingress.auth import rules as auth
+from cloudless.agent.ingress.auth.checks import Checker
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.passwords import Users
 from cloudless.agent.ingress.paths import DOT_SEGMENT
@@ -43,6 +45,7 @@ def lines(
         return
     if route.trusted_proxies:
         yield from forwarding.believe((*proxies, *route.trusted_proxies))
+    yield from auth.on_entry(route.check, near_login=route.near_login)
     checks = {ADDRESSES: _address_checks(route), CREDENTIALS: _credential_checks(route)}
     placed = {step.check: checks.pop(step.check) for step in route.middlewares if step.check}
     yield from checks.get(ADDRESSES, ())
@@ -126,6 +129,18 @@ def _address_checks(route: Route) -> Iterator[str]:
 def _credential_checks(route: Route) -> Iterator[str]:
     if route.users is not None:
         yield from _authentication(route.users, route.realm or "Restricted")
+    if route.check is not None:
+        yield from auth.checking(route.check)
+
+
+def checker_servers(checker: Checker, endpoints: Endpoints) -> Iterator[str]:
+    if name := checker.server_name:
+        verify = f"required verifyhost {name} ca-file @system-ca" if checker.verify else "none"
+        yield f"default-server ssl sni str({name}) verify {verify}"
+    for slot, (address, weight) in enumerate(endpoints.weights.items()):
+        yield f"server s{slot} {address} weight {weight}"
+    for slot in range(len(endpoints.weights), slots_for(endpoints)):
+        yield f"server s{slot} {UNUSED} disabled"
 
 
 def _authentication(users: Users, realm: str) -> Iterator[str]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.ingress import backends, forwarding, frontends, limits, passthrough, scripts
+from cloudless.agent.ingress.auth import rules as auth
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
 from cloudless.agent.ingress.routes import Certificate, Routing
@@ -45,6 +46,11 @@ class Setup:
     header_bytes: int = 64 * 1024
 
     @property
+    def sockets(self) -> Path:
+        """`jail`, as the running proxy sees it."""
+        return self.jail if self.user is None else Path("/")
+
+    @property
     def has_filters(self) -> bool:
         return self.version >= (2, 6)
 
@@ -63,6 +69,9 @@ def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) ->
     lua = {}
     if filters and any(route.max_body_size_bytes for route in routes):
         lua["body_limit.lua"] = scripts.BODY_LIMIT
+    checks = dict.fromkeys(route.check for route in routes if route.check)
+    if checks or any(route.near_login for route in routes):
+        lua["checks.lua"] = auth.script(checks, setup.sockets)
     if any(users.apache for users in lists.values()):
         lua["passwords.lua"] = scripts.PASSWORDS
     if any(step.rate_limit for route in routes for step in route.middlewares):
@@ -88,7 +97,9 @@ def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) ->
         lines = backends.lines(
             route, endpoints.get(route.id, Endpoints()), ports=ports, proxies=setup.trusted_proxies, filters=filters
         )
-        sections.append(_section(f"backend {route.backend}", lines))
+        console = auth.console(setup.sockets) if route.console else ()
+        sections.append(_section(f"backend {route.backend}", (*lines, *console)))
+    sections += _checkers(routing, endpoints, setup) if checks else ()
     apache = sorted((name, *entry) for name, users in lists.items() for entry in users.apache)
     return {
         MAIN_FILE: "".join(sections),
@@ -106,6 +117,14 @@ def _longest_timeout_ms(routing: Routing) -> int:
 
 def _section(title: str, lines: Iterable[str]) -> str:
     return "".join((title, "\n", *(f"  {line}\n" for line in lines)))
+
+
+def _checkers(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) -> Iterator[str]:
+    servers = {
+        each: backends.checker_servers(each, endpoints.get(each.backend, Endpoints())) for each in routing.checkers
+    }
+    for title, lines in auth.sections(servers, jail=setup.jail, sockets=setup.sockets, user=setup.user):
+        yield _section(title, lines)
 
 
 def _global(setup: Setup, lua: Iterable[str]) -> Iterator[str]:

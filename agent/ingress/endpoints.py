@@ -39,12 +39,12 @@ def endpoints_of(
         key = (route.namespace, route.service, route.port)
         if key not in shared:
             service = services.get(key[:2])
-            shared[key] = Endpoints() if service is None else _of_port(service, route.port, distance, obstacle)
+            shared[key] = Endpoints() if service is None else of_port(service, route.port, distance, obstacle)
         found[route.id] = shared[key]
     return found
 
 
-def _of_port(
+def of_port(
     service: CatalogueService, port: str, distance: Distance, obstacle: Callable[[ServiceEndpoint, int], str]
 ) -> Endpoints:
     at = port_index(service.ports, port)

@@ -7,7 +7,7 @@ import contextlib
 import functools
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Final
@@ -17,6 +17,9 @@ from prometheus_client import REGISTRY
 
 from cloudless.agent.core.locality import distance_from
 from cloudless.agent.ingress import access_log, metrics, proxy, tables
+from cloudless.agent.ingress.auth.addresses import PublicAddresses
+from cloudless.agent.ingress.auth.sockets import Coordinator, Sockets, no_coordinator
+from cloudless.agent.ingress.checker_endpoints import checker_endpoints, obstacles_of
 from cloudless.agent.ingress.endpoints import Endpoints, endpoints_of
 from cloudless.agent.ingress.routes import Routing, checked
 from cloudless.agent.network.catalogue import CatalogueCache
@@ -47,6 +50,7 @@ class NodeContext:
     catalogue: CatalogueCache
     services: Callable[[], Mapping[tuple[str, str], CatalogueService]]
     meshed: bool
+    coordinator: Callable[[], Coordinator] = field(default=no_coordinator, kw_only=True)
 
 
 class IngressNode:
@@ -55,7 +59,7 @@ class IngressNode:
     def __init__(
         self, settings: IngressConfig, directory: Path, context: NodeContext, on_report: Callable[[IngressReport], None]
     ) -> None:
-        self.proxy = proxy.Proxy(settings, directory)
+        self.proxy = proxy.Proxy(settings, directory, Sockets(context.coordinator))
         self._settings, self._directory, self._context, self._on_report = settings, directory, context, on_report
         self._table: IngressTable | None = None
         self._served_revision = 0
@@ -64,6 +68,7 @@ class IngressNode:
         self._reported: IngressReport | None = None
         self._needs_load, self._needs_steering = asyncio.Event(), asyncio.Event()
         self._force_reload = False
+        self._public = PublicAddresses(self._needs_steering.set)
 
     def take(self, table: IngressTable) -> None:
         self._table = table
@@ -82,6 +87,7 @@ class IngressNode:
                 helpers = [
                     group.create_task(job()) for job in (self._follow_catalogue, self._watch, self._copy_access_log)
                 ]
+                helpers.append(group.create_task(self._public.run()))
                 await self._follow_table()
                 for helper in helpers:
                     helper.cancel()
@@ -89,6 +95,7 @@ class IngressNode:
         finally:
             self._context.catalogue.followers.remove(self._needs_steering.set)
             REGISTRY.unregister(self.proxy.metrics)
+            await self.proxy.sockets.close()
 
     async def _follow_table(self) -> None:
         loaded, backoff = None, Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=10.0)
@@ -116,6 +123,7 @@ class IngressNode:
         if keep:
             await asyncio.to_thread(tables.save, table, self.proxy.memory(), fabric=fabric, secrets=True)
         routing = await asyncio.to_thread(checked, table)
+        self._public.want({each.server_name for each in routing.checkers if not each.service})
         force, self._force_reload = self._force_reload, False
         try:
             await self.proxy.load(routing, self._endpoints(routing), force=force)
@@ -160,7 +168,7 @@ class IngressNode:
                 await asyncio.sleep(_RETRY_DELAY_S_MIN)
                 self._needs_steering.set()
                 continue
-            obstacles = {route: each.problem for route, each in endpoints.items() if each.problem}
+            obstacles = obstacles_of(self.proxy.serving.routes, endpoints)
             if obstacles != self._obstacles:
                 self._obstacles = obstacles
                 self._report()
@@ -179,7 +187,9 @@ class IngressNode:
     def _endpoints(self, routing: Routing) -> dict[str, Endpoints]:
         context = self._context
         distance = distance_from(context.node_id, context.catalogue.nodes)
-        return endpoints_of(routing.routes, context.services(), distance, self._obstacle)
+        services = context.services()
+        checkers = checker_endpoints(routing.checkers, services, distance, self._obstacle, self._public.known)
+        return checkers | endpoints_of(routing.routes, services, distance, self._obstacle)
 
     def _obstacle(self, endpoint: ServiceEndpoint, port: int) -> str:
         context = self._context

@@ -19,6 +19,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, request_counts, servers
+from cloudless.agent.ingress.auth.sockets import Sockets
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
 from cloudless.agent.ingress.placeholder import with_placeholder
@@ -53,7 +54,8 @@ def remove(directory: Path) -> None:
 class Proxy:
     """Event loop only. `steer` may be called during a `load`; neither may overlap with itself."""
 
-    def __init__(self, settings: IngressConfig, directory: Path) -> None:
+    def __init__(self, settings: IngressConfig, directory: Path, sockets: Sockets) -> None:
+        self.sockets = sockets
         self.listeners: Mapping[str, Listener] = {}  # by scheme
         self.serving = Routing()  # `rejected` includes the items that HAProxy refused
         self.generation: Generation | None = None
@@ -105,6 +107,8 @@ class Proxy:
             await self._adopt(root)
         setup = await asyncio.to_thread(self._setup, root, haproxy)
         routing = await asyncio.to_thread(with_placeholder, routing, root)
+        if any(route.near_login or route.console for route in routing.routes):
+            await self.sockets.open(setup.jail, setup.user)
         present = {*routing.routes, *routing.certificates} if self._refused else set()
         self._refused = {item: why for item, why in self._refused.items() if item in present}
         failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, force=force)
@@ -271,7 +275,8 @@ class Proxy:
 
     def _record_serving(self, routing: Routing, setup: config.Setup, endpoints: Mapping[str, Endpoints]) -> None:
         self.serving, self.listeners = routing, setup.listeners
-        self._backends = {route.id: route.backend for route in routing.routes if not route.closed}
+        self._backends = {route.id: route.backend for route in routing.routes if not (route.closed or route.console)}
+        self._backends |= {each.backend: each.backend for each in routing.checkers}
         self._steered = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
         self.metrics.replaced(routing.routes)
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
+from cloudless.agent.ingress.auth.checks import Check, Checker, Checks
 from cloudless.agent.ingress.passwords import Users, users_of, within_budget
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.api.v1.convert import from_proto
@@ -70,11 +71,14 @@ class Route:
     realm: str = ""
     allow_from: tuple[IPv4Network | IPv6Network, ...] = ()
     closed: bool = False
+    check: Check | None = None
+    near_login: bool = False  # see `Checks.is_near_login`
+    console: bool = False
 
     @property
     def backend(self) -> str:
         """The name of its HAProxy backend, which the access log shows."""
-        guarded = self.closed or self.users is not None or self.allow_from
+        guarded = self.closed or self.check or self.users is not None or self.allow_from
         limited = self.deny_from or any(step.rate_limit or step.in_flight_limit for step in self.middlewares)
         digest = hashlib.sha256(f"{self.id} {self.host} {self.path} {self.path_type}".encode()).hexdigest()[:16]
         return f"{self.namespace}:{self.ingress}:{digest}{GUARDED if guarded or limited else ''}"
@@ -125,13 +129,18 @@ class Routing:
     challenges: Mapping[str, str] = field(default_factory=dict)
     rejected: Mapping[str, str] = field(default_factory=dict, compare=False)
 
+    @property
+    def checkers(self) -> list[Checker]:
+        return list(dict.fromkeys(each.check.checker for each in self.routes if each.check and each.check.checker))
+
 
 def checked(table: pb.IngressTable) -> Routing:
     lists = {each.id: users_of((user.name, user.password_hash) for user in each.users) for each in table.user_lists}
     lists = within_budget(lists)
     routes: dict[str, Route] = {}
     certificates, rejected = [], {}
-    for entry in table.routes:
+    checks = Checks(table.routes)
+    for entry in (*checks.login_routes(), *table.routes):
         if not (_HOST.fullmatch(entry.host) and _PATH.fullmatch(entry.path)):
             rejected[entry.id] = "its host or path is not valid"
             continue
@@ -141,6 +150,9 @@ def checked(table: pb.IngressTable) -> Routing:
             known = strict.understood(entry)
             base = _with_conditions(base, known)
             route = replace(base, closed=True) if entry.closed else _with_options(base, known, lists)
+            route = replace(
+                route, check=checks.of(known), near_login=checks.is_near_login(known), console=known.console
+            )
         except ValueError as error:
             route, rejected[entry.id] = replace(base, closed=True), str(error)
         if route.users is not None and route.users.problem:

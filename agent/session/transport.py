@@ -29,6 +29,7 @@ In = TypeVar("In")
 _CLOSE_TIMEOUT_S = 2.0
 _RENEWAL_TIMEOUT_S = 15.0
 _SECRET_DATA_TIMEOUT_S = 20.0  # 1 MiB over a slow link
+_SITE_TIMEOUT_S = 25.0  # the proxy waits 30 s for its checker
 _APPEND_LOGS_TIMEOUT_S = 90.0
 _SECRETS_TIMEOUT_S = 4.0  # below the registry timeout that applies to a start from a cached image
 
@@ -115,6 +116,19 @@ class Connection:
         """Calls a method of StepJobService."""
         stub = step_job_pb2_grpc.StepJobServiceStub(self._channel)  # type: ignore[no-untyped-call]
         return await self._ask(getattr(stub, method), request, timeout_s=_SECRET_DATA_TIMEOUT_S)
+
+    async def site(self, method: str, request: Any) -> Any:
+        """Calls a method of SiteService."""
+        return await self._ask(getattr(self._sites, method), request, timeout_s=_SITE_TIMEOUT_S)
+
+    def reach_console(self) -> GrpcStream[Any, Any]:
+        return self._open(self._sites.ReachConsole)
+
+    @property
+    def _sites(self) -> Any:
+        from cloudless.api.v1 import site_pb2_grpc  # most nodes never need it
+
+        return site_pb2_grpc.SiteServiceStub(self._channel)  # type: ignore[no-untyped-call]
 
     async def append_logs(self, request: Any) -> Any:
         from cloudless.api.v1 import replica_log_pb2_grpc  # most nodes never need it

@@ -25,6 +25,7 @@ from cloudless.coordinator.rpc.services import (
     nodes,
     planning,
     problems,
+    published_console,
     sessions,
     tokens,
     usage_history,
@@ -66,6 +67,7 @@ SERVICERS: Final[tuple[Servicer, ...]] = (
     problems.servicer(lambda: SERVICERS),
     backup_status.servicer(lambda: SERVICERS),
     audit.SERVICER,
+    published_console.SERVICER,
     HEALTH,
     _REFLECTION,
 )

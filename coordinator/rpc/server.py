@@ -30,8 +30,10 @@ from cloudless.coordinator.rpc.interceptors.enrollment_limits import Concurrency
 from cloudless.coordinator.rpc.interceptors.member_hints import MemberHints
 from cloudless.coordinator.rpc.interceptors.observation import Observation
 from cloudless.coordinator.rpc.join_downloads import JoinDownloads
+from cloudless.coordinator.rpc.method import Servicer
 from cloudless.coordinator.rpc.pipeline import Pipeline
-from cloudless.coordinator.rpc.probation import Probation
+from cloudless.coordinator.rpc.probation import Probation, ProtocolFactory
+from cloudless.coordinator.rpc.services import published_console
 from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
 from cloudless.errors import Unauthenticated, Unavailable
 from cloudless.identity.channel import (
@@ -206,10 +208,18 @@ class RpcServer:
         return addresses.joined(host, bound if port == 0 else port)
 
     def _serve_api(self) -> None:
-        self._api_services.add_generic_rpc_handlers(
-            servicer.bind(self._health if servicer is registry.HEALTH else servicer.create(self._backend))
-            for servicer in registry.SERVICERS
-        )
+        self._api_services.add_generic_rpc_handlers(each.bind(self._handlers(each)) for each in registry.SERVICERS)
+
+    def _handlers(self, servicer: Servicer) -> object:
+        handlers = self._health if servicer is registry.HEALTH else servicer.create(self._backend)
+        if isinstance(handlers, published_console.Tunnels):
+            handlers.create_server = self._published_console
+        return handlers
+
+    def _published_console(self) -> ProtocolFactory:
+        from cloudless.coordinator.rpc.gateway.published import PublishedHost, server_of  # see `_serve_http`
+
+        return server_of(PublishedHost(self._backend, self._api_services, self._authentication, self._certificate))
 
     def _serve_enrollment(self) -> None:
         self._enroll_services.add_generic_rpc_handlers(

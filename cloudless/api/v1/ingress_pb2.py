@@ -24,11 +24,12 @@ _sym_db = _symbol_database.Default()
 
 from cloudless.api.v1 import certificate_pb2 as cloudless_dot_api_dot_v1_dot_certificate__pb2
 from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control__pb2
+from cloudless.api.v1 import ingress_auth_pb2 as cloudless_dot_api_dot_v1_dot_ingress__auth__pb2
 from cloudless.api.v1 import ingress_options_pb2 as cloudless_dot_api_dot_v1_dot_ingress__options__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\"cloudless/api/v1/certificate.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a&cloudless/api/v1/ingress_options.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xc9\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\x12\x31\n\x04when\x18\xac\x02 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x11\n\x08priority\x18\xad\x02 \x01(\x03\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\xd1\x04\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\t\x12\x18\n\x10share_hosts_with\x18\x14 \x03(\t\x12\x39\n\x0bmiddlewares\x18\xac\x02 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12=\n\rsticky_cookie\x18\xad\x02 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x39\n\x0b\x62\x61\x63kend_tls\x18\xae\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x12\n\tdeny_from\x18\xaf\x02 \x03(\t\x12\x18\n\x0ftrusted_proxies\x18\xb0\x02 \x03(\tB\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\xed\x01\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12\x39\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.CertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\"\xd5\x01\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\"\xb5\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\xee\x01\n\x11IngressNodeReport\x12\x16\n\x0etable_revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x43\n\x08rejected\x18\x06 \x03(\x0b\x32\x31.cloudless.api.v1.IngressNodeReport.RejectedEntry\x1a/\n\rRejectedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0bIngressNode\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport\x12\x16\n\x0e\x65nrolled_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x9d\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\rReportIngress\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\"cloudless/api/v1/certificate.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a#cloudless/api/v1/ingress_auth.proto\x1a&cloudless/api/v1/ingress_options.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xc9\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\x12\x31\n\x04when\x18\xac\x02 \x03(\x0b\x32\".cloudless.api.v1.IngressCondition\x12\x11\n\x08priority\x18\xad\x02 \x01(\x03\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\xd0\x05\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\t\x12\x18\n\x10share_hosts_with\x18\x14 \x03(\t\x12\x39\n\x0bmiddlewares\x18\xac\x02 \x03(\x0b\x32#.cloudless.api.v1.IngressMiddleware\x12=\n\rsticky_cookie\x18\xad\x02 \x01(\x0b\x32%.cloudless.api.v1.IngressStickyCookie\x12\x39\n\x0b\x62\x61\x63kend_tls\x18\xae\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressBackendTls\x12\x12\n\tdeny_from\x18\xaf\x02 \x03(\t\x12\x18\n\x0ftrusted_proxies\x18\xb0\x02 \x03(\t\x12;\n\x0c\x66orward_auth\x18\xd4\x02 \x01(\x0b\x32$.cloudless.api.v1.IngressForwardAuth\x12.\n\x05login\x18\xd5\x02 \x01(\x0b\x32\x1e.cloudless.api.v1.IngressLogin\x12\x10\n\x07\x63onsole\x18\xd6\x02 \x01(\x08\x42\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\xed\x01\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12\x39\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.CertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\"\xd5\x01\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\"\xb5\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\xee\x01\n\x11IngressNodeReport\x12\x16\n\x0etable_revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x43\n\x08rejected\x18\x06 \x03(\x0b\x32\x31.cloudless.api.v1.IngressNodeReport.RejectedEntry\x1a/\n\rRejectedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0bIngressNode\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport\x12\x16\n\x0e\x65nrolled_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x9d\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\rReportIngress\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,56 +38,56 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._loaded_options = None
   _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_options = b'8\001'
-  _globals['_INGRESSRULE']._serialized_start=190
-  _globals['_INGRESSRULE']._serialized_end=391
-  _globals['_INGRESSBACKEND']._serialized_start=393
-  _globals['_INGRESSBACKEND']._serialized_end=458
-  _globals['_INGRESSTLS']._serialized_start=460
-  _globals['_INGRESSTLS']._serialized_end=519
-  _globals['_INGRESSBASICAUTH']._serialized_start=521
-  _globals['_INGRESSBASICAUTH']._serialized_end=570
-  _globals['_INGRESSSPEC']._serialized_start=573
-  _globals['_INGRESSSPEC']._serialized_end=1166
-  _globals['_INGRESSPROBLEM']._serialized_start=1168
-  _globals['_INGRESSPROBLEM']._serialized_end=1264
-  _globals['_INGRESSNODESTATUS']._serialized_start=1266
-  _globals['_INGRESSNODESTATUS']._serialized_end=1333
-  _globals['_INGRESSSTATUS']._serialized_start=1336
-  _globals['_INGRESSSTATUS']._serialized_end=1573
-  _globals['_INGRESS']._serialized_start=1576
-  _globals['_INGRESS']._serialized_end=1789
-  _globals['_PUTINGRESSREQUEST']._serialized_start=1792
-  _globals['_PUTINGRESSREQUEST']._serialized_end=1973
-  _globals['_PUTINGRESSRESPONSE']._serialized_start=1975
-  _globals['_PUTINGRESSRESPONSE']._serialized_end=2056
-  _globals['_GETINGRESSREQUEST']._serialized_start=2058
-  _globals['_GETINGRESSREQUEST']._serialized_end=2110
-  _globals['_GETINGRESSRESPONSE']._serialized_start=2112
-  _globals['_GETINGRESSRESPONSE']._serialized_end=2176
-  _globals['_LISTINGRESSESREQUEST']._serialized_start=2178
-  _globals['_LISTINGRESSESREQUEST']._serialized_end=2248
-  _globals['_LISTINGRESSESRESPONSE']._serialized_start=2250
-  _globals['_LISTINGRESSESRESPONSE']._serialized_end=2362
-  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2364
-  _globals['_WATCHINGRESSESREQUEST']._serialized_end=2458
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=2461
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=2612
-  _globals['_DELETEINGRESSREQUEST']._serialized_start=2614
-  _globals['_DELETEINGRESSREQUEST']._serialized_end=2669
-  _globals['_DELETEINGRESSRESPONSE']._serialized_start=2671
-  _globals['_DELETEINGRESSRESPONSE']._serialized_end=2694
-  _globals['_INGRESSNODEREPORT']._serialized_start=2697
-  _globals['_INGRESSNODEREPORT']._serialized_end=2935
-  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_start=2888
-  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_end=2935
-  _globals['_INGRESSNODE']._serialized_start=2938
-  _globals['_INGRESSNODE']._serialized_end=3092
-  _globals['_PUTINGRESS']._serialized_start=3095
-  _globals['_PUTINGRESS']._serialized_end=3252
-  _globals['_DELETEINGRESS']._serialized_start=3254
-  _globals['_DELETEINGRESS']._serialized_end=3302
-  _globals['_REPORTINGRESS']._serialized_start=3304
-  _globals['_REPORTINGRESS']._serialized_end=3389
-  _globals['_INGRESSSERVICE']._serialized_start=3392
-  _globals['_INGRESSSERVICE']._serialized_end=3885
+  _globals['_INGRESSRULE']._serialized_start=227
+  _globals['_INGRESSRULE']._serialized_end=428
+  _globals['_INGRESSBACKEND']._serialized_start=430
+  _globals['_INGRESSBACKEND']._serialized_end=495
+  _globals['_INGRESSTLS']._serialized_start=497
+  _globals['_INGRESSTLS']._serialized_end=556
+  _globals['_INGRESSBASICAUTH']._serialized_start=558
+  _globals['_INGRESSBASICAUTH']._serialized_end=607
+  _globals['_INGRESSSPEC']._serialized_start=610
+  _globals['_INGRESSSPEC']._serialized_end=1330
+  _globals['_INGRESSPROBLEM']._serialized_start=1332
+  _globals['_INGRESSPROBLEM']._serialized_end=1428
+  _globals['_INGRESSNODESTATUS']._serialized_start=1430
+  _globals['_INGRESSNODESTATUS']._serialized_end=1497
+  _globals['_INGRESSSTATUS']._serialized_start=1500
+  _globals['_INGRESSSTATUS']._serialized_end=1737
+  _globals['_INGRESS']._serialized_start=1740
+  _globals['_INGRESS']._serialized_end=1953
+  _globals['_PUTINGRESSREQUEST']._serialized_start=1956
+  _globals['_PUTINGRESSREQUEST']._serialized_end=2137
+  _globals['_PUTINGRESSRESPONSE']._serialized_start=2139
+  _globals['_PUTINGRESSRESPONSE']._serialized_end=2220
+  _globals['_GETINGRESSREQUEST']._serialized_start=2222
+  _globals['_GETINGRESSREQUEST']._serialized_end=2274
+  _globals['_GETINGRESSRESPONSE']._serialized_start=2276
+  _globals['_GETINGRESSRESPONSE']._serialized_end=2340
+  _globals['_LISTINGRESSESREQUEST']._serialized_start=2342
+  _globals['_LISTINGRESSESREQUEST']._serialized_end=2412
+  _globals['_LISTINGRESSESRESPONSE']._serialized_start=2414
+  _globals['_LISTINGRESSESRESPONSE']._serialized_end=2526
+  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2528
+  _globals['_WATCHINGRESSESREQUEST']._serialized_end=2622
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=2625
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=2776
+  _globals['_DELETEINGRESSREQUEST']._serialized_start=2778
+  _globals['_DELETEINGRESSREQUEST']._serialized_end=2833
+  _globals['_DELETEINGRESSRESPONSE']._serialized_start=2835
+  _globals['_DELETEINGRESSRESPONSE']._serialized_end=2858
+  _globals['_INGRESSNODEREPORT']._serialized_start=2861
+  _globals['_INGRESSNODEREPORT']._serialized_end=3099
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_start=3052
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_end=3099
+  _globals['_INGRESSNODE']._serialized_start=3102
+  _globals['_INGRESSNODE']._serialized_end=3256
+  _globals['_PUTINGRESS']._serialized_start=3259
+  _globals['_PUTINGRESS']._serialized_end=3416
+  _globals['_DELETEINGRESS']._serialized_start=3418
+  _globals['_DELETEINGRESS']._serialized_end=3466
+  _globals['_REPORTINGRESS']._serialized_start=3468
+  _globals['_REPORTINGRESS']._serialized_end=3553
+  _globals['_INGRESSSERVICE']._serialized_start=3556
+  _globals['_INGRESSSERVICE']._serialized_end=4049
 # @@protoc_insertion_point(module_scope)

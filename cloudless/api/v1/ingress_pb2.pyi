@@ -1,5 +1,6 @@
 from cloudless.api.v1 import certificate_pb2 as _certificate_pb2
 from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import ingress_auth_pb2 as _ingress_auth_pb2
 from cloudless.api.v1 import ingress_options_pb2 as _ingress_options_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
@@ -61,7 +62,7 @@ class IngressBasicAuth(_message.Message):
     def __init__(self, secret: _Optional[str] = ..., realm: _Optional[str] = ...) -> None: ...
 
 class IngressSpec(_message.Message):
-    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "trusted_proxies")
+    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from", "share_hosts_with", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "trusted_proxies", "forward_auth", "login", "console")
     RULES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_BACKEND_FIELD_NUMBER: _ClassVar[int]
     TLS_FIELD_NUMBER: _ClassVar[int]
@@ -76,6 +77,9 @@ class IngressSpec(_message.Message):
     BACKEND_TLS_FIELD_NUMBER: _ClassVar[int]
     DENY_FROM_FIELD_NUMBER: _ClassVar[int]
     TRUSTED_PROXIES_FIELD_NUMBER: _ClassVar[int]
+    FORWARD_AUTH_FIELD_NUMBER: _ClassVar[int]
+    LOGIN_FIELD_NUMBER: _ClassVar[int]
+    CONSOLE_FIELD_NUMBER: _ClassVar[int]
     rules: _containers.RepeatedCompositeFieldContainer[IngressRule]
     default_backend: IngressBackend
     tls: _containers.RepeatedCompositeFieldContainer[IngressTls]
@@ -90,7 +94,10 @@ class IngressSpec(_message.Message):
     backend_tls: _ingress_options_pb2.IngressBackendTls
     deny_from: _containers.RepeatedScalarFieldContainer[str]
     trusted_proxies: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., trusted_proxies: _Optional[_Iterable[str]] = ...) -> None: ...
+    forward_auth: _ingress_auth_pb2.IngressForwardAuth
+    login: _ingress_auth_pb2.IngressLogin
+    console: bool
+    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: _Optional[_Union[_ingress_auth_pb2.IngressLogin, _Mapping]] = ..., console: bool = ...) -> None: ...
 
 class IngressProblem(_message.Message):
     __slots__ = ("reason", "message", "remedy", "host", "warning")

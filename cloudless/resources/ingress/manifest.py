@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from cloudless.resources import registered
 from cloudless.resources.document import Document
+from cloudless.resources.ingress import authentication
 from cloudless.resources.ingress.model import IngressBackend, IngressBasicAuth, IngressRule, IngressSpec, IngressTls
 from cloudless.resources.ingress.option_docs import OPTION_DOCS
 from cloudless.resources.ingress.validation import validate_ingress
@@ -19,6 +20,7 @@ class IngressManifest(Document):
     validate = validate_ingress
     field_docs = {"metadata": "Name, namespace and labels of the ingress.", "spec": "The routes and their options."}
     spec_docs = {
+        **authentication.DOCS,
         **OPTION_DOCS,
         IngressRule: {
             "host": (
@@ -71,6 +73,9 @@ class IngressManifest(Document):
             "max_body_size_bytes": "Largest request body; no limit when left out.",
             "timeout_ms": "Longest wait for a replica's response, or for more of it, or none; 60s when left out.",
             "basic_auth": "Asks for a user name and a password.",
+            "forward_auth": "Asks a checker such as Authelia, Authentik or oauth2-proxy about each request.",
+            "login": "Admits only these users and groups, after a login at the fabric's OpenID Connect provider.",
+            "console": "The rules' hosts serve the console. Only an administrator of the whole fabric may set it.",
             "allow_from": "Client addresses or networks that may use the routes; all when left out.",
             "share_hosts_with": "Other namespaces that may route other paths of the hosts, if they list this one.",
             "middlewares": "Steps that each request passes in order: headers, redirects, rewrites, CORS and limits.",
@@ -86,4 +91,6 @@ class IngressManifest(Document):
 
     def rank(self) -> int:
         """Protected routes go first: until they exist, an open route for / would serve their paths."""
+        if self.spec.forward_auth or self.spec.login:
+            return 0
         return 0 if self.spec.basic_auth is not None or self.spec.allow_from or self.spec.deny_from else 1

@@ -12,6 +12,7 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import parse_timeout
+from cloudless.resources.ingress.authentication import IngressForwardAuth, IngressLogin
 from cloudless.resources.ingress.options import (
     IngressBackendTls,
     IngressCondition,
@@ -93,6 +94,9 @@ class IngressSpec:
     backend_tls: Annotated[IngressBackendTls | None, Since(17)] = None
     deny_from: Annotated[tuple[str, ...], Since(17)] = ()
     trusted_proxies: Annotated[tuple[str, ...], Since(17)] = ()
+    forward_auth: Annotated[IngressForwardAuth | None, Since(17)] = None
+    login: Annotated[IngressLogin | None, Since(17)] = None
+    console: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen

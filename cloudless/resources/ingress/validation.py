@@ -12,6 +12,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.resources.ingress import model
+from cloudless.resources.ingress.authentication_rules import authentication_violations
 from cloudless.resources.ingress.hosts import hosts_of, is_private, tls_of
 from cloudless.resources.ingress.matching import routes_of
 from cloudless.resources.ingress.model import IngressBackend, IngressRule, IngressSpec
@@ -40,6 +41,7 @@ _SECRET_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
 def validate_ingress(metadata: Metadata, spec: IngressSpec) -> Iterator[Violation]:
     yield from validate_metadata(metadata)
     yield from _spec(spec)
+    yield from authentication_violations(spec)
     if (count := len(spec.share_hosts_with)) > SHARERS_MAX:
         yield Violation("spec.shareHostsWith", f"{count} namespaces are too many", f"use at most {SHARERS_MAX}")
     for index, namespace in enumerate(spec.share_hosts_with[:SHARERS_MAX]):
@@ -91,6 +93,8 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
         yield Violation("spec", "an ingress needs rules or a defaultBackend", "add a rule with a host and a service")
     for index, rule in enumerate(spec.rules):
         yield from _rule(rule, f"spec.rules[{index}]")
+        if spec.console:
+            continue
         if rule.service or rule.port or rule.protocol or not any(step.redirect for step in spec.middlewares):
             yield from _backend(rule, f"spec.rules[{index}]")
     if spec.default_backend is not None:

@@ -23,15 +23,18 @@ from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, READ, Audit, Method, Servicer
+from cloudless.coordinator.rpc.services.published_console import console_hosts
 from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unauthenticated
+from cloudless.resources.ingress.authentication import CALLBACK_PATH
 
 LOGIN_MS: Final = 15 * 60_000  # time limit for completing a login
 _DEVICE: Final = "device code"
 _BROWSER: Final = "browser"
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
 _LOOPBACK_REDIRECT: Final = re.compile(r"http://127\.0\.0\.1:[0-9]{1,5}/callback")  # RFC 8252, section 7.3
+_CONSOLE_REDIRECT: Final = re.compile(r"https://([a-z0-9.-]+)(:[0-9]{1,5})?/callback")
 _CODE_LENGTH_MAX: Final = 4096
 
 
@@ -82,14 +85,30 @@ class Logins:
         self, request: pb.StartBrowserLoginRequest, context: Any
     ) -> pb.StartBrowserLoginResponse:
         with self._limited(context) as provider:
-            redirect_uri = request.redirect_uri
-            if redirect_uri not in self._config.redirect_uris and not _LOOPBACK_REDIRECT.fullmatch(redirect_uri):
+            if not self._may_redirect_to(request.redirect_uri):
                 raise InvalidArgument(
                     "the redirect URI is not allowed",
                     reason="RedirectNotAllowed",
                     remedy="use one that oidc.redirect_uris lists, or http://127.0.0.1:PORT/callback",
                 )
-            endpoint = await provider.endpoint("authorization_endpoint")
+            url, login = await self._authorization(provider, request.redirect_uri)
+        return pb.StartBrowserLoginResponse(
+            login=self._seal(_BROWSER, login, LOGIN_MS),
+            authorization_url=url,
+            state=login["state"],
+            expires_in_ms=LOGIN_MS,
+        )
+
+    def _may_redirect_to(self, uri: str) -> bool:
+        if (console := _CONSOLE_REDIRECT.fullmatch(uri)) and console[1] in console_hosts(self._backend.state):
+            return True
+        # The owner of a site could catch a code that is sent to it.
+        listed = uri in self._config.redirect_uris and not uri.endswith(CALLBACK_PATH)
+        return listed or _LOOPBACK_REDIRECT.fullmatch(uri) is not None
+
+    async def _authorization(self, provider: Provider, redirect_uri: str) -> tuple[str, dict[str, str]]:
+        """The URL for the browser, and the secrets that `_redeem` needs."""
+        endpoint = await provider.endpoint("authorization_endpoint")
         state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
         shared = {"state": state, "nonce": nonce, "redirect_uri": redirect_uri}
         query = {
@@ -99,39 +118,39 @@ class Logins:
             **_challenge(verifier),
             **shared,
         }
-        return pb.StartBrowserLoginResponse(
-            login=self._seal(_BROWSER, {**shared, "code_verifier": verifier}, LOGIN_MS),
-            authorization_url=endpoint + ("&" if "?" in endpoint else "?") + urlencode(query),
-            state=state,
-            expires_in_ms=LOGIN_MS,
-        )
+        return endpoint + ("&" if "?" in endpoint else "?") + urlencode(query), {**shared, "code_verifier": verifier}
 
     async def FinishBrowserLogin(
         self, request: pb.FinishBrowserLoginRequest, context: Any
     ) -> pb.FinishBrowserLoginResponse:
         with self._limited(context) as provider:
             login = self._open(_BROWSER, request.login)
-            state, nonce = login.pop("state"), login.pop("nonce")
-            foreign = request.iss not in ("", self._config.issuer)
-            if foreign or not id_tokens.is_same(request.state, state) or not _is_code(request.code):
-                raise Unauthenticated(
-                    "the redirect does not have a code, or the state and issuer of this login",
-                    reason="RedirectMismatch",
-                    remedy=tickets.LOG_IN_AGAIN,
-                )
-            form = {"grant_type": "authorization_code", "code": request.code, **login}
-            result = await self._complete(provider, await provider.post("token_endpoint", form), _BROWSER, nonce=nonce)
-            return pb.FinishBrowserLoginResponse(result=result)
+            answer, nonce = await self._redeem(provider, login, code=request.code, state=request.state, iss=request.iss)
+            return pb.FinishBrowserLoginResponse(result=await self._complete(provider, answer, _BROWSER, nonce=nonce))
+
+    async def _redeem(
+        self, provider: Provider, login: dict[str, str], *, code: str, state: str, iss: str
+    ) -> tuple[dict[str, Any], str]:
+        """The token endpoint's answer to the code of a redirect, and the nonce that its ID token must have."""
+        expected, nonce = login.pop("state"), login.pop("nonce")
+        if iss not in ("", self._config.issuer) or not id_tokens.is_same(state, expected) or not _is_code(code):
+            raise Unauthenticated(
+                "the redirect does not have a code, or the state and issuer of this login",
+                reason="RedirectMismatch",
+                remedy=tickets.LOG_IN_AGAIN,
+            )
+        return await provider.post("token_endpoint", {"grant_type": "authorization_code", "code": code, **login}), nonce
 
     @contextmanager
-    def _limited(self, context: Any) -> Iterator[Provider]:
+    def _limited(self, context: Any, *, peer: str = "") -> Iterator[Provider]:
+        """`peer`: the client, if the caller speaks for another."""
         if self._provider is None:
             raise FailedPrecondition(
                 "this coordinator has no identity provider",
                 reason="LoginNotConfigured",
                 remedy="ask an administrator for a context or an API token, or to set oidc.issuer",
             )
-        with self._limit.call(source_of(context.peer())):
+        with self._limit.call(source_of(peer or context.peer())):
             yield self._provider
 
     def _tickets(self) -> tickets.Tickets:
@@ -147,8 +166,6 @@ class Logins:
         self, provider: Provider, answer: Mapping[str, Any], flow: str, *, nonce: str
     ) -> pb.LoginResult:
         """Exchanges the token endpoint's answer for an API token. The provider's own tokens are discarded."""
-        if "error" in answer:
-            raise _refusal(answer)
         backend, config, description = self._backend, self._config, f"login by {flow}"
         claims = await self._claims(provider, answer, nonce)
         actor = identity.actor_of(claims, config)
@@ -171,6 +188,8 @@ class Logins:
 
     async def _claims(self, provider: Provider, answer: Mapping[str, Any], nonce: str) -> dict[str, Any]:
         """The user's claims, from the token endpoint's answer."""
+        if "error" in answer:
+            raise _refusal(answer)
         token = answer.get("id_token")
 
         def validated(keys: list[dict[str, Any]]) -> dict[str, Any]:

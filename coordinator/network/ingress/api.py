@@ -12,14 +12,16 @@ from cloudless.api.v1 import ingress_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.core.policy.messages import denied
 from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.network.ingress import policies
+from cloudless.coordinator.network.ingress import policies, site_api
 from cloudless.coordinator.network.ingress.shares import check_shares
 from cloudless.coordinator.network.ingress.state import TABLE, DeleteIngress, PutIngress
 from cloudless.coordinator.network.ingress.status import Statuses, ingresses_touched
 from cloudless.coordinator.network.ingress.users import Users
+from cloudless.coordinator.rpc.access import Named
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
@@ -59,6 +61,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: IngressSpec) -> tuple[ApplyResult, State]:
         key = metadata.namespace, metadata.name
+        site_api.admit_change(self._backend, key, spec)
         audits = await self._admit(metadata, spec, dry_run=request.dry_run)
         stored = {at: each.spec for at, each in self._backend.state.table(Ingress).items()}
         check_shares(stored | dict(self._writing), key, spec)
@@ -81,6 +84,10 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
                 raise
             # Not in `apply`, whose texts are part of the replicated state.
             raise AlreadyExists(error.message, reason=error.reason, remedy=f"{error.remedy}. {_SHARING}") from None
+
+    def deletion(self, request: Named) -> Command:
+        site_api.admit_change(self._backend, self.key(request), IngressSpec())
+        return super().deletion(request)
 
     def renderer(self, state: State) -> Callable[[Ingress], Message]:
         statuses = self._statuses_of(state)
@@ -112,4 +119,4 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         raise denial
 
 
-SERVICERS: Final = (Ingresses.servicer(),)
+SERVICERS: Final = (Ingresses.servicer(), site_api.SERVICER)

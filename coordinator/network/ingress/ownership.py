@@ -44,6 +44,9 @@ def check_claim(ingresses: Mapping[Key, Ingress], key: Key, spec: IngressSpec) -
             # A shared host may still be under a wildcard of the other side, or be a wildcard over one of its names.
             _refuse_hosts(tuple(host for host in hosts if host not in shared), theirs)
             _refuse_hosts(hosts, tuple(host for host in theirs if host not in shared))
+        if (spec.console or other_spec.console) and (both := {*hosts} & {*hosts_of(other_spec)}):
+            message = f"the console cannot share the host {min(both)} with another ingress"
+            raise AlreadyExists(message, reason="RouteTaken", remedy="give the console a host of its own")
         owner = other_key[1] if other_key[0] == key[0] else "/".join(other_key)
         for route in routes_of(other_spec):
             if route.key in routes:

@@ -173,6 +173,9 @@ def _certificate_problems(ingress: Ingress, certificates: Iterable[CertificateSt
         name, cause = each.host or "other hosts", f": {each.last_error}" if each.last_error else ""
         if each.state != READY:
             needed = ingress.spec.redirect_to_https or sources[each.host].explicit or each.expires_at_ms
+            needed = needed or (
+                ingress.spec.redirect_to_https is None and bool(ingress.spec.login or ingress.spec.console)
+            )
             message = f"the certificate of {name} is {each.state}{cause}"
             yield IngressProblem(f"Certificate{each.state}", message, each.remedy, each.host, warning=not needed)
         elif cause:

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.api.v1 import ingress_auth_pb2 as auth_pb
 from cloudless.api.v1 import ingress_options_pb2 as options_pb
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -26,7 +27,15 @@ from cloudless.errors import CloudlessError
 from cloudless.resources.ingress import strict
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import Route, precedence, routes_of
-from cloudless.resources.ingress.model import ACME, SECRET, TIMEOUT_MS_DEFAULT, Ingress, IngressProblem, IngressSpec
+from cloudless.resources.ingress.model import (
+    ACME,
+    NONE,
+    SECRET,
+    TIMEOUT_MS_DEFAULT,
+    Ingress,
+    IngressProblem,
+    IngressSpec,
+)
 
 log = structlog.get_logger(__name__)
 
@@ -53,6 +62,7 @@ def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[K
     guarded = {
         each.namespace for _, each in routes if each.user_list or each.allow_from or each.deny_from or each.closed
     }
+    guarded |= {each.namespace for _, each in routes if each.login or each.HasField("forward_auth")}
     fallbacks = [pair for pair in routes if pair[0].fallback and pair[1].namespace not in guarded]
     fallbacks = [pair for pair in fallbacks if (pair[1].namespace, pair[1].ingress) not in confined]
     if fallbacks and all(route.host for route, _ in routes):
@@ -81,6 +91,8 @@ def _routes(
     middlewares = [to_proto(step, options_pb.IngressMiddleware) for step in spec.middlewares]
     for route in routes_of(spec):
         redirect = spec.redirect_to_https
+        if redirect is None and (spec.login or spec.console):  # a session must not travel in the clear
+            redirect = sources[route.host].issuer != NONE
         if redirect is None:  # few clients trust the fabric's CA
             redirect = route.host in certified and sources[route.host].issuer in (ACME, SECRET)
         message = pb.IngressRoute(
@@ -99,6 +111,9 @@ def _routes(
             timeout_ms=spec.timeout_ms or TIMEOUT_MS_DEFAULT,
             allow_from=networks,
             closed=closed,
+            forward_auth=spec.forward_auth and to_proto(spec.forward_auth, auth_pb.IngressForwardAuth),
+            login=spec.login is not None,
+            console=spec.console,
             middlewares=middlewares,
             sticky_cookie=spec.sticky_cookie and to_proto(spec.sticky_cookie, options_pb.IngressStickyCookie),
             backend_tls=spec.backend_tls and to_proto(spec.backend_tls, options_pb.IngressBackendTls),

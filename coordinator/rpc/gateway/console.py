@@ -34,9 +34,8 @@ class _PipelineApi:
     def __init__(self, pipeline: Pipeline, request: web.BaseRequest, token: str | None) -> None:
         self._pipeline = pipeline
         self._metadata = {} if token is None else {AUTHORIZATION_METADATA: f"Bearer {token}"}
-        self.context = HttpContext(
-            certificate=b"", metadata=self._metadata, peer=peer_name(request.get_extra_info("peername"))
-        )
+        address = request.get_extra_info("peername") or (request.remote, 0)  # a tunnel has no peer
+        self.context = HttpContext(certificate=b"", metadata=self._metadata, peer=peer_name(address))
 
     async def call(self, method: str, request: Any, *, request_id: str = "", age_ms: int = 0) -> Any:
         named = {REQUEST_ID_METADATA: request_id, REQUEST_AGE_METADATA: str(age_ms)} if request_id else {}

@@ -71,7 +71,7 @@ class Gateway:
         self._authentication = authentication
         self._foreign = ForeignGateway(pipeline, authentication)
         self._protocol = web.Server(
-            self._handle, handler_cancellation=True, keepalive_timeout=_KEEPALIVE_S, logger=_aiohttp_logger()
+            self._handle, handler_cancellation=True, keepalive_timeout=_KEEPALIVE_S, logger=aiohttp_logger()
         )
         self._server: asyncio.Server | None = None
         self.address = ""
@@ -213,7 +213,7 @@ class _AiohttpLogHandler(logging.Handler):
             log.error("http.unexpected_error", error=record.getMessage(), exc_info=cause)
 
 
-def _aiohttp_logger() -> logging.Logger:
+def aiohttp_logger() -> logging.Logger:
     logger = logging.Logger("aiohttp.server", logging.ERROR)
     logger.addHandler(_AiohttpLogHandler())
     return logger

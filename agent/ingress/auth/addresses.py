@@ -1,0 +1,70 @@
+"""Resolves checkers outside the fabric. A tenant chooses the name, and the proxy connects from the node itself. The
+proxy therefore never resolves it, and gets only public addresses that are not on one of the node's own networks."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Collection, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+import psutil
+
+from cloudless.aio.waiting import wait_for_event
+
+_REFRESH_S: Final = 30.0
+_ADDRESSES_MAX: Final = 8
+_LOOKUPS_MAX: Final = 4
+
+
+def permitted(addresses: Iterable[str], local: Collection[IPv4Network]) -> tuple[str, ...]:
+    public = (each for each in sorted(set(map(IPv4Address, addresses))) if each.is_global and not each.is_multicast)
+    return tuple(str(each) for each in public if not any(each in network for network in local))[:_ADDRESSES_MAX]
+
+
+def local_networks() -> list[IPv4Network]:
+    found = (each for link in psutil.net_if_addrs().values() for each in link if each.family == socket.AF_INET)
+    return [IPv4Network((each.address, each.netmask or 32), strict=False) for each in found]
+
+
+def resolve(name: str) -> tuple[str, ...]:
+    """Only IPv4: the hosts of a LAN have public IPv6 addresses. Blocks. Raises OSError."""
+    found = socket.getaddrinfo(name, None, socket.AF_INET, socket.SOCK_STREAM)
+    return permitted((str(each[4][0]) for each in found), local_networks())
+
+
+class PublicAddresses:
+    """Event loop only. `known` lacks a name until its first lookup has ended."""
+
+    def __init__(self, on_change: Callable[[], None]) -> None:
+        self.known: dict[str, tuple[str, ...]] = {}
+        self._names: set[str] = set()
+        self._wanted = asyncio.Event()
+        self._on_change = on_change
+
+    def want(self, names: set[str]) -> None:
+        if names != self._names:
+            self._names = names
+            self._wanted.set()
+
+    async def run(self) -> None:
+        pool = ThreadPoolExecutor(_LOOKUPS_MAX, "checker-dns")  # a slow name server must not hold the agent's threads
+        try:
+            while True:
+                await wait_for_event(self._wanted, _REFRESH_S if self._names else None)
+                self._wanted.clear()
+                self.known = {name: found for name, found in self.known.items() if name in self._names}
+                await asyncio.gather(*(self._refresh(name, pool) for name in self._names))
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+
+    async def _refresh(self, name: str, pool: ThreadPoolExecutor) -> None:
+        try:
+            found = await asyncio.get_running_loop().run_in_executor(pool, resolve, name)
+        except OSError:
+            found = self.known.get(name, ())
+        if found != self.known.get(name):
+            self.known[name] = found
+            self._on_change()

@@ -1,0 +1,84 @@
+"""Asks a coordinator about the sessions of sites, and remembers its answers briefly."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, NamedTuple
+
+from cloudless.api.v1 import site_pb2 as pb
+from cloudless.errors import CloudlessError, DeadlineExceeded, ResourceExhausted, Unavailable
+
+FRESH_MS: Final = 2_000  # how long a revocation may take
+GRACE_MS: Final = 30_000  # the same while no coordinator answers; it outlasts an election
+SESSIONS_MAX: Final = 4096
+ANONYMOUS_CALLS_MAX: Final = 32
+
+Call = Callable[[str, Any], Awaitable[Any]]
+
+
+class Visit(NamedTuple):
+    origin: str
+    ingress: str
+    session: str
+
+
+class Sessions:
+    """Event loop only. `call` calls a method of SiteService."""
+
+    def __init__(self, call: Call, monotonic_ms: Callable[[], int]) -> None:
+        self._call, self._monotonic_ms = call, monotonic_ms
+        self._known: OrderedDict[Visit, tuple[int, pb.CheckSiteSessionResponse]] = OrderedDict()  # oldest first
+        self._asking: dict[Visit, asyncio.Task[pb.CheckSiteSessionResponse | CloudlessError]] = {}
+        self._anonymous = 0
+
+    async def call_anonymously(self, method: str, request: Any) -> Any:
+        """For a client without a known session. A flood of these leaves known sessions and the node's own calls
+        alone. Raises the coordinator's error, or ResourceExhausted."""
+        if self._anonymous >= ANONYMOUS_CALLS_MAX:
+            raise ResourceExhausted("too many logins are in progress", reason="TooManyLogins", remedy="try again")
+        self._anonymous += 1
+        try:
+            return await self._call(method, request)
+        finally:
+            self._anonymous -= 1
+
+    async def check(self, visit: Visit) -> pb.CheckSiteSessionResponse:
+        """Concurrent requests share one call. Raises as `call_anonymously` does."""
+        if (known := self._younger(visit, FRESH_MS)) is not None:
+            return known
+        if visit not in self._asking:
+            self._asking[visit] = asyncio.create_task(self._ask(visit), name="site-session")
+        answer = await asyncio.shield(self._asking[visit])
+        if not isinstance(answer, CloudlessError):
+            return answer
+        if isinstance(answer, Unavailable | DeadlineExceeded) and (known := self._younger(visit, GRACE_MS)) is not None:
+            return known
+        raise answer
+
+    async def end(self, visit: Visit) -> None:
+        if (await self.check(visit)).user:
+            await self._call("EndSiteSession", pb.EndSiteSessionRequest(origin=visit.origin, session=visit.session))
+            for each in [each for each in self._known if each.session == visit.session]:
+                del self._known[each]
+
+    def _younger(self, visit: Visit, age_ms: int) -> pb.CheckSiteSessionResponse | None:
+        asked_ms, answer = self._known.get(visit, (0, None))
+        return answer if self._monotonic_ms() - asked_ms < age_ms else None
+
+    async def _ask(self, visit: Visit) -> pb.CheckSiteSessionResponse | CloudlessError:
+        asked_ms, call = self._monotonic_ms(), self._call if visit in self._known else self.call_anonymously
+        request = pb.CheckSiteSessionRequest(**visit._asdict())
+        try:
+            answer: pb.CheckSiteSessionResponse = await call("CheckSiteSession", request)
+        except CloudlessError as error:
+            return error
+        finally:
+            del self._asking[visit]
+        self._known.pop(visit, None)
+        if answer.user:
+            self._known[visit] = asked_ms, answer
+            if len(self._known) > SESSIONS_MAX:
+                self._known.popitem(last=False)
+        return answer

@@ -1,0 +1,50 @@
+"""The servers of the checkers of forward authentication. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from cloudless.agent.core.locality import Distance
+from cloudless.agent.ingress.auth.checks import NAME_A_SERVICE, Checker
+from cloudless.agent.ingress.endpoints import Endpoints, of_port
+from cloudless.agent.ingress.routes import Route
+from cloudless.core.service import CatalogueService, ServiceEndpoint
+
+
+def checker_endpoints(
+    checkers: Iterable[Checker],
+    services: Mapping[tuple[str, str], CatalogueService],
+    distance: Distance,
+    obstacle: Callable[[ServiceEndpoint, int], str],
+    public: Mapping[str, Sequence[str]],
+) -> dict[str, Endpoints]:
+    """Keyed by backend. `public`: the permitted addresses of outside names."""
+
+    def only_replicas(endpoint: ServiceEndpoint, port: int) -> str:
+        return obstacle(endpoint, port) if endpoint.replica_id else "it must be a replica, not an external address"
+
+    found = {}
+    for checker in checkers:
+        if checker.service:
+            service = services.get((checker.namespace, checker.service))
+            each = Endpoints() if service is None else of_port(service, checker.port, distance, only_replicas)
+            lacks = "does not exist" if service is None else f"has no ready replica at port {checker.port}".strip()
+            cause = each.problem or f"service {checker.namespace}/{checker.service} {lacks}"
+        else:
+            each = Endpoints({f"{address}:{checker.port}": 1 for address in public.get(checker.server_name, ())})
+            cause = f"{checker.server_name} has no public IPv4 address outside this node's networks; {NAME_A_SERVICE}"
+        problem = "" if each.weights else f"every request gets 503, because its checker is unavailable: {cause}"
+        found[checker.backend] = replace(each, sticky=False, problem=problem)
+    return found
+
+
+def obstacles_of(routes: Iterable[Route], endpoints: Mapping[str, Endpoints]) -> dict[str, str]:
+    """Why a route cannot use its checker or its replicas, by route id."""
+    found = {}
+    for route in routes:
+        keys = (route.id, route.check.checker.backend) if route.check and route.check.checker else (route.id,)
+        for key in keys:
+            if key in endpoints and endpoints[key].problem:
+                found[route.id] = endpoints[key].problem
+    return found
