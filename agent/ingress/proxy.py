@@ -206,7 +206,7 @@ class Proxy:
             min(_CONNECTIONS_MAX, (files_max - _SPARE_FILES) // 2),
             trusted_proxies=settings.trusted_proxies,
             proxy_protocol_from=settings.proxy_protocol_from,
-            header_bytes=settings.header_bytes,
+            header_bytes=settings.header_size_bytes,
         )
 
     def _accepted(self, routing: Routing) -> Routing:

@@ -99,11 +99,15 @@ def _entries(routes: Sequence[Route]) -> Iterator[tuple[Route, tuple[str, ...], 
             yield route, segments[:1], route.backend
         elif route.path_type == PREFIX and route.path != "/":
             yield route, segments, route.backend
-        elif route.rewrites and any(each.startswith(f"{route.path}/") for each in guarded):
+        elif _may_strip_its_path(route) and any(each.startswith(f"{route.path}/") for each in guarded):
             yield route, segments, route.backend
             yield route, (path,), UNROUTED  # without /app, the replica could not tell /appadmin from /app/admin
         else:
             yield route, (path,), route.backend
+
+
+def _may_strip_its_path(route: Route) -> bool:
+    return route.path == route.strip_prefix.rstrip("/") or any(step.rewrite for step in route.middlewares)
 
 
 def _named(route: Route) -> Iterator[tuple[str, IngressCondition]]:

@@ -270,7 +270,7 @@ class IngressConfig:
         "Addresses or networks of load balancers that start each connection with the PROXY protocol.",
         kinds.NETWORKS,
     )
-    header_bytes: int = setting(
+    header_size_bytes: int = setting(
         64 * 2**10,
         "Largest size of a request's or response's headers; it sets the size of each buffer.",
         kinds.HEADER_SIZE,

@@ -4,7 +4,8 @@ A coordinator and an agent run as real processes. The proxies take turns under t
 routes and one core. Routes are timed from the start of `cloudlessctl apply` until the last one answers. The bars:
 0.9 of the requests per second, and 2 s.
 
-With PEERS=1 it compares HAProxy with Caddy instead, both configured by hand.
+With PEERS=1 it compares HAProxy with Caddy instead, both configured by hand. With RELEASE=1 it compares a plain
+route with the same route in the configuration that the last release writes. The bar: 0.95 of the requests per second.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import contextlib
 import json
 import os
 import shlex
+import sys
 import tempfile
 import time
 from pathlib import Path
@@ -27,10 +29,12 @@ from cloudless.agent.runtime.process import memory
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.resources.ingress.model import INGRESS_LABEL
+from cloudless.testing import last_release
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.network.echo_server import http_echo
+from cloudless.testing.network.ingress_node import route, routes_from, site
 
 ROUTES = 1_000
 TURNS = 7
@@ -105,6 +109,34 @@ def beside_by_hand(directory: Path) -> None:
     report.write()
 
 
+def beside_release(directory: Path) -> None:
+    report, target = Report("ingress_release", f"a plain route among {ROUTES:,}"), f"127.0.0.1:{free_port()}"
+    names, release = hosts(0), f"release {last_release.VERSION}"
+    plain = [route(name) for name in names]
+    steps = {"rateLimit": {"requests": 10}}, {"compress": {}}, {"redirect": {"regex": "/a", "to": "/b"}}
+    posts = {"when": [{"type": "method", "values": ["POST"]}]}
+    other = routes_from(site("other.test", *steps, rule=posts, timeout="none", trustedProxies=["192.0.2.1"]))
+    tables = {
+        release: (str(last_release.programs() / "python"), plain),
+        "this version": (sys.executable, plain),
+        "this version, beside a route with options": (sys.executable, plain + other),
+    }
+    with peers.replica(directory, target), contextlib.ExitStack() as stack:
+        proxies = {what: stack.enter_context(peers.generated(directory, *how, target)) for what, how in tables.items()}
+        loads: dict[str, list[peers.Load]] = {what: [] for what in proxies}
+        for _ in range(2 * TURNS + 1):
+            for what, (port, pid) in proxies.items():
+                loads[what].append(peers.load(port, names[ROUTES // 2], pid, seconds=1))
+    if failed := sum(each.failed for turns in loads.values() for each in turns):
+        raise SystemExit(f"{failed} requests failed")
+    for title, figure in (("requests", "per_second"), ("per CPU s", "per_cpu_second")):
+        rates = {what: sample([getattr(each, figure) for each in turns], "1/s") for what, turns in loads.items()}
+        report.row(f"{title}: {release}", base := rates.pop(release))
+        for what, rate in rates.items():
+            report.row(f"{title}: {what}", rate, base=base, bar=">= 0.95", met=rate.median >= 0.95 * base.median)
+    report.write()
+
+
 async def choice(directory: Path) -> None:
     report, target = Report("ingress_peers", f"HAProxy and Caddy with {ROUTES:,} routes"), f"127.0.0.1:{free_port()}"
     async with contextlib.AsyncExitStack() as stack:
@@ -147,5 +179,7 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as place:
         if os.environ.get("PEERS"):
             asyncio.run(choice(Path(place)))
+        elif os.environ.get("RELEASE"):
+            beside_release(Path(place))
         else:
             beside_by_hand(Path(place))

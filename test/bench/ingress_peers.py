@@ -14,7 +14,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.agent.ingress import processes
+from cloudless.agent.ingress import config, processes
+from cloudless.api.v1.ingress_table_pb2 import IngressRoute, IngressTable
 from cloudless.dev.bench import cpu_s
 from cloudless.testing.addresses import free_port
 
@@ -23,6 +24,19 @@ _CORES = sorted(os.sched_getaffinity(0))
 ON_PROXY_CORE = ("taskset", "-c", str(_CORES[0]))
 ON_LOAD_CORE = ("taskset", "-c", str(_CORES[-1]))
 _DEFAULTS = "defaults\n mode http\n timeout connect 5s\n timeout client 1m\n timeout server 1m\n timeout tunnel 1h\n"
+# Runs in either version of the package.
+_GENERATE = """
+import sys
+from pathlib import Path
+from cloudless.agent.ingress import config, endpoints, listeners, processes, routes
+from cloudless.api.v1.ingress_table_pb2 import IngressTable
+here, port, target = sys.argv[1:]
+routing = routes.checked(IngressTable.FromString(sys.stdin.buffer.read()))
+http = listeners.Listener(("127.0.0.1",), int(port), (":" + port,))
+setup = config.Setup({"http": http}, Path(here), None, processes.program("haproxy").version, 400)
+servers = {route.id: endpoints.Endpoints({target: 1}) for route in routing.routes}
+processes.write(Path(here), config.files(routing, servers, setup))
+"""
 
 
 @dataclass(frozen=True)
@@ -76,6 +90,22 @@ def replica(directory: Path, address: str) -> Iterator[None]:
             yield
         finally:
             server.terminate()
+
+
+@contextlib.contextmanager
+def generated(directory: Path, python: str, routes: list[IngressRoute], target: str) -> Iterator[tuple[int, int]]:
+    """HAProxy in the configuration that the agent of this Python writes. Yields its port and process id."""
+    port, table = free_port(), IngressTable(routes=routes).SerializeToString()
+    here = directory / str(port)
+    subprocess.run([python, "-c", _GENERATE, here, str(port), target], input=table, cwd=directory, check=True)
+    argv = [*ON_PROXY_CORE, processes.program("haproxy").path, "-f", config.MAIN_FILE]
+    environment = {**os.environ, config.DIRECTORY_VARIABLE: str(here), config.LOG_VARIABLE: "1"}
+    with subprocess.Popen(argv, cwd=here, env=environment, stdout=subprocess.DEVNULL) as proxy:
+        try:
+            until_answered(port, routes[0].host)
+            yield port, proxy.pid
+        finally:
+            proxy.kill()
 
 
 class Haproxy:

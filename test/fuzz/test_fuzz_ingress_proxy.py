@@ -37,6 +37,41 @@ def mostly(*valid: str) -> st.SearchStrategy[str]:
 
 
 HOSTS = mostly("x.test", "*.x.test", "")
+TEXT = st.text(alphabet="a/%'\"\\#${}[](),.*-", max_size=5).map(lambda text: f"/{text}{MARK}") | HOSTILE
+NAME = mostly(MARK)
+
+
+def fields(**strategies: st.SearchStrategy[object]) -> st.SearchStrategy[object]:
+    return st.fixed_dictionaries(strategies)
+
+
+def few(strategy: st.SearchStrategy[object]) -> st.SearchStrategy[object]:
+    return st.lists(strategy, min_size=1, max_size=2)
+
+
+HEADERS = fields(remove=few(NAME), set=st.dictionaries(NAME, TEXT, max_size=1))
+LIMIT = fields(requests=st.just(1), by=NAME.map("header:{}".format))
+STEPS = st.one_of(
+    fields(request_headers=HEADERS),
+    fields(response_headers=HEADERS),
+    fields(redirect=fields(regex=TEXT, to=TEXT) | fields(to=TEXT) | fields(scheme=mostly("https"))),
+    fields(rewrite=fields(regex=TEXT, to=TEXT) | fields(strip_prefixes=few(TEXT)) | fields(strip_regex=TEXT)),
+    fields(rewrite=fields(add_prefix=TEXT) | fields(to=TEXT)),
+    fields(cors=fields(allow_origins=few(TEXT), allow_headers=few(TEXT)) | fields(allow_origin_regexes=few(TEXT))),
+    fields(compress=fields(types=few(TEXT))),
+    fields(rate_limit=LIMIT) | fields(in_flight_limit=LIMIT),
+)
+CONDITIONS = st.one_of(
+    fields(type=mostly("header", "query"), name=NAME, values=st.lists(TEXT, max_size=2)),
+    fields(type=mostly("path", "host", "method"), regex=TEXT),
+)
+WITH_OPTIONS = st.one_of(
+    fields(middlewares=few(STEPS)),
+    fields(when=few(CONDITIONS)),
+    fields(sticky_cookie=fields(name=NAME, same_site=mostly("lax")), trusted_proxies=few(mostly("::1"))),
+    fields(protocol=st.just("https"), backend_tls=fields(server_name=NAME, insecure_skip_verify=st.just(True))),
+    fields(protocol=st.just("passthrough"), deny_from=few(mostly("192.0.2.1"))),
+).map(lambda options: route("y.test", id=repr(options), **options))
 ROUTES = st.builds(
     lambda path, strips, **fields: IngressRoute(path=path, strip_prefix=path if strips else "", **fields),
     path=st.builds(str.__add__, st.just("/"), st.text(alphabet="a/%20'\"\\#${}[](),MARK", max_size=8) | HOSTILE),
@@ -72,7 +107,9 @@ CHALLENGES = st.builds(
 )
 TABLES = st.builds(
     IngressTable,
-    routes=st.lists(ROUTES, min_size=3, max_size=8),
+    routes=st.builds(
+        list.__add__, st.lists(ROUTES, min_size=3, max_size=8), st.lists(WITH_OPTIONS, min_size=6, max_size=8)
+    ),
     user_lists=st.builds(IngressUserList, id=st.just("u"), users=st.lists(USERS, max_size=3)).map(lambda one: [one]),
     certificates=st.lists(CERTIFICATES, max_size=1),
     challenges=st.lists(CHALLENGES, max_size=2),

@@ -107,7 +107,7 @@ def _condition(test: options.IngressCondition, at: str) -> Iterator[Violation]:
 
 
 def _middlewares(steps: Sequence[options.IngressMiddleware], at: str) -> Iterator[Violation]:
-    regexes = sum(map(_regexes_in, steps))
+    regexes = sum(len(regexes_in(step)) for step in steps)
     if excess := [*_count(len(steps), STEPS_MAX, at), *_count(regexes, REGEXES_MAX, at, "regular expressions")]:
         yield from excess
         return
@@ -122,10 +122,11 @@ def _middlewares(steps: Sequence[options.IngressMiddleware], at: str) -> Iterato
         yield from _count(size, HEADER_BYTES_MAX, at, "bytes of headers")
 
 
-def _regexes_in(step: options.IngressMiddleware) -> int:
-    if step.rewrite is not None:
-        return bool(step.rewrite.regex or step.rewrite.strip_regex)
-    return len(step.cors.allow_origin_regexes) if step.cors else bool(step.redirect and step.redirect.regex)
+def regexes_in(step: options.IngressMiddleware) -> list[str]:
+    found = [*step.cors.allow_origin_regexes] if step.cors else []
+    found += [step.rewrite.regex, step.rewrite.strip_regex] if step.rewrite else []
+    found += [step.redirect.regex] if step.redirect else []
+    return list(filter(None, found))
 
 
 def _step(step: options.IngressMiddleware, at: str) -> Iterator[Violation]:
@@ -191,11 +192,12 @@ def _rewrite(rewrite: options.IngressRewrite, at: str) -> Iterator[Violation]:
 
 def _cors(cors: options.IngressCors, at: str) -> Iterator[Violation]:
     yield from _texts(_WORD, f"{at}.allowOrigins", *cors.allow_origins)
+    yield from _texts(_WORD, f"{at}.allowOriginRegexes", *cors.allow_origin_regexes)
     yield from _texts(_WORD, f"{at}.allowMethods", *cors.allow_methods)
     yield from _texts(_WORD, f"{at}.allowHeaders", *cors.allow_headers)
     yield from _texts(_WORD, f"{at}.exposeHeaders", *cors.expose_headers)
     yield from _duration(cors.max_age_ms, _AGE_MS_MAX, f"{at}.maxAge")
-    for index, regex in enumerate(cors.allow_origin_regexes):
+    for index, regex in enumerate(cors.allow_origin_regexes[:REGEXES_MAX]):
         yield from _regex(regex, f"{at}.allowOriginRegexes[{index}]")
 
 

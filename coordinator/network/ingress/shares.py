@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
+from cloudless.api.v1 import ingress_pb2
+from cloudless.api.v1.convert import encode
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.ingress.ownership import RULES_MAX
 from cloudless.coordinator.network.ingress.state import INGRESSES_MAX
@@ -13,8 +15,12 @@ from cloudless.core.shares import room
 from cloudless.errors import ResourceExhausted
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.model import NONE, IngressSpec
+from cloudless.resources.ingress.option_rules import regexes_in
 
 CERTIFICATES_MAX: Final = 4000  # each is one of the fabric's 5,000 secrets
+OPTION_BYTES_MAX: Final = 4 * 2**20  # of a namespace; a larger configuration would delay everyone's changes
+_STEP_BYTES: Final = 200
+_REGEX_GROWTH: Final = 32  # translated and compiled
 
 
 def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) -> None:
@@ -26,11 +32,33 @@ def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) 
     rules, own_rules = (sum(len(each.rules) or 1 for each in some) for some in (specs.values(), own))
     more = (len(spec.rules) or 1) - ((len(before.rules) or 1) if before else 0)
     _check(namespace, "rules", RULES_MAX, used=rules, own=own_rules, more=more)
+    more = _option_bytes(spec) - (_option_bytes(before) if before else 0)
+    if more > 0 and sum(map(_option_bytes, own)) + more > OPTION_BYTES_MAX:
+        raise ResourceExhausted(
+            f"the middlewares and conditions of namespace {namespace} would exceed {OPTION_BYTES_MAX >> 20} MiB",
+            reason="IngressShareExceeded",
+            remedy="they count for each rule: replace many hosts with a wildcard, or shorten regular expressions",
+        )
     # otherwise there is no need to count certificates
     if room(CERTIFICATES_MAX, used=rules, own=own_rules) < (len(spec.rules) or 1):
         old = _certificates_by_namespace(specs)
         more = _certificates_by_namespace({**specs, key: spec})[namespace] - old[namespace]
         _check(namespace, "certificates", CERTIFICATES_MAX, used=old.total(), own=old[namespace], more=more)
+
+
+def _option_bytes(spec: IngressSpec) -> int:
+    """Estimates what the options add to the proxy's configuration, where each route has a copy."""
+    shared = IngressSpec(
+        middlewares=spec.middlewares,
+        backend_tls=spec.backend_tls,
+        deny_from=spec.deny_from,
+        trusted_proxies=spec.trusted_proxies,
+    )
+    each = len(encode(shared, ingress_pb2.IngressSpec))
+    each += sum(_STEP_BYTES + _REGEX_GROWTH * sum(map(len, regexes_in(step))) for step in spec.middlewares)
+    tests = (test for rule in spec.rules for test in rule.when)
+    own = sum(_STEP_BYTES + sum(map(len, test.values)) + _REGEX_GROWTH * len(test.regex) for test in tests)
+    return each * (len(spec.rules) or 1) + own
 
 
 def _certificates_by_namespace(specs: Mapping[Key, IngressSpec]) -> Counter[str]:

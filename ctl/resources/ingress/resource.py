@@ -63,7 +63,7 @@ def _next_step(certificate: Any) -> str:
 
 
 def _options(spec: Any) -> Iterator[str]:
-    from cloudless.core.syntax.quantity import format_bytes, format_duration
+    from cloudless.core.syntax.quantity import format_bytes, format_timeout
 
     if spec.HasField("redirect_to_https"):
         yield pair("Redirect", "to HTTPS" if spec.redirect_to_https else "never")
@@ -74,7 +74,24 @@ def _options(spec: Any) -> Iterator[str]:
     if spec.max_body_size_bytes:
         yield pair("Max body", format_bytes(spec.max_body_size_bytes))
     if spec.timeout_ms:
-        yield pair("Timeout", format_duration(spec.timeout_ms))
+        yield pair("Timeout", format_timeout(spec.timeout_ms))
+    for title, networks in (("Deny from", spec.deny_from), ("Proxies", spec.trusted_proxies)):
+        if networks:
+            yield pair(title, ", ".join(networks))
+    if spec.HasField("sticky_cookie"):
+        yield pair("Sessions", f"by cookie {spec.sticky_cookie.name}".strip())
+    if spec.middlewares:
+        yield pair(
+            "Middlewares", ", ".join(field.json_name for step in spec.middlewares for field, _ in step.ListFields())
+        )
+
+
+def _match(rule: Any) -> str:
+    parts = [rule.path_type or "Prefix"]
+    for test in rule.when:
+        wanted = f"~ {test.regex}" if test.regex else some(test.values)
+        parts.append(" ".join(filter(None, ("unless" if test.negate else "if", test.type, test.name, wanted))))
+    return ", ".join(parts + ([f"priority {rule.priority}"] if rule.priority else []))
 
 
 def _problems(status: Any) -> Iterator[str]:
@@ -95,8 +112,7 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
     yield pair("HTTPS", ", ".join(status.https_addresses))
     yield from _options(spec)
     routes = [
-        (rule.host or "*", rule.path or "/", rule.path_type or "Prefix", _backend(rule), rule.strip_prefix)
-        for rule in spec.rules
+        (rule.host or "*", rule.path or "/", _match(rule), _backend(rule), rule.strip_prefix) for rule in spec.rules
     ]
     if spec.HasField("default_backend"):
         routes.append((some(hosts(ingress)), "any other", "", _backend(spec.default_backend), ""))

@@ -13,7 +13,7 @@ from urllib.parse import unquote, urlsplit
 
 import pytest
 
-from cloudless.testing.network.ingress_node import LocalIngress, ask, routes_from, site
+from cloudless.testing.network.ingress_node import LocalIngress, ask, output, routes_from, site
 from cloudless.testing.soak import repetitions
 
 ELSEWHERE = ["192.0.2.0/24"]
@@ -49,6 +49,15 @@ async def test_targets_and_large_headers_arrive_as_sent(mirror: LocalIngress) ->
     assert await received(mirror, "sibling", "/admin/" + "a" * 60_000) is None
     for headers in ([f"cookie: {'a' * 65_000}"], [f"x-{number}: {'a' * 100}" for number in range(450)]):
         assert "\r\n".join(headers).encode() in (await ask(mirror.port, "open", "/", *headers)).body
+
+
+async def test_http2_has_the_same_limits(mirror: LocalIngress) -> None:
+    await mirror.apply(*routes_from(site("open", redirectToHttps=True)))
+    cookie, target = f"cookie: {'a' * 50_000}", "/a//b?q=ü"
+    curl = ("curl", "-sk", "--http2", "--connect-to", f"::127.0.0.1:{mirror.https_port}", "-H", cookie)
+    for host in ("open", "Open:443"):
+        head = await output(*curl, "-H", f"Host: {host}", "--request-target", target, "https://open")
+        assert (head.split()[1], cookie in head) == (target, True)
 
 
 async def test_malformed_requests_are_refused(mirror: LocalIngress) -> None:

@@ -37,7 +37,8 @@ async def replica() -> AsyncIterator[int]:
         with contextlib.closing(writer), contextlib.suppress(OSError):
             _, framing, ending = (await reader.readuntil(b"\r\n\r\n")).split()[1].decode().split("/")
             first, second = FRAMINGS[framing]
-            writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n" + first + second * (ending == "complete"))
+            head = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: text/plain\r\n"
+            writer.write(head + first + second * (ending == "complete"))
             await writer.drain()
             if ending == "reset":
                 writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
@@ -54,7 +55,8 @@ def certificate(*hosts: str) -> IngressCertificate:
 
 
 async def curl(url: str, version: str, port: int, shown: str = "%{exitcode}") -> str:
-    return await output("curl", "-skfo/dev/null", version, "--connect-to", f"::127.0.0.1:{port}", "-w", shown, url)
+    options = ("-skfo/dev/null", "--compressed", version, "--connect-to", f"::127.0.0.1:{port}")
+    return await output("curl", *options, "-w", shown, url)
 
 
 @pytest.mark.slow
@@ -66,10 +68,14 @@ async def test_only_a_complete_response_is_a_success(ingress: LocalIngress) -> N
     async with replica() as port:
         ingress.serve("files", port)
         impatient = route("slow.test", service="files", timeout_ms=200)
-        certificates = [certificate("x.test", "slow.test")]
-        await ingress.apply(route("x.test", service="files"), impatient, certificates=certificates)
+        compressed = route("gzip.test", service="files", middlewares=[{"compress": {}}])
+        certificates = [certificate("x.test", "slow.test", "gzip.test")]
+        await ingress.apply(route("x.test", service="files"), impatient, compressed, certificates=certificates)
         paths = [f"x.test/{framing}/complete" for framing in FRAMINGS]
         paths += [f"x.test/{framing}/{ending}" for framing in FRAMED for ending in ("close", "reset")]
+        paths += [
+            f"gzip.test/{framing}/{ending}" for framing in ("length", "large") for ending in ("complete", "close")
+        ]
         paths += [f"slow.test/{framing}/stall" for framing in FRAMED]
         asked = [(f"{scheme}://{path}", version, at) for scheme, version, at in clients for path in paths]
         statuses = await asyncio.gather(*(curl(*each) for each in asked))

@@ -41,7 +41,7 @@ async def test_redirects(ingress: LocalIngress) -> None:
     await ingress.apply(
         *routes_from(
             site("www.x.test", {"redirect": bare}),
-            site("x.test", {"redirect": dav}, {"redirect": {"regex": "/same", "to": "/same"}}),
+            site("x.test", {"redirect": dav}, {"redirect": {"regex": "(.*)/same", "to": "$1/same"}}),
             site("scheme.test", {"redirect": {"scheme": "https"}}),
             site("fixed.test", {"redirect": {"to": "https://y.test/%20$1", "status": 303}}),
             {"rules": [{"host": "only.test"}], "middlewares": [{"redirect": dav}]},
