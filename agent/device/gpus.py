@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import glob
 import re
 import shutil
 import subprocess
@@ -57,7 +58,9 @@ class GpuScanner:
 
     def _stamps(self) -> list[tuple[Path, int, int]]:
         found = []
-        for path in (path for directory in self._directories for path in sorted(directory.glob("*"))):
+        for path in (
+            directory / name for directory in self._directories for name in sorted(glob.glob("*", root_dir=directory))
+        ):
             with contextlib.suppress(OSError):
                 status = path.stat()
                 found.append((path, status.st_ctime_ns, status.st_size))

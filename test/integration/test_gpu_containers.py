@@ -78,9 +78,9 @@ def test_a_gpu_has_one_user_at_a_time(fabric, node, tmp_path):
     def owner_runs(*words):
         assert owner.main([f"--data-dir={fabric.directory / 'agents/tower'}", *words]) == 0
 
-    def apply(name, **changes):
+    def apply(name, *flags, **changes):
         fabric.ctl("app", "grant", name, "--node", "tower", "--device", f"{KIND}=*")
-        fabric.ctl("apply", "-f", "-", stdin=manifest(name, **changes))
+        fabric.ctl("apply", "-f", "-", *flags, stdin=manifest(name, **changes))
 
     (tmp_path / "llm.yaml").write_text(manifest("llm"))
     with pytest.raises(CloudlessError, match="app grant llm"):
@@ -104,7 +104,7 @@ def test_a_gpu_has_one_user_at_a_time(fabric, node, tmp_path):
     users_are(1, "+llm -llm +urgent")
     shows("insufficient gpus", "describe", "workload", "llm")
 
-    apply("small", version="2", devices=[{"cdi": KIND}])
+    apply("small", "--wait", version="2", devices=[{"cdi": KIND}])
     users_are(0, "+small -small +small2")
 
     owner_runs("set", "--devices", f"{KIND}=1")

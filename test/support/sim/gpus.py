@@ -16,6 +16,7 @@ from cloudless.testing.gpus import KIND, gpus
 if TYPE_CHECKING:
     from cloudless.testing.sim.agents import SimAgent
 
+_ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 FEW: Final = gpus(8, 24)
 MANY: Final = gpus(8, *[24] * 31)
 REQUESTS: Final = (
@@ -40,14 +41,21 @@ def check_apart(holders: Mapping[str, Mapping[str, bool]], verb: str) -> None:
             assert all(holders[each][name] for each in (one, other)), f"{one} and {other} {verb} the same GPU, {name}"
 
 
-def check_assigned(state: State) -> None:
-    for node_id in sorted(state.replicas_by_node):
-        holders = {
-            each.id: held(spec, each.placement.gpus)
-            for each in state.replicas_on(node_id)
-            if each.status.phase not in (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED) and (spec := state.spec_of(each))
-        }
-        check_apart(holders, "are assigned")
+class AssignmentCheck:
+    """Call after each log entry."""
+
+    def __init__(self) -> None:
+        self._ended: set[str] = set()  # during its removal, a replica that has ended may be Stopping or Lost
+
+    def __call__(self, state: State) -> None:
+        self._ended.update(each.id for each in state.replicas.values() if each.status.phase in _ENDED)
+        for node_id in sorted(state.replicas_by_node):
+            holders = {
+                each.id: held(spec, each.placement.gpus)
+                for each in state.replicas_on(node_id)
+                if each.id not in self._ended and (spec := state.spec_of(each))
+            }
+            check_apart(holders, "are assigned")
 
 
 class GpuRuntime(FakeRuntime):

@@ -19,6 +19,7 @@ from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import Assignment, Event, NodeState
 from cloudless.core.quick import quick_frozen
 from cloudless.testing.sim import checks
+from cloudless.testing.sim.gpus import AssignmentCheck
 from cloudless.testing.sim.lifecycle import Lifecycle, is_deletion
 from cloudless.testing.sim.run_checks import RunChecks
 
@@ -66,6 +67,7 @@ class Ledger:
         self._fresh_entries = 0
         self._expected = (-1, "")
         self._hashes: dict[int, tuple[State, str]] = {}
+        self._check_gpus = AssignmentCheck()
         self._lifecycle = Lifecycle(self.counts, self._pressed)
         self._runs = RunChecks()
         self._holders: dict[str, list[str]] = {}  # the coordinators that each agent was last connected to
@@ -174,6 +176,8 @@ class Ledger:
                 planned_on = self.states.get(command.planned_at_index, before)
             if self._world.profile.volumes:
                 self._world.volumes.entry(entry.index, command, before, state)
+            if self._world.profile.gpus:
+                self._check_gpus(state)
             self._lifecycle.check(command, planned_on, before, state)
             self._runs.check(command, planned_on, before, state)
 

@@ -19,7 +19,7 @@ import structlog
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.errors import CloudlessError
 from cloudless.testing import simloop
-from cloudless.testing.sim import checks, gpus
+from cloudless.testing.sim import checks
 from cloudless.testing.sim.clients import EventReader, Work
 from cloudless.testing.sim.faults import Nemesis
 from cloudless.testing.sim.operators import People
@@ -115,8 +115,6 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
 
     def look() -> None:
         world.raise_failures()
-        if profile.gpus:
-            gpus.check_assigned(world.ledger.states[world.ledger.last_index])
         if profile.start_order and not world.ledger.restored:
             chain.look()
         assert not bugs, f"a bug was logged: {bugs[0]}"

@@ -7,6 +7,7 @@ device of the same name. A duplicate name within one directory is an error.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -87,8 +88,11 @@ def resolve(names: Sequence[str], directories: Sequence[Path]) -> list[Edits]:
 
 def _files(directory: Path, problems: list[str]) -> Iterator[tuple[Path, SpecFile]]:
     """One vendor's broken file does not hide the devices of others."""
-    for path in sorted([*directory.glob("*.json"), *directory.glob("*.yaml")]):
+    paths = [*directory.glob("*.json"), *directory.glob("*.yaml")] if os.path.isdir(directory) else []
+    for path in sorted(paths):
         try:
+            if not path.is_file():  # opening a pipe would block
+                raise ValueError("it is not a regular file")
             with path.open("rb") as file:
                 yield path, parse(file.read(FILE_BYTES_MAX + 1), is_json=path.suffix == ".json")
         except (OSError, ValueError) as error:

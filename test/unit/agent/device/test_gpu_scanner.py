@@ -1,6 +1,7 @@
 """Finds the GPUs in CDI files of the shapes that vendors' tools write."""
 
 import json
+import os
 from dataclasses import replace
 
 import pytest
@@ -41,6 +42,7 @@ def document(files, kind=KIND):
 def test_index_uuid_and_all_name_one_gpu(scan, tmp_path):
     assert scan() == ()
     (tmp_path / "broken.yaml").write_text("{")
+    os.mkfifo(tmp_path / "pipe.json")
     assert scan(cdi_document(8)) == gpus(8)
     assert scan(cdi_document(8, 24)) == gpus(8, 24)
 

@@ -157,6 +157,17 @@ def test_a_rollout_hands_gpus_over_one_by_one_unless_one_is_spare(old, replicas,
     assert (min(serving), len(seen)) == (least, 2 * replicas)
 
 
+def test_a_version_that_never_starts_gives_the_only_gpu_back():
+    fabric, rollout = fabric_with(8), Rollout(progress_deadline_ms=60_000, auto_rollback=True)
+    run(fabric, "web", ONE, rollout=rollout)
+    fabric.put("web", asking(ONE, image="web:2", rollout=rollout))
+    fabric.fails = lambda replica: replica.generation == 2
+    fabric.settle()
+    assert not fabric.ready("web")
+    fabric.advance(120_000)
+    assert [fabric.state.spec_of(each).containers[0].image for each in fabric.ready("web")] == ["web:1"]
+
+
 def test_replicas_with_ordinals_are_updated_on_their_gpus():
     fabric = fabric_with(8, 8)
     for image in ("web:1", "web:2"):
