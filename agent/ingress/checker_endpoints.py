@@ -9,7 +9,7 @@ from cloudless.agent.core.locality import Distance
 from cloudless.agent.ingress.auth.checks import NAME_A_SERVICE, Checker
 from cloudless.agent.ingress.endpoints import Endpoints, of_port
 from cloudless.agent.ingress.routes import Route
-from cloudless.core.service import CatalogueService, ServiceEndpoint
+from cloudless.core.service import EVERYBODY, CatalogueService, ServiceEndpoint
 
 
 def checker_endpoints(
@@ -27,9 +27,11 @@ def checker_endpoints(
     found = {}
     for checker in checkers:
         if checker.service:
-            service = services.get((checker.namespace, checker.service))
+            service = _service_of(checker, services)
             each = Endpoints() if service is None else of_port(service, checker.port, distance, only_replicas)
             lacks = "does not exist" if service is None else f"has no ready replica at port {checker.port}".strip()
+            if service is None and checker.guest:  # a guest does not learn which of the two
+                lacks += f", or does not list {checker.guest} in allowFrom"
             cause = each.problem or f"service {checker.namespace}/{checker.service} {lacks}"
         else:
             each = Endpoints({f"{address}:{checker.port}": 1 for address in public.get(checker.server_name, ())})
@@ -37,6 +39,17 @@ def checker_endpoints(
         problem = "" if each.weights else f"every request gets 503, because its checker is unavailable: {cause}"
         found[checker.backend] = replace(each, sticky=False, problem=problem)
     return found
+
+
+def _service_of(checker: Checker, services: Mapping[tuple[str, str], CatalogueService]) -> CatalogueService | None:
+    """By name, or else by an alias such as a container's name, if only one service has it."""
+    service = services.get((checker.namespace, checker.service))
+    if service is None:
+        near = (each for each in services.values() if each.namespace == checker.namespace)
+        if len(aliased := [each for each in near if checker.service in each.aliases]) != 1:
+            return None
+        service = aliased[0]
+    return service if not checker.guest or {checker.guest, EVERYBODY} & {*service.allow_from} else None
 
 
 def obstacles_of(routes: Iterable[Route], endpoints: Mapping[str, Endpoints]) -> dict[str, str]:

@@ -71,7 +71,7 @@ def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) ->
         lua["body_limit.lua"] = scripts.BODY_LIMIT
     checks = dict.fromkeys(route.check for route in routes if route.check)
     if checks or any(route.near_login for route in routes):
-        lua["checks.lua"] = auth.script(checks, setup.sockets)
+        lua["checks.lua"] = auth.script(checks, setup.sockets, answer_bytes_max=setup.header_bytes)
     if any(users.apache for users in lists.values()):
         lua["passwords.lua"] = scripts.PASSWORDS
     if any(step.rate_limit for route in routes for step in route.middlewares):

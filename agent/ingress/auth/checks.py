@@ -29,6 +29,7 @@ class Checker:
     port: str
     server_name: str = ""
     verify: bool = True
+    guest: str = ""  # the namespace that asks, if the service must allow it
 
     @property
     def backend(self) -> str:
@@ -100,9 +101,11 @@ class Checks:
     def _locate(self, route: IngressRoute, url: CheckerUrl, *, verify: bool) -> tuple[Checker, str]:
         if (serving := self._route_to(route, url)) is not None:
             target = url.target.removeprefix(serving.strip_prefix.rstrip("/")).removeprefix("/")
-            return Checker(serving.namespace, serving.service, serving.port), f"/{target}"
+            guest = "" if serving.namespace == route.namespace else route.namespace
+            return Checker(serving.namespace, serving.service, serving.port, guest=guest), f"/{target}"
         if (service := url.service(route.namespace)) is not None:
-            return Checker(*service, str(url.port), url.host if url.tls else "", verify), url.target
+            guest = "" if service[0] == route.namespace else route.namespace
+            return Checker(*service, str(url.port), url.host if url.tls else "", verify, guest), url.target
         if not url.tls or not verify or is_private(url.host):
             raise ValueError(
                 f"no ingress of the namespace serves its checker at {url.host}, and a checker outside the fabric needs "

@@ -58,10 +58,13 @@ def sections(
         yield f"backend {checker.backend}", [*common, *lines]
 
 
-def script(checks: Collection[Check], sockets: Path) -> str:
-    constants = f"{_lua(f'unix@{sockets / _CHECKS_SOCKET}')}, {TIMEOUT_S}, {_lua(IDENTITY_HEADERS)}, {{}}"
+def script(checks: Collection[Check], sockets: Path, *, answer_bytes_max: int) -> str:
+    """A refusal must fit into one of the proxy's buffers."""
+    constants = (
+        f"{_lua(f'unix@{sockets / _CHECKS_SOCKET}')}, {TIMEOUT_S}, {answer_bytes_max}, {_lua(IDENTITY_HEADERS)}, {{}}"
+    )
     entries = "".join(f'CHECKS["{check.id}"] = {_entry(check)}\n' for check in checks)
-    return f"local SOCKET, TIMEOUT_S, IDENTITY, CHECKS = {constants}\n{entries}{SCRIPT}"
+    return f"local SOCKET, TIMEOUT_S, ANSWER_BYTES_MAX, IDENTITY, CHECKS = {constants}\n{entries}{SCRIPT}"
 
 
 def _entry(check: Check) -> str:

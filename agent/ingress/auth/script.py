@@ -1,4 +1,4 @@
-"""The Lua script that asks a checker. `rules` defines CHECKS, IDENTITY, SOCKET and TIMEOUT_S before it.
+"""The Lua script that asks a checker. `rules.script` defines its constants and the table CHECKS.
 
 The question goes through an inner frontend, so HAProxy balances it, reuses connections, and validates the answer.
 HAProxy continues after an action that fails. The script therefore sets `txn.admitted` last, and the route denies a
@@ -10,7 +10,6 @@ from __future__ import annotations
 from typing import Final
 
 SCRIPT: Final = r"""
-local ANSWER_BYTES_MAX = 15000  -- a reply must fit into a buffer
 local PER_HOP = {"connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade",
   "content-length", "expect", "host"}
 -- A checker believes these about the request, so a client must not choose them.

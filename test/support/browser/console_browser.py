@@ -31,8 +31,9 @@ Theme = Literal["light", "dark"]
 _PAUSES_MS: Final = (500, 2000, 5000, 15_000)
 _AXE: Final = Path(__file__).parents[3] / "console" / "node_modules" / "axe-core" / "axe.min.js"
 _COLOR_RULES: Final = ("color-contrast", "link-in-text-block")
-# Playwright's own flags turn off background networking. With this rule, no name resolves either.
-_FLAGS: Final = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu")
+# Playwright's own flags turn off background networking. With this rule, only *.test resolves, to loopback.
+_RESOLVER: Final = "MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+_FLAGS: Final = ("--no-proxy-server", f"--host-resolver-rules={_RESOLVER}", "--disable-gpu")
 # In case links kept the other theme's colours after `emulate_media`. A real violation outlasts this.
 _RESTYLE: Final = """for (const disabled of [true, false]) {
   for (const sheet of document.styleSheets) sheet.disabled = disabled;

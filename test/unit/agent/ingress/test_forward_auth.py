@@ -1,6 +1,8 @@
 """Forward authentication through the real HAProxy, with a checker whose answers the test chooses."""
 
 import asyncio
+import contextlib
+import ssl
 from ipaddress import IPv4Network
 
 import pytest
@@ -12,7 +14,7 @@ from cloudless.agent.ingress.routes import checked
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.core.replacing import replace
 from cloudless.testing.addresses import free_port
-from cloudless.testing.network.ingress_node import NAMESPACE, ask, route
+from cloudless.testing.network.ingress_node import NAMESPACE, ask, output, route
 
 HOST = "app.test"
 
@@ -32,16 +34,24 @@ class FakeChecker:
         return response
 
 
-@pytest.fixture
-async def checker(ingress):
+@contextlib.asynccontextmanager
+async def running_checker(tls=None):
     fake = FakeChecker()
     runner = web.ServerRunner(web.Server(fake.answer, access_log=None), shutdown_timeout=1)
     await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0).start()
+    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     fake.port = runner.addresses[0][1]
-    ingress.serve("auth", fake.port)
-    yield fake
-    await runner.cleanup()
+    try:
+        yield fake
+    finally:
+        await runner.cleanup()
+
+
+@pytest.fixture
+async def checker(ingress):
+    async with running_checker() as fake:
+        ingress.serve("auth", fake.port)
+        yield fake
 
 
 def guarded(path="/", url="http://auth/verify?a=1", **options):
@@ -80,7 +90,7 @@ async def test_bodies_websockets_and_concurrent_requests_pass_without_the_agent(
 
 async def test_the_client_gets_a_refusal_as_the_checker_wrote_it(ingress, checker, client):
     await ingress.apply(guarded())
-    page = bytes(range(256)) * 50
+    page = bytes(range(256)) * 200
     headers = [("Location", "https://login.test/?rd=x"), ("Set-Cookie", "a=1"), ("Set-Cookie", "b=2")]
     for status, checker.chunked, method in ((302, False, "GET"), (403, True, "POST"), (401, False, "HEAD")):
         checker.reply = {"status": status, "headers": headers, "body": page}
@@ -144,6 +154,39 @@ async def test_an_external_address_of_a_service_is_no_checker(ingress, checker):
     assert ((await ask(ingress.port, HOST)).status, checker.asked) == (503, [])
 
 
+async def test_a_checker_of_another_namespace_must_allow_the_asking_one(ingress, checker):
+    theirs = replace(ingress.catalogue.services[NAMESPACE, "auth"], namespace="sso", aliases=("the_portal",))
+    ingress.catalogue.services[theirs.key] = theirs
+    await ingress.apply(guarded(url="http://the_portal.sso.svc/"))
+    await ingress.until(lambda: ingress.report.rejected)
+    assert "does not list shop in allowFrom" in ingress.report.rejected[0].message
+    assert ((await ask(ingress.port, HOST)).status, checker.asked) == (503, [])
+    ingress.catalogue.services[theirs.key] = replace(theirs, allow_from=(NAMESPACE,))
+    ingress.catalogue.announce()
+    await ingress.until(lambda: not ingress.report.rejected)
+    assert (await ask(ingress.port, HOST)).status == 200
+
+
+@pytest.mark.slow
+async def test_a_checker_with_https_is_verified_unless_it_is_a_service_that_opts_out(ingress, tmp_path, monkeypatch):
+    pem, name = str(tmp_path / "checker.pem"), "auth.example.org"
+    key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", f"{pem}.key")
+    await output("openssl", "req", "-x509", *key, "-subj", f"/CN={name}", "-out", pem)
+    tls, greeted = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
+    tls.load_cert_chain(pem, f"{pem}.key")
+    tls.sni_callback = lambda _socket, server_name, _context: greeted.append(server_name)
+    monkeypatch.setattr(addresses, "resolve", {name: ("127.0.0.1",)}.__getitem__)
+    async with running_checker(tls) as checker:
+        ingress.serve("auth", checker.port)
+        trusting = guarded("/trusting", "https://auth:80/", insecure_skip_verify=True)
+        await ingress.apply(trusting, guarded("/outside", f"https://{name}:{checker.port}/"))
+        async with asyncio.timeout(60):
+            while name not in greeted:
+                assert (await ask(ingress.port, HOST, "/outside")).status == 503
+        assert checker.asked == []
+        assert (await ask(ingress.port, HOST, "/trusting")).status == 200
+
+
 def test_a_name_yields_only_public_addresses_outside_the_nodes_networks():
     private = ["127.0.0.1", "10.0.0.1", "192.168.1.1", "169.254.0.9", "100.64.0.1", "224.0.0.1"]
     assert addresses.permitted([*private, "11.0.0.7", "11.0.1.7"], [IPv4Network("11.0.0.0/24")]) == ("11.0.1.7",)
@@ -155,8 +198,8 @@ def test_a_name_yields_only_public_addresses_outside_the_nodes_networks():
     ("url", "expected"),
     [
         ("http://authelia:9091/api", Checker(NAMESPACE, "authelia", "9091")),
-        ("http://authelia.sso.svc.cluster.local/api", Checker("sso", "authelia", "80")),
-        ("http://authelia.sso:9091", Checker("sso", "authelia", "9091")),
+        ("http://authelia.sso.svc.cluster.local/api", Checker("sso", "authelia", "80", guest=NAMESPACE)),
+        ("http://authelia.sso:9091", Checker("sso", "authelia", "9091", guest=NAMESPACE)),
         ("https://ours.example.org/api", Checker(NAMESPACE, "portal", "")),
         ("https://theirs.example.org/api", Checker("", "", "443", "theirs.example.org")),
         ("http://theirs.example.org/api", None),
