@@ -112,6 +112,7 @@ nav:
       - kubernetes-fields.md
       - workflow-steps.md
       - s3.md
+      - public-buckets.md
       - airflow.md
       - Camunda's REST API: camunda.md
       - alerts.md

@@ -97,7 +97,7 @@ class Agent:
         self._calls = CoordinatorCalls()
         self._storage = StorageLauncher(config, boot_id=boot_id())
         self._device.storage_features = self._storage.features
-        self._ingress = IngressRole(config, self._calls.connection)
+        self._ingress = IngressRole(config, self._calls.connection, self._storage.for_ingress)
         self._descriptors = self._storage.descriptors = Descriptors()
         self._stand_in = StandIn(config, self._descriptors)
         self._restarting = False

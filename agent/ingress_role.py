@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.agent.paths import INGRESS_DIRECTORY
@@ -20,8 +20,14 @@ if TYPE_CHECKING:
 class IngressRole:
     """Event loop only."""
 
-    def __init__(self, config: AgentConfig, coordinator: Callable[[], Coordinator]) -> None:
+    def __init__(
+        self,
+        config: AgentConfig,
+        coordinator: Callable[[], Coordinator],
+        s3_gateway: Callable[[], Awaitable[tuple[str, str]]],
+    ) -> None:
         self._coordinator = coordinator
+        self._s3_gateway = s3_gateway
         self._config = config
         self._directory = config.data_dir / INGRESS_DIRECTORY
         self._node: IngressNode | None = None
@@ -78,7 +84,9 @@ class IngressRole:
             catalogue = network.catalogue or CatalogueCache(self._directory / "catalogue", fabric=fabric)
             services = catalogue.services.copy if network.services is None else network.services.current
             meshed = network.overlay is not None and bool(self._config.mesh.listen)
-            around = NodeContext(node_id, fabric, catalogue, services, meshed, coordinator=self._coordinator)
+            around = NodeContext(
+                node_id, fabric, catalogue, services, meshed, coordinator=self._coordinator, s3_gateway=self._s3_gateway
+            )
             self._node = IngressNode(self._config.ingress, self._directory, around, self._publish)
             if self._table is not None:
                 self._node.take(self._table)

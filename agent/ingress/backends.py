@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from cloudless.agent.ingress import forwarding, middlewares, passthrough
+from cloudless.agent.ingress import buckets, forwarding, middlewares, passthrough
 from cloudless.agent.ingress.auth import rules as auth
 from cloudless.agent.ingress.auth.checks import Checker
 from cloudless.agent.ingress.endpoints import Endpoints
@@ -59,8 +59,9 @@ def lines(
         yield f"http-request set-header x-forwarded-prefix {literal(prefix)}"
         yield f"http-request deny deny_status 400 if {{ path {DOT_SEGMENT} }}"
     yield from middlewares.lines(route, placed, ports)
-    if not route.service and any(step.redirect for step in route.middlewares):
+    if not (route.service or route.bucket) and any(step.redirect for step in route.middlewares):
         yield "http-request deny deny_status 404"
+    yield from buckets.lines(route)
     yield f"http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }} {{ be_sess_rate lt {_BUSY_PER_S} }}"
     yield from _servers(route, endpoints)
 

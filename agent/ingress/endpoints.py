@@ -41,6 +41,8 @@ def endpoints_of(
             service = services.get(key[:2])
             shared[key] = Endpoints() if service is None else of_port(service, route.port, distance, obstacle)
         found[route.id] = shared[key]
+        if route.bucket and route.bucket.address:
+            found[route.id] = Endpoints({route.bucket.address: 1})
     return found
 
 

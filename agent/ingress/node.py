@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import functools
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -16,7 +16,7 @@ import structlog
 from prometheus_client import REGISTRY
 
 from cloudless.agent.core.locality import distance_from
-from cloudless.agent.ingress import access_log, metrics, proxy, tables
+from cloudless.agent.ingress import access_log, buckets, metrics, proxy, tables
 from cloudless.agent.ingress.auth.addresses import PublicAddresses
 from cloudless.agent.ingress.auth.sockets import Coordinator, Sockets, no_coordinator
 from cloudless.agent.ingress.checker_endpoints import checker_endpoints, obstacles_of
@@ -51,6 +51,7 @@ class NodeContext:
     services: Callable[[], Mapping[tuple[str, str], CatalogueService]]
     meshed: bool
     coordinator: Callable[[], Coordinator] = field(default=no_coordinator, kw_only=True)
+    s3_gateway: Callable[[], Awaitable[tuple[str, str]]] | None = field(default=None, kw_only=True)  # address, token
 
 
 class IngressNode:
@@ -124,6 +125,7 @@ class IngressNode:
             await asyncio.to_thread(tables.save, table, self.proxy.memory(), fabric=fabric, secrets=True)
         routing = await asyncio.to_thread(checked, table)
         self._public.want({each.server_name for each in routing.checkers if not each.service})
+        routing = await self._with_buckets(routing)
         force, self._force_reload = self._force_reload, False
         try:
             await self.proxy.load(routing, self._endpoints(routing), force=force)
@@ -135,6 +137,15 @@ class IngressNode:
                 await asyncio.to_thread(tables.save, table, self._directory, fabric=fabric, secrets=False)
             except OSError as error:  # a full disk
                 log.warning("ingress.table_not_kept", cause=error.strerror)
+
+    async def _with_buckets(self, routing: Routing) -> Routing:
+        if self._context.s3_gateway is None or not any(route.bucket for route in routing.routes):
+            return routing
+        try:
+            address, token = await self._context.s3_gateway()
+        except (CloudlessError, OSError) as error:
+            return buckets.unreachable(routing, error.message if isinstance(error, CloudlessError) else str(error))
+        return buckets.connected(routing, address=address, token=token)
 
     async def _remove(self) -> None:
         await asyncio.to_thread(proxy.remove, self._directory)

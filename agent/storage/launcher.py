@@ -111,6 +111,13 @@ class StorageLauncher:
             listener = await self._local_socket(LOOPBACK, "127.0.0.1")
         return f"http://{endpoint(*listener.getsockname()[:2])}"
 
+    async def for_ingress(self) -> tuple[str, str]:
+        """The gateway's loopback address, and the proxy's token. Raises FailedPrecondition or OSError."""
+        from cloudless.agent.storage.ingress_link import ensure_token
+
+        address = (await self.endpoint()).removeprefix("http://")
+        return address, await asyncio.to_thread(ensure_token, self._config.data_dir)
+
     async def chunk_call(self, request: bytes) -> bytes:
         """As `Child.call`."""
         if self._child is None:

@@ -23,6 +23,7 @@ from cloudless.agent.storage.holder.client import HolderClient
 from cloudless.agent.storage.holder.directory import ChunkDirectory
 from cloudless.agent.storage.holder.server import ChunkServer
 from cloudless.agent.storage.holder.store import LocalStore
+from cloudless.agent.storage.ingress_link import read_token
 from cloudless.agent.storage.orders import Orders, Setup
 from cloudless.agent.storage.probing import Prober
 from cloudless.agent.storage.repair.worker import RepairWorker
@@ -76,7 +77,9 @@ class StorageNode:
         reader = self._reader = ChunkReader(view, self._holders)
         self._snapshots: dict[str, asyncio.Task[None]] = {}  # by bucket
         self._writer = BlobWriter(view, self._holders, reader)
-        self._gateway = S3Gateway(self._coordinators, view, self._writer, reader)
+        self._gateway = S3Gateway(
+            self._coordinators, view, self._writer, reader, ingress_token=lambda: read_token(Path(setup.data_dir))
+        )
         self.obey(orders)
 
     @property

@@ -22,6 +22,7 @@ from cloudless.core.storage.bucket_access import GATEWAY_LABEL, REGION
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied, Unavailable
 from cloudless.host.tls_clients import client_context
 from cloudless.s3 import xml_documents as s3_xml
+from cloudless.s3.trust import with_system_cas
 
 KEY_NAME: Final = "console"
 _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=5, sock_read=120)
@@ -115,4 +116,4 @@ async def _access(exchange: Exchange, namespace: str, bucket: str) -> tuple[list
 
 @lru_cache(maxsize=1)
 def _tls(bundle: str) -> ssl.SSLContext:
-    return client_context(ca_pem=bundle)
+    return client_context(ca_pem=with_system_cas(bundle))

@@ -112,6 +112,10 @@ REPLACED: Final[Mapping[str, str]] = {
     "BucketSnapshotPolicy.timeZone": "the time zone is UTC",
     "BucketSnapshotPolicy.keep": "7 snapshots are kept",
     "BucketSnapshotPolicy.keepFor": "no snapshot is deleted for its age",
+    "BucketSpec.publicAccess": "public access is blocked",
+    "BucketWebsite.indexPage": "the index page is index.html",
+    "BucketWebsite.errorPage": "the error page is 404.html",
+    "IngressBucket.mode": "the bucket is served as an S3 endpoint",
     "BucketSpec.quota": "there is no limit",
     "CorsRule.maxAgeSeconds": "the browser's default applies",
     # Apps

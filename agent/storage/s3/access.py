@@ -13,17 +13,20 @@ from typing import Final, Generic, TypeVar
 
 from cloudless.agent.storage.chunks.writer import WriteTarget
 from cloudless.agent.storage.interfaces import Coordinators
-from cloudless.agent.storage.s3.errors import S3Error
+from cloudless.agent.storage.s3.errors import S3Error, translate
 from cloudless.api.v1 import s3_gateway_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import Bucket, CorsRule
+from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
 from cloudless.errors import CloudlessError
 from cloudless.repository.cipher import ChunkCipher
+from cloudless.resources.bucket.public import not_public
 
 V = TypeVar("V")
 
 KEY_TTL_S: Final = 300.0
 BUCKET_TTL_S: Final = 10.0  # a write may use the previous replication factor for this long
 UNKNOWN_TTL_S: Final = 5.0
+NOT_PUBLIC_TTL_S: Final = 1.0
 ENTRIES_MAX: Final = 4096
 # The rate limit for lookups that find nothing: (burst, per second).
 MISSES_PER_CLIENT: Final = (20, 2.0)
@@ -82,6 +85,8 @@ class AccessCache:
         self._unknown_keys: Cache[S3Error] = Cache(UNKNOWN_TTL_S, clock)
         self._buckets: Cache[OpenBucket] = Cache(BUCKET_TTL_S, clock)
         self._cors: Cache[Sequence[CorsRule]] = Cache(UNKNOWN_TTL_S, clock)
+        self._seen_public: Cache[bool] = Cache(24 * 3600, clock)
+        self._not_public: Cache[S3Error] = Cache(NOT_PUBLIC_TTL_S, clock)
         self._clients: Cache[_TokenBucket] = Cache(60, clock)
         self._all_clients = _TokenBucket(*MISSES_IN_ALL)
         self._lookups: dict[tuple[str, str], asyncio.Event] = {}
@@ -132,8 +137,33 @@ class AccessCache:
         self._buckets.put((key_id, name), opened)
         return opened
 
+    async def public_bucket(self, *, key_id: str, name: str, client: str) -> OpenBucket:
+        """Opens a bucket for an unsigned request. Raises S3Error or CloudlessError."""
+        entry = (key_id, name)
+
+        async def fetch() -> bool:
+            try:
+                await self.bucket(key_id=key_id, name=name, fresh=True)
+            except CloudlessError as error:
+                # An older coordinator answers InvalidAccessKeyId.
+                if error.reason not in ("NoSuchBucket", "AccessDenied", "InvalidAccessKeyId"):
+                    raise
+                self._seen_public.drop(entry)
+                self._not_public.put(entry, translate(error if error.reason == "NoSuchBucket" else not_public()))
+                return False
+            self._seen_public.put(entry, True)
+            return True
+
+        while (opened := self._buckets.get(entry)) is None:
+            if refusal := self._not_public.get(entry):
+                raise S3Error(refusal.code, refusal.message)
+            await self._look_up(entry, None if self._seen_public.get(entry) else client, fetch)
+        return opened
+
     def forget_bucket(self, *, key_id: str, name: str) -> None:
-        self._buckets.drop((key_id, name))
+        for each in (key_id, *UNSIGNED_KEYS):
+            self._buckets.drop((each, name))
+            self._not_public.drop((each, name))
         self._cors.drop(name)
 
     def forget_key(self, key_id: str) -> None:

@@ -1,4 +1,4 @@
-"""The context that an operation gets for one authenticated request."""
+"""The context that an operation gets for one authorized request."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ from cloudless.agent.storage.s3.errors import S3Error
 from cloudless.agent.storage.s3.exchange import Exchange
 from cloudless.agent.storage.s3.request import Request, number
 from cloudless.agent.storage.s3.slots import Slots
+from cloudless.agent.storage.s3.via import Via
+from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
 
 T = TypeVar("T")
 
@@ -49,10 +51,18 @@ class Call:
     fresh: bool  # do not use cached buckets
     held: AsyncExitStack = field(default_factory=AsyncExitStack)  # resources held until the response is sent
     has_slot: bool = False
+    via: Via | None = None  # None: the request did not come through an ingress
+
+    @property
+    def share(self) -> str:
+        """Whose share of connections and slots it uses. Visitors must not use up that of the bucket's owner."""
+        return f"{self.namespace} (public)" if self.key_id in UNSIGNED_KEYS else self.namespace
 
     async def bucket(self, name: str = "", *, fresh: bool = False) -> OpenBucket:
         """The request's bucket, or the named one. Pass `fresh` if the response depends on the bucket alone."""
         name = name or self.request.bucket
+        if self.via is not None:
+            self.via.check(bucket=name)
         return await self.backend.access.bucket(key_id=self.key_id, name=name, fresh=fresh or self.fresh)
 
     async def objects(self, method: str, request: Any) -> Any:
@@ -64,7 +74,7 @@ class Call:
     async def hold(self, slots: Slots) -> None:
         """Takes a slot until the response is sent, unless the request already holds a slot."""
         if not self.has_slot:
-            await self.held.enter_async_context(slots.hold(self.namespace))
+            await self.held.enter_async_context(slots.hold(self.share))
             self.has_slot = True
 
     async def parse_body(self, parse: Callable[[bytes], T]) -> T:

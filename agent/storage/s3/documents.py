@@ -25,7 +25,7 @@ class Markup(str):
 def render(root: str, fields: Mapping[str, Any] | str) -> bytes:
     """A document without its declaration. A mapping becomes nested elements, a list repeats its element, and None is
     left out."""
-    return f"<{root}{'' if root == 'Error' else _NAMESPACE}>{_content(fields)}</{root}>".encode()
+    return f"<{root}{'' if root in ('Error', 'PostResponse') else _NAMESPACE}>{_content(fields)}</{root}>".encode()
 
 
 def joined(groups: Iterable[Mapping[str, Any]]) -> Markup:

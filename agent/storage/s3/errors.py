@@ -11,10 +11,12 @@ _CODES: Final = {
     400: "AuthorizationHeaderMalformed AuthorizationQueryParametersError BadDigest EntityTooLarge EntityTooSmall "
     "IncompleteBody InvalidArgument InvalidBucketName InvalidDigest InvalidPart InvalidPartOrder InvalidRequest "
     "InvalidTag InvalidToken InvalidURI KeyTooLongError MalformedTrailerError MalformedXML MaxMessageLengthExceeded "
+    "InvalidPolicyDocument MalformedPolicy MalformedPOSTRequest MaxPostPreDataLengthExceededError "
     "MetadataTooLarge RequestTimeout TooManyBuckets XAmzContentSHA256Mismatch",
     403: "AccessDenied AccessForbidden InvalidAccessKeyId QuotaExceeded RequestTimeTooSkewed SignatureDoesNotMatch",
     404: "NoSuchBucket NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration NoSuchTagSet NoSuchUpload "
-    "NoSuchVersion",
+    "NoSuchVersion NoSuchBucketPolicy NoSuchWebsiteConfiguration ObjectLockConfigurationNotFoundError "
+    "ReplicationConfigurationNotFoundError",
     405: "MethodNotAllowed",
     409: "BucketAlreadyExists BucketAlreadyOwnedByYou BucketNotEmpty ConditionalRequestConflict OperationAborted",
     411: "MissingContentLength",

@@ -29,6 +29,7 @@ class Exchange:
     def __init__(self, http: web.BaseRequest, now_ms: int) -> None:
         self._http, self.scheme = http, http.scheme
         self.connection = cast(connections.Connection, http.protocol)
+        self.client = self.connection.client  # its address; behind an ingress, as the proxy reports it
         self.request_id = os.urandom(8).hex().upper()
         # Sent with every response. SDKs correct their clock by Date, so Date is the time used to check signatures.
         self.headers = {"Server": "Cloudless", "Date": http_date(now_ms // 1000), "x-amz-request-id": self.request_id}
@@ -37,7 +38,7 @@ class Exchange:
         self._padded = False
         self._must_continue = http.version >= HttpVersion11 and http.headers.get("Expect", "").lower() == "100-continue"
 
-    async def receive(self) -> bytes:
+    async def receive(self, enough: int = _PIECE_BYTES) -> bytes:
         """The next piece of the body; empty at its end. A client that waits for 100 Continue gets it only now, so a
         request that is refused earlier sends no body."""
         content = self._http.content
@@ -46,7 +47,7 @@ class Exchange:
             self._http.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         pieces, size = [], 0
         try:
-            while size < _PIECE_BYTES and not content.at_eof():
+            while size < enough and not content.at_eof():
                 piece = content.read_nowait()
                 if len(piece) < _PROGRESS_BYTES and not content.at_eof():
                     piece = await self._fill(piece)

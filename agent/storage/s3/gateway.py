@@ -4,29 +4,35 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterable
+import re
+from collections.abc import Callable, Iterable
 
 import structlog
 from aiohttp import web
 
+from cloudless.agent.storage import ingress_link
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter
 from cloudless.agent.storage.interfaces import Coordinators, StorageView
-from cloudless.agent.storage.s3 import metrics, routes, signature
+from cloudless.agent.storage.s3 import metrics, routes
 from cloudless.agent.storage.s3.access import AccessCache
-from cloudless.agent.storage.s3.body import Body
+from cloudless.agent.storage.s3.authorization import Authorization
 from cloudless.agent.storage.s3.call import Backend, Call
 from cloudless.agent.storage.s3.connections import Connection, Connections
 from cloudless.agent.storage.s3.errors import S3Error, translate
 from cloudless.agent.storage.s3.exchange import Exchange
-from cloudless.agent.storage.s3.operations import cors
+from cloudless.agent.storage.s3.operations import cors, website
 from cloudless.agent.storage.s3.request import Request, parse_request
+from cloudless.agent.storage.s3.via import Via, ViaReader
+from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
 from cloudless.errors import CloudlessError
 from cloudless.observe.counters import from_zero
+from cloudless.resources.ingress.buckets import SITE
 
 log = structlog.get_logger(__name__)
 
 _CLIENT_CLOSED = 499  # nginx's status for this case
+_ORIGIN = re.compile(r"\Ahttps?://[^/?]*")  # HAProxy may pass an HTTP/2 request on with an absolute URL
 
 from_zero(metrics.REQUEST_SECONDS, *sorted(routes.NAMES), "Preflight", "Unknown")
 
@@ -42,9 +48,11 @@ class S3Gateway:
         reader: ChunkReader,
         *,
         domains: Iterable[str] = (),
+        ingress_token: Callable[[], str] = str,
     ) -> None:
         self.domains = tuple(domains)  # lower-case base domains of virtual-hosted buckets; may be replaced
         self._view = view
+        self._via = ViaReader(ingress_token)
         self._clock = asyncio.get_running_loop().time
         self._backend = Backend(coordinators, writer, reader, AccessCache(coordinators, self._clock))
         self._connections = Connections()
@@ -63,14 +71,14 @@ class S3Gateway:
         exchange = Exchange(http, now_ms)
         try:
             try:
-                request = parse_request(http.method, http.raw_path, http.headers.items(), self.domains)
+                request, via = self._parse(http, exchange)
                 if request.method == "OPTIONS":
                     name = "Preflight"
                     await cors.preflight(self._backend.access, exchange, request)
                 else:
                     if "origin" in request.headers:
                         await cors.add_headers(self._backend.access, exchange, request)
-                    call, route = await self._authorize(exchange, request, now_ms)
+                    call, route = await Authorization(self._backend, exchange, request, via, now_ms).decide()
                     name = route.name
                     await self._run(call, route)
             except ConnectionError:
@@ -84,25 +92,22 @@ class S3Gateway:
             metrics.REQUEST_SECONDS.labels(name).observe(self._clock() - started_s)
         return exchange.response if exchange.response is not None else web.Response(status=500)
 
-    async def _authorize(self, exchange: Exchange, request: Request, now_ms: int) -> tuple[Call, routes.Route]:
-        claim = signature.read_claim(request, now_ms)
-        key = await self._backend.access.key(claim.key_id, exchange.connection.client)
-        signatures = signature.verify(request, claim, key.secret_access_key)
-        route = routes.select(request)
-        if key.read_only and request.method not in ("GET", "HEAD"):
-            raise S3Error("AccessDenied", "the access key is read-only")
-        for header in ("x-amz-expected-bucket-owner", "x-amz-source-expected-bucket-owner"):
-            if request.headers.get(header, key.namespace) != key.namespace:
-                raise S3Error("AccessDenied", f"{header} is not the namespace of the bucket")
-        body = Body(routes.body_headers(route, request), signatures, exchange.receive)
-        # A large body cannot be encrypted a second time, so its bucket's key must not come from the cache.
-        fresh = request.method not in ("GET", "HEAD", "DELETE") and not body.small
-        return Call(self._backend, exchange, request, body, claim.key_id, key.namespace, fresh), route
+    def _parse(self, http: web.BaseRequest, exchange: Exchange) -> tuple[Request, Via | None]:
+        if (header := http.headers.get(ingress_link.HEADER)) is None:
+            return parse_request(http.method, http.raw_path, http.headers.items(), self.domains), None
+        via = self._via.read(header)
+        exchange.scheme, exchange.client = via.scheme, via.client
+        target = _ORIGIN.sub("", http.raw_path)
+        if via.mode == SITE:
+            return website.parse(http.method, target, http.headers.items(), bucket=via.bucket), via
+        request = parse_request(http.method, target, http.headers.items(), {via.domain} - {ingress_link.NO_DOMAIN})
+        via.check(bucket=request.bucket)
+        return request, via
 
     async def _run(self, call: Call, route: routes.Route) -> None:
         try:
             async with call.held:
-                call.held.enter_context(call.exchange.connection.busy(call.namespace))
+                call.held.enter_context(call.exchange.connection.busy(call.share))
                 try:
                     await route.run(call)
                 except CloudlessError as error:
@@ -113,7 +118,9 @@ class S3Gateway:
         except CloudlessError as error:
             if error.reason == "InvalidAccessKeyId":
                 self._backend.access.forget_key(call.key_id)
-            if error.reason in ("InvalidAccessKeyId", "AccessDenied", "NoSuchBucket", "StaleBucket"):
+            # Without a key, a denial is usually about one object.
+            denied = error.reason == "AccessDenied" and call.key_id not in UNSIGNED_KEYS
+            if denied or error.reason in ("InvalidAccessKeyId", "NoSuchBucket", "StaleBucket"):
                 self._backend.access.forget_bucket(key_id=call.key_id, name=call.request.bucket)
             raise
 

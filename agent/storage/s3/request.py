@@ -27,6 +27,7 @@ class Request:
     bucket: str
     key: str
     virtual_hosted: bool
+    repeats: tuple[tuple[str, str], ...] = ()  # the further values of parameters in `query`
 
 
 def parse_request(method: str, target: str, fields: Iterable[tuple[str, str]], domains: Iterable[str]) -> Request:
@@ -46,7 +47,8 @@ def parse_request(method: str, target: str, fields: Iterable[tuple[str, str]], d
     if path and not bucket:
         raise S3Error("InvalidURI", "the path must start with the name of a bucket")
     check_names(bucket=bucket, key=key)
-    return Request(method, raw_path, parse_query(raw_query), headers, bucket, key, bool(hosted))
+    query, repeats = _split_query(raw_query)
+    return Request(method, raw_path, query, headers, bucket, key, bool(hosted), repeats)
 
 
 def check_names(*, bucket: str, key: str) -> None:
@@ -57,15 +59,28 @@ def check_names(*, bucket: str, key: str) -> None:
 
 
 def parse_query(text: str) -> dict[str, str]:
+    query, repeats = _split_query(text)
+    if repeats:
+        raise given_twice(repeats[0][0])
+    return query
+
+
+def given_twice(name: str) -> S3Error:
+    return S3Error("InvalidArgument", f"the parameter {name!r} is given twice")
+
+
+def _split_query(text: str) -> tuple[dict[str, str], tuple[tuple[str, str], ...]]:
     query: dict[str, str] = {}
+    repeats = []
     if text.count("&") >= _PARAMETERS_MAX:
         raise S3Error("InvalidArgument", f"a query may have at most {_PARAMETERS_MAX} parameters")
     for pair in filter(None, text.replace("+", " ").split("&")):
         raw_name, _, value = pair.partition("=")
         if (name := decode(raw_name)) in query:
-            raise S3Error("InvalidArgument", f"the parameter {name!r} is given twice")
-        query[name] = decode(value)
-    return query
+            repeats.append((name, decode(value)))
+        else:
+            query[name] = decode(value)
+    return query, tuple(repeats)
 
 
 def decode(text: str) -> str:

@@ -1,4 +1,4 @@
-"""Verifies signature version 4, in headers and presigned URLs, and version 2 in presigned URLs.
+"""Verifies signature version 4, in headers, presigned URLs and forms, and version 2 in presigned URLs and forms.
 
 boto3 and the AWS CLI 1 still presign with version 2 in us-east-1. Any region is accepted: the fabric has only one.
 Source: "Authenticating Requests (AWS Signature Version 4)" in the Amazon S3 API reference.
@@ -12,14 +12,16 @@ import hashlib
 import hmac
 import re
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from functools import lru_cache
 from typing import Final
 from urllib.parse import quote
 
+from cloudless.agent.storage.s3 import checksums
 from cloudless.agent.storage.s3.errors import S3Error
-from cloudless.agent.storage.s3.request import Request, decode, http_date_s, wire_bytes
+from cloudless.agent.storage.s3.request import Request, decode, given_twice, http_date_s, wire_bytes
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 UNSIGNED: Final = "UNSIGNED-PAYLOAD"
@@ -41,7 +43,7 @@ _V2_HEADERS: Final = ("content-md5", "content-type")
 _V2_SIGNED: Final = re.compile(
     "accelerate|acl|analytics|cors|delete|inventory|lifecycle|location|logging|metrics|notification|object-lock"
     "|partNumber|policy|replication|requestPayment|restore|tagging|torrent|uploadId|uploads|versionId|versioning"
-    "|versions|website|response-.*"
+    "|encryption|policyStatus|publicAccessBlock|versions|website|response-.*"
 )
 
 
@@ -76,14 +78,41 @@ class ChunkSignatures:
         self._previous = expected
 
 
+def is_signed(request: Request) -> bool:
+    return any(_forms(request))
+
+
+def _forms(request: Request) -> tuple[bool, bool, bool]:
+    return "authorization" in request.headers, "X-Amz-Algorithm" in request.query, "AWSAccessKeyId" in request.query
+
+
 def read_claim(request: Request, now_ms: int) -> Claim:
     """Runs the checks that need no secret: the signature's form and time. Raises S3Error."""
-    forms = ("authorization" in request.headers, "X-Amz-Algorithm" in request.query, "AWSAccessKeyId" in request.query)
+    forms = _forms(request)
     if not any(forms):
         raise S3Error("AccessDenied", "the request is not signed; get a key with `cloudlessctl bucket credentials`")
     if sum(forms) > 1:
         raise S3Error("InvalidArgument", "a request may have only one signature")
-    claim = (_header_claim if forms[0] else _query_claim if forms[1] else _v2_claim)(request, now_ms // 1000)
+    return _checked((_header_claim if forms[0] else _query_claim if forms[1] else _v2_claim)(request, now_ms // 1000))
+
+
+def form_claim(fields: Mapping[str, str]) -> Claim:
+    """`fields`: of a form, by lower-case name. Raises S3Error."""
+    if "awsaccesskeyid" in fields and "signature" in fields:
+        return _checked(Claim(fields["awsaccesskeyid"], fields["signature"], True))
+    if fields.get("x-amz-algorithm") != ALGORITHM or "x-amz-signature" not in fields:
+        raise S3Error("InvalidArgument", f"the form needs x-amz-signature, and x-amz-algorithm with {ALGORITHM}")
+    key_id, scope = _credential(fields.get("x-amz-credential", ""), fields.get("x-amz-date", ""), "InvalidArgument")
+    return _checked(Claim(key_id, fields["x-amz-signature"], True, scope))
+
+
+def verify_form(claim: Claim, *, policy: str, secret: str) -> None:
+    expected = _sign(_signing_key(secret, claim.scope), policy) if claim.scope else _sign_v2(secret, policy)
+    if not _equal(expected, claim.signature):
+        raise _mismatch()
+
+
+def _checked(claim: Claim) -> Claim:
     if not _KEY_ID.fullmatch(claim.key_id):
         raise S3Error("InvalidAccessKeyId", "the access key does not exist")
     return claim
@@ -92,12 +121,16 @@ def read_claim(request: Request, now_ms: int) -> Claim:
 def verify(request: Request, claim: Claim, secret: str) -> ChunkSignatures | None:
     """Raises S3Error unless the request was signed with `secret`. Then removes the signature from the query, and moves
     a presigned URL's header parameters into the headers. Returns None for version 2."""
+    for name, _ in request.repeats:
+        if _V2_SIGNED.fullmatch(name):  # no signature covers the order of its values
+            raise given_twice(name)
     if not claim.scope:
         _verify_v2(request, claim, secret)
         return None
     key = _signing_key(secret, claim.scope)
     _verify_v4(request, claim, key)
     if claim.presigned:
+        _drop_placeholder_checksum(request.query)
         _move_headers(request, _V4_PARAMETERS, ())
     return ChunkSignatures(key, claim)
 
@@ -173,7 +206,7 @@ def _verify_v4(request: Request, claim: Claim, key: bytes) -> None:
             raise S3Error("AccessDenied", f"the header {name} must be signed")
     parameters = sorted(
         (quote(name, safe=""), quote(value, safe=""))
-        for name, value in request.query.items()
+        for name, value in (*request.query.items(), *request.repeats)
         if name != "X-Amz-Signature"
     )
     rest = "\n".join(
@@ -206,9 +239,18 @@ def _verify_v2(request: Request, claim: Claim, secret: str) -> None:
     sent = f"/{request.bucket}{request.raw_path}" if request.virtual_hosted else request.raw_path
     for resource in (sent, path):
         text = "\n".join([*lines, f"{resource}?{query}" if query else resource])
-        if _equal(base64.b64encode(hmac.digest(secret.encode(), wire_bytes(text), "sha1")).decode(), claim.signature):
+        if _equal(_sign_v2(secret, text), claim.signature):
             return
     raise _mismatch()
+
+
+def _drop_placeholder_checksum(query: dict[str, str]) -> None:
+    """The JavaScript SDK presigns an upload without its body, and so signs the checksum of an empty one."""
+    algorithm = query.get("x-amz-sdk-checksum-algorithm", "")
+    if algorithm in checksums.ALGORITHMS and (empty := checksums.Digests(algorithm).checksum):
+        name = checksums.HEADER_PREFIX + algorithm.lower()
+        if query.get(name) == empty.value:
+            del query[name]
 
 
 def _move_headers(request: Request, own: tuple[str, ...], plain_headers: tuple[str, ...]) -> None:
@@ -235,6 +277,10 @@ def _signing_key(secret: str, scope: str) -> bytes:
 
 def _sign(key: bytes, text: str) -> str:
     return hmac.digest(key, text.encode(), "sha256").hex()
+
+
+def _sign_v2(secret: str, text: str) -> str:
+    return base64.b64encode(hmac.digest(secret.encode(), wire_bytes(text), "sha1")).decode()
 
 
 def _equal(expected: str, given: str) -> bool:

@@ -53,7 +53,7 @@ class CorsRule(_message.Message):
     def __init__(self, id: _Optional[str] = ..., origins: _Optional[_Iterable[str]] = ..., methods: _Optional[_Iterable[str]] = ..., headers: _Optional[_Iterable[str]] = ..., expose_headers: _Optional[_Iterable[str]] = ..., max_age_seconds: _Optional[int] = ...) -> None: ...
 
 class BucketSpec(_message.Message):
-    __slots__ = ("replication_factor", "storage_class", "quota_bytes", "versioning", "expiry", "cors", "tags", "snapshots")
+    __slots__ = ("replication_factor", "storage_class", "quota_bytes", "versioning", "expiry", "cors", "tags", "snapshots", "public_access", "website")
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     STORAGE_CLASS_FIELD_NUMBER: _ClassVar[int]
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +62,8 @@ class BucketSpec(_message.Message):
     CORS_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    PUBLIC_ACCESS_FIELD_NUMBER: _ClassVar[int]
+    WEBSITE_FIELD_NUMBER: _ClassVar[int]
     replication_factor: int
     storage_class: str
     quota_bytes: int
@@ -70,7 +72,27 @@ class BucketSpec(_message.Message):
     cors: _containers.RepeatedCompositeFieldContainer[CorsRule]
     tags: _containers.RepeatedCompositeFieldContainer[BucketTag]
     snapshots: BucketSnapshotPolicy
-    def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ..., snapshots: _Optional[_Union[BucketSnapshotPolicy, _Mapping]] = ...) -> None: ...
+    public_access: str
+    website: BucketWebsite
+    def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ..., snapshots: _Optional[_Union[BucketSnapshotPolicy, _Mapping]] = ..., public_access: _Optional[str] = ..., website: _Optional[_Union[BucketWebsite, _Mapping]] = ...) -> None: ...
+
+class BucketWebsite(_message.Message):
+    __slots__ = ("index_page", "error_page", "single_page")
+    INDEX_PAGE_FIELD_NUMBER: _ClassVar[int]
+    ERROR_PAGE_FIELD_NUMBER: _ClassVar[int]
+    SINGLE_PAGE_FIELD_NUMBER: _ClassVar[int]
+    index_page: str
+    error_page: str
+    single_page: bool
+    def __init__(self, index_page: _Optional[str] = ..., error_page: _Optional[str] = ..., single_page: bool = ...) -> None: ...
+
+class BucketPermissions(_message.Message):
+    __slots__ = ("policy", "listable")
+    POLICY_FIELD_NUMBER: _ClassVar[int]
+    LISTABLE_FIELD_NUMBER: _ClassVar[int]
+    policy: str
+    listable: bool
+    def __init__(self, policy: _Optional[str] = ..., listable: bool = ...) -> None: ...
 
 class BucketSnapshotPolicy(_message.Message):
     __slots__ = ("schedule", "time_zone", "keep", "keep_for_ms", "destination")
@@ -131,7 +153,7 @@ class BucketSnapshots(_message.Message):
     def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., fingerprint: _Optional[str] = ..., floor_id: _Optional[int] = ..., latest: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., objects: _Optional[int] = ..., size_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., kept: _Optional[int] = ..., requested: bool = ..., id: _Optional[int] = ..., node_id: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., failures: _Optional[int] = ..., failed_on: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class Bucket(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "status", "snapshots")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "status", "snapshots", "permissions")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -140,6 +162,7 @@ class Bucket(_message.Message):
     UID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    PERMISSIONS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: BucketSpec
     revision: int
@@ -148,7 +171,8 @@ class Bucket(_message.Message):
     uid: int
     status: BucketStatus
     snapshots: BucketSnapshots
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ..., status: _Optional[_Union[BucketStatus, _Mapping]] = ..., snapshots: _Optional[_Union[BucketSnapshots, _Mapping]] = ...) -> None: ...
+    permissions: BucketPermissions
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ..., status: _Optional[_Union[BucketStatus, _Mapping]] = ..., snapshots: _Optional[_Union[BucketSnapshots, _Mapping]] = ..., permissions: _Optional[_Union[BucketPermissions, _Mapping]] = ...) -> None: ...
 
 class BucketStatus(_message.Message):
     __slots__ = ("objects", "versions", "uploads", "size_bytes", "storage_nodes")
@@ -367,18 +391,20 @@ class DeleteBucket(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., destroy_objects: bool = ...) -> None: ...
 
 class ConfigureBucket(_message.Message):
-    __slots__ = ("namespace", "name", "uid", "field", "spec")
+    __slots__ = ("namespace", "name", "uid", "field", "spec", "permissions")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
+    PERMISSIONS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
     field: str
     spec: BucketSpec
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., field: _Optional[str] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ...) -> None: ...
+    permissions: BucketPermissions
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., field: _Optional[str] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., permissions: _Optional[_Union[BucketPermissions, _Mapping]] = ...) -> None: ...
 
 class AddBucketKey(_message.Message):
     __slots__ = ("key", "secret")

@@ -165,3 +165,11 @@ class IngressBackendTls(_message.Message):
     ca: str
     insecure_skip_verify: bool
     def __init__(self, server_name: _Optional[str] = ..., ca: _Optional[str] = ..., insecure_skip_verify: bool = ...) -> None: ...
+
+class IngressBucket(_message.Message):
+    __slots__ = ("name", "mode")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    mode: str
+    def __init__(self, name: _Optional[str] = ..., mode: _Optional[str] = ...) -> None: ...

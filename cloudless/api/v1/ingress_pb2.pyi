@@ -12,7 +12,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class IngressRule(_message.Message):
-    __slots__ = ("host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "when", "priority")
+    __slots__ = ("host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "when", "priority", "bucket")
     HOST_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     PATH_TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -22,6 +22,7 @@ class IngressRule(_message.Message):
     STRIP_PREFIX_FIELD_NUMBER: _ClassVar[int]
     WHEN_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
     host: str
     path: str
     path_type: str
@@ -31,7 +32,8 @@ class IngressRule(_message.Message):
     strip_prefix: str
     when: _containers.RepeatedCompositeFieldContainer[_ingress_options_pb2.IngressCondition]
     priority: int
-    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ...) -> None: ...
+    bucket: _ingress_options_pb2.IngressBucket
+    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ..., bucket: _Optional[_Union[_ingress_options_pb2.IngressBucket, _Mapping]] = ...) -> None: ...
 
 class IngressBackend(_message.Message):
     __slots__ = ("service", "port", "protocol")

@@ -57,7 +57,7 @@ class Checksum(_message.Message):
     def __init__(self, algorithm: _Optional[str] = ..., value: _Optional[str] = ..., composite: bool = ...) -> None: ...
 
 class ObjectAttributes(_message.Message):
-    __slots__ = ("headers", "tags", "checksum")
+    __slots__ = ("headers", "tags", "checksum", "public_read")
     class HeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -68,10 +68,12 @@ class ObjectAttributes(_message.Message):
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
     CHECKSUM_FIELD_NUMBER: _ClassVar[int]
+    PUBLIC_READ_FIELD_NUMBER: _ClassVar[int]
     headers: _containers.ScalarMap[str, str]
     tags: _containers.RepeatedCompositeFieldContainer[_bucket_pb2.BucketTag]
     checksum: Checksum
-    def __init__(self, headers: _Optional[_Mapping[str, str]] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ..., checksum: _Optional[_Union[Checksum, _Mapping]] = ...) -> None: ...
+    public_read: bool
+    def __init__(self, headers: _Optional[_Mapping[str, str]] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ..., checksum: _Optional[_Union[Checksum, _Mapping]] = ..., public_read: bool = ...) -> None: ...
 
 class ObjectRecord(_message.Message):
     __slots__ = ("key", "version_id", "latest", "delete_marker", "size", "etag", "modified_at_ms", "attributes", "part_count", "data_id")
@@ -190,16 +192,18 @@ class PutObjectResponse(_message.Message):
     def __init__(self, object: _Optional[_Union[ObjectRecord, _Mapping]] = ...) -> None: ...
 
 class TagObjectRequest(_message.Message):
-    __slots__ = ("access", "key", "version_id", "tags")
+    __slots__ = ("access", "key", "version_id", "tags", "public_read")
     ACCESS_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VERSION_ID_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
+    PUBLIC_READ_FIELD_NUMBER: _ClassVar[int]
     access: _s3_gateway_pb2.BucketAccess
     key: str
     version_id: str
     tags: _containers.RepeatedCompositeFieldContainer[_bucket_pb2.BucketTag]
-    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., key: _Optional[str] = ..., version_id: _Optional[str] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ...) -> None: ...
+    public_read: bool
+    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., key: _Optional[str] = ..., version_id: _Optional[str] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ..., public_read: bool = ...) -> None: ...
 
 class TagObjectResponse(_message.Message):
     __slots__ = ("version_id",)

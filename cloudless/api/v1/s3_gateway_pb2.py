@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import bucket_pb2 as cloudless_dot_api_dot_v1_dot_bucket__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/s3_gateway.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/bucket.proto\"I\n\x0c\x42ucketAccess\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x12\n\nbucket_uid\x18\x03 \x01(\x03\"0\n\x17ResolveAccessKeyRequest\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\"k\n\x18ResolveAccessKeyResponse\x12\x19\n\x11secret_access_key\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x11\n\tread_only\x18\x04 \x01(\x08\"C\n\x11OpenBucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\"P\n\x12OpenBucketResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x10\n\x08\x64\x61ta_key\x18\x02 \x01(\x0c\"-\n\x14ListS3BucketsRequest\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\"B\n\x15ListS3BucketsResponse\x12)\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Bucket\"G\n\x15\x43reateS3BucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\")\n\x16\x43reateS3BucketResponse\x12\x0f\n\x07\x65xisted\x18\x01 \x01(\x08\"\x85\x01\n\x18\x43onfigureS3BucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\x12\r\n\x05\x66ield\x18\x02 \x01(\t\x12*\n\x04spec\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\"\x1b\n\x19\x43onfigureS3BucketResponse\"G\n\x15\x44\x65leteS3BucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\"\x18\n\x16\x44\x65leteS3BucketResponse\"%\n\x13GetCorsRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"A\n\x14GetCorsRulesResponse\x12)\n\x05rules\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.CorsRule2\xcf\x05\n\x10S3GatewayService\x12i\n\x10ResolveAccessKey\x12).cloudless.api.v1.ResolveAccessKeyRequest\x1a*.cloudless.api.v1.ResolveAccessKeyResponse\x12W\n\nOpenBucket\x12#.cloudless.api.v1.OpenBucketRequest\x1a$.cloudless.api.v1.OpenBucketResponse\x12`\n\rListS3Buckets\x12&.cloudless.api.v1.ListS3BucketsRequest\x1a\'.cloudless.api.v1.ListS3BucketsResponse\x12\x63\n\x0e\x43reateS3Bucket\x12\'.cloudless.api.v1.CreateS3BucketRequest\x1a(.cloudless.api.v1.CreateS3BucketResponse\x12l\n\x11\x43onfigureS3Bucket\x12*.cloudless.api.v1.ConfigureS3BucketRequest\x1a+.cloudless.api.v1.ConfigureS3BucketResponse\x12\x63\n\x0e\x44\x65leteS3Bucket\x12\'.cloudless.api.v1.DeleteS3BucketRequest\x1a(.cloudless.api.v1.DeleteS3BucketResponse\x12]\n\x0cGetCorsRules\x12%.cloudless.api.v1.GetCorsRulesRequest\x1a&.cloudless.api.v1.GetCorsRulesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/s3_gateway.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/bucket.proto\"I\n\x0c\x42ucketAccess\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x12\n\nbucket_uid\x18\x03 \x01(\x03\"0\n\x17ResolveAccessKeyRequest\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\"k\n\x18ResolveAccessKeyResponse\x12\x19\n\x11secret_access_key\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x11\n\tread_only\x18\x04 \x01(\x08\"C\n\x11OpenBucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\"P\n\x12OpenBucketResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x10\n\x08\x64\x61ta_key\x18\x02 \x01(\x0c\"-\n\x14ListS3BucketsRequest\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\"B\n\x15ListS3BucketsResponse\x12)\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Bucket\"\\\n\x15\x43reateS3BucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\x12\x13\n\x0bpublic_read\x18\x02 \x01(\x08\")\n\x16\x43reateS3BucketResponse\x12\x0f\n\x07\x65xisted\x18\x01 \x01(\x08\"\xbf\x01\n\x18\x43onfigureS3BucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\x12\r\n\x05\x66ield\x18\x02 \x01(\t\x12*\n\x04spec\x18\x03 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\x12\x38\n\x0bpermissions\x18\x04 \x01(\x0b\x32#.cloudless.api.v1.BucketPermissions\"\x1b\n\x19\x43onfigureS3BucketResponse\"G\n\x15\x44\x65leteS3BucketRequest\x12.\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.BucketAccess\"\x18\n\x16\x44\x65leteS3BucketResponse\"%\n\x13GetCorsRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"A\n\x14GetCorsRulesResponse\x12)\n\x05rules\x18\x01 \x03(\x0b\x32\x1a.cloudless.api.v1.CorsRule2\xcf\x05\n\x10S3GatewayService\x12i\n\x10ResolveAccessKey\x12).cloudless.api.v1.ResolveAccessKeyRequest\x1a*.cloudless.api.v1.ResolveAccessKeyResponse\x12W\n\nOpenBucket\x12#.cloudless.api.v1.OpenBucketRequest\x1a$.cloudless.api.v1.OpenBucketResponse\x12`\n\rListS3Buckets\x12&.cloudless.api.v1.ListS3BucketsRequest\x1a\'.cloudless.api.v1.ListS3BucketsResponse\x12\x63\n\x0e\x43reateS3Bucket\x12\'.cloudless.api.v1.CreateS3BucketRequest\x1a(.cloudless.api.v1.CreateS3BucketResponse\x12l\n\x11\x43onfigureS3Bucket\x12*.cloudless.api.v1.ConfigureS3BucketRequest\x1a+.cloudless.api.v1.ConfigureS3BucketResponse\x12\x63\n\x0e\x44\x65leteS3Bucket\x12\'.cloudless.api.v1.DeleteS3BucketRequest\x1a(.cloudless.api.v1.DeleteS3BucketResponse\x12]\n\x0cGetCorsRules\x12%.cloudless.api.v1.GetCorsRulesRequest\x1a&.cloudless.api.v1.GetCorsRulesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,21 +47,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTS3BUCKETSRESPONSE']._serialized_start=518
   _globals['_LISTS3BUCKETSRESPONSE']._serialized_end=584
   _globals['_CREATES3BUCKETREQUEST']._serialized_start=586
-  _globals['_CREATES3BUCKETREQUEST']._serialized_end=657
-  _globals['_CREATES3BUCKETRESPONSE']._serialized_start=659
-  _globals['_CREATES3BUCKETRESPONSE']._serialized_end=700
-  _globals['_CONFIGURES3BUCKETREQUEST']._serialized_start=703
-  _globals['_CONFIGURES3BUCKETREQUEST']._serialized_end=836
-  _globals['_CONFIGURES3BUCKETRESPONSE']._serialized_start=838
-  _globals['_CONFIGURES3BUCKETRESPONSE']._serialized_end=865
-  _globals['_DELETES3BUCKETREQUEST']._serialized_start=867
-  _globals['_DELETES3BUCKETREQUEST']._serialized_end=938
-  _globals['_DELETES3BUCKETRESPONSE']._serialized_start=940
-  _globals['_DELETES3BUCKETRESPONSE']._serialized_end=964
-  _globals['_GETCORSRULESREQUEST']._serialized_start=966
-  _globals['_GETCORSRULESREQUEST']._serialized_end=1003
-  _globals['_GETCORSRULESRESPONSE']._serialized_start=1005
-  _globals['_GETCORSRULESRESPONSE']._serialized_end=1070
-  _globals['_S3GATEWAYSERVICE']._serialized_start=1073
-  _globals['_S3GATEWAYSERVICE']._serialized_end=1792
+  _globals['_CREATES3BUCKETREQUEST']._serialized_end=678
+  _globals['_CREATES3BUCKETRESPONSE']._serialized_start=680
+  _globals['_CREATES3BUCKETRESPONSE']._serialized_end=721
+  _globals['_CONFIGURES3BUCKETREQUEST']._serialized_start=724
+  _globals['_CONFIGURES3BUCKETREQUEST']._serialized_end=915
+  _globals['_CONFIGURES3BUCKETRESPONSE']._serialized_start=917
+  _globals['_CONFIGURES3BUCKETRESPONSE']._serialized_end=944
+  _globals['_DELETES3BUCKETREQUEST']._serialized_start=946
+  _globals['_DELETES3BUCKETREQUEST']._serialized_end=1017
+  _globals['_DELETES3BUCKETRESPONSE']._serialized_start=1019
+  _globals['_DELETES3BUCKETRESPONSE']._serialized_end=1043
+  _globals['_GETCORSRULESREQUEST']._serialized_start=1045
+  _globals['_GETCORSRULESREQUEST']._serialized_end=1082
+  _globals['_GETCORSRULESRESPONSE']._serialized_start=1084
+  _globals['_GETCORSRULESRESPONSE']._serialized_end=1149
+  _globals['_S3GATEWAYSERVICE']._serialized_start=1152
+  _globals['_S3GATEWAYSERVICE']._serialized_end=1871
 # @@protoc_insertion_point(module_scope)

@@ -62,10 +62,12 @@ class ListS3BucketsResponse(_message.Message):
     def __init__(self, buckets: _Optional[_Iterable[_Union[_bucket_pb2.Bucket, _Mapping]]] = ...) -> None: ...
 
 class CreateS3BucketRequest(_message.Message):
-    __slots__ = ("access",)
+    __slots__ = ("access", "public_read")
     ACCESS_FIELD_NUMBER: _ClassVar[int]
+    PUBLIC_READ_FIELD_NUMBER: _ClassVar[int]
     access: BucketAccess
-    def __init__(self, access: _Optional[_Union[BucketAccess, _Mapping]] = ...) -> None: ...
+    public_read: bool
+    def __init__(self, access: _Optional[_Union[BucketAccess, _Mapping]] = ..., public_read: bool = ...) -> None: ...
 
 class CreateS3BucketResponse(_message.Message):
     __slots__ = ("existed",)
@@ -74,14 +76,16 @@ class CreateS3BucketResponse(_message.Message):
     def __init__(self, existed: bool = ...) -> None: ...
 
 class ConfigureS3BucketRequest(_message.Message):
-    __slots__ = ("access", "field", "spec")
+    __slots__ = ("access", "field", "spec", "permissions")
     ACCESS_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
+    PERMISSIONS_FIELD_NUMBER: _ClassVar[int]
     access: BucketAccess
     field: str
     spec: _bucket_pb2.BucketSpec
-    def __init__(self, access: _Optional[_Union[BucketAccess, _Mapping]] = ..., field: _Optional[str] = ..., spec: _Optional[_Union[_bucket_pb2.BucketSpec, _Mapping]] = ...) -> None: ...
+    permissions: _bucket_pb2.BucketPermissions
+    def __init__(self, access: _Optional[_Union[BucketAccess, _Mapping]] = ..., field: _Optional[str] = ..., spec: _Optional[_Union[_bucket_pb2.BucketSpec, _Mapping]] = ..., permissions: _Optional[_Union[_bucket_pb2.BucketPermissions, _Mapping]] = ...) -> None: ...
 
 class ConfigureS3BucketResponse(_message.Message):
     __slots__ = ()

@@ -103,7 +103,7 @@ class S3GatewayServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ConfigureS3Bucket(self, request, context):
-        """Replaces the versioning state, expiry rules, CORS rules or tags of a bucket.
+        """Replaces the versioning state, expiry rules, CORS rules, tags, pages, policy or ACL of a bucket.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

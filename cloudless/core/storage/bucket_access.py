@@ -15,6 +15,10 @@ REGION: Final = "us-east-1"  # gateways accept any region; every client knows th
 REPLICA_KEY_PREFIX: Final = "CLR-"  # followed by the replica's id
 STEP_KEY_PREFIX: Final = "CLS-"  # followed by the replica's id; for storing a workflow step's logs and files
 SNAPSHOT_KEY_PREFIX: Final = "CLB-"  # followed by the name of the bucket that a node takes a snapshot of
+# Gateways name these for requests without a signature. They have no secret.
+ANONYMOUS_KEY: Final = "(anonymous)"
+SITE_KEY: Final = "(site)"  # through an ingress that serves the bucket as a site
+UNSIGNED_KEYS: Final = (ANONYMOUS_KEY, SITE_KEY)
 
 _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*")
 _ADDRESS: Final = re.compile(r"[0-9]+(\.[0-9]+){3}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from cloudless.resources import registered
-from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule
+from cloudless.resources.bucket.model import BucketSpec, BucketTag, BucketWebsite, CorsRule, ExpiryRule
 from cloudless.resources.bucket.rules import validate_bucket
 from cloudless.resources.bucket.snapshots import BucketSnapshotPolicy
 from cloudless.resources.document import Document
@@ -53,6 +53,11 @@ class BucketManifest(Document):
             "destination": "An S3 bucket outside the fabric. Required.",
         },
         SnapshotDestination: VolumeManifest.spec_docs[SnapshotDestination],
+        BucketWebsite: {
+            "index_page": "Object that answers for a directory; index.html when left out.",
+            "error_page": "Key of the page that is sent with status 404; 404.html when left out.",
+            "single_page": "Whether unknown paths get the top index page with status 200, for a client-side router.",
+        },
         BucketSpec: {
             "replication_factor": (
                 "Copies of each object; 3 when left out. With fewer storage nodes the bucket works and is degraded."
@@ -69,5 +74,11 @@ class BucketManifest(Document):
             "cors": "Rules for cross-origin requests from browsers.",
             "tags": "Tags of the bucket, as S3 clients set them.",
             "snapshots": "Encrypted, incremental copies of all objects and versions outside the fabric.",
+            "public_access": (
+                "What may be read without a key. read: every object. site: every object, but only through an ingress "
+                "that serves the bucket as a site. policy: what a bucket policy or an ACL makes public. blocked when "
+                "left out."
+            ),
+            "website": "Index and error pages, for an ingress that serves the bucket as a site.",
         },
     }

@@ -17,6 +17,13 @@ HOT: Final = "hot"
 COLD: Final = "cold"
 ENABLED: Final = "enabled"
 SUSPENDED: Final = "suspended"
+BLOCKED: Final = "blocked"
+POLICY: Final = "policy"
+SITE: Final = "site"
+READ: Final = "read"
+PUBLIC_ACCESS: Final = (BLOCKED, POLICY, SITE, READ)
+INDEX_PAGE: Final = "index.html"
+ERROR_PAGE: Final = "404.html"
 
 
 @quick_frozen
@@ -51,6 +58,23 @@ class CorsRule:
 
 
 @quick_frozen
+class BucketWebsite:
+    """The pages of a bucket that an ingress serves as a site."""
+
+    index_page: str = ""
+    error_page: str = ""
+    single_page: bool = False
+
+
+@quick_frozen
+class BucketPermissions:
+    """What S3 clients have made public. It is not part of the spec, so applying a manifest keeps it."""
+
+    policy: str = ""  # JSON, as it was sent
+    listable: bool = False  # the bucket's ACL is public-read
+
+
+@quick_frozen
 class BucketSpec:
     """How a bucket stores its objects. Its name is unique in the fabric, as in S3."""
 
@@ -62,6 +86,8 @@ class BucketSpec:
     cors: tuple[CorsRule, ...] = ()
     tags: tuple[BucketTag, ...] = ()
     snapshots: Annotated[BucketSnapshotPolicy | None, Since(17)] = None
+    public_access: Annotated[str, Since(17)] = ""
+    website: Annotated[BucketWebsite | None, Since(17)] = None
 
 
 @quick_frozen
@@ -83,6 +109,7 @@ class Bucket:
     uid: int = 0  # the log index of its creation; a later bucket of the same name has another
     status: BucketStatus | None = None  # only in responses
     snapshots: Annotated[BucketSnapshots | None, Since(17)] = None  # may be of an earlier destination
+    permissions: Annotated[BucketPermissions | None, Since(17)] = None
 
     def current_snapshots(self) -> BucketSnapshots:
         """What is known of the snapshots at the destination that the spec names now."""

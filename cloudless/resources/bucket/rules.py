@@ -15,9 +15,11 @@ from cloudless.resources.bucket.model import (
     COLD,
     ENABLED,
     HOT,
+    PUBLIC_ACCESS,
     SUSPENDED,
     BucketSpec,
     BucketTag,
+    BucketWebsite,
     CorsRule,
     ExpiryRule,
 )
@@ -51,6 +53,11 @@ def validate_bucket_spec(spec: BucketSpec) -> Iterator[Violation]:
         yield Violation("spec.quota", "must not be negative")
     if spec.versioning not in ("", ENABLED, SUSPENDED):
         yield Violation("spec.versioning", f"{spec.versioning[:40]!r} is unknown", f"use {ENABLED} or {SUSPENDED}")
+    if spec.public_access not in ("", *PUBLIC_ACCESS):
+        remedy = f"use one of {', '.join(PUBLIC_ACCESS)}"
+        yield Violation("spec.publicAccess", f"{spec.public_access[:40]!r} is unknown", remedy)
+    if spec.website is not None:
+        yield from _website(spec.website)
     if spec.snapshots is not None:
         yield from snapshot_violations(spec.snapshots)
     for field, rules in (("expiry", spec.expiry), ("cors", spec.cors)):
@@ -68,6 +75,13 @@ def validate_bucket_spec(spec: BucketSpec) -> Iterator[Violation]:
     for index, cors in enumerate(spec.cors):
         yield from _cors(cors, f"spec.cors[{index}]")
     yield from _tags(spec.tags, "spec.tags", TAGS_MAX)
+
+
+def _website(website: BucketWebsite) -> Iterator[Violation]:
+    yield from _length(website.index_page, "spec.website.indexPage", 255)
+    yield from _length(website.error_page, "spec.website.errorPage", 255)
+    if "/" in website.index_page:
+        yield Violation("spec.website.indexPage", "must not contain /", "use a file name such as index.html")
 
 
 def _texts(spec: BucketSpec) -> Iterator[str]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.ingress import authentication
+from cloudless.resources.ingress.buckets import IngressBucket
 from cloudless.resources.ingress.model import IngressBackend, IngressBasicAuth, IngressRule, IngressSpec, IngressTls
 from cloudless.resources.ingress.option_docs import OPTION_DOCS
 from cloudless.resources.ingress.validation import validate_ingress
@@ -41,6 +42,11 @@ class IngressManifest(Document):
             "strip_prefix": "Text to remove from the start of the path before the request is forwarded.",
             "when": "Further conditions, which a request must all meet.",
             "priority": "Among the matching rules of a host, the highest priority wins before the longest path.",
+            "bucket": "A bucket that answers in place of a service.",
+        },
+        IngressBucket: {
+            "name": "Name of the bucket. For an S3 endpoint, * stands for all buckets of the namespace.",
+            "mode": "s3 (the default) serves the S3 API. site serves public objects as a static site.",
         },
         IngressBackend: {
             "service": "Name of the service.",

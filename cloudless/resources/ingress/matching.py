@@ -7,6 +7,7 @@ from typing import Final, Protocol, TypeVar
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Protocol as Transport
+from cloudless.resources.ingress.buckets import IngressBucket
 from cloudless.resources.ingress.hosts import hosts_of, wildcard_of
 from cloudless.resources.ingress.model import EXACT, HTTP, PREFIX, STRING_PREFIX, IngressSpec
 from cloudless.resources.ingress.options import IngressCondition
@@ -29,6 +30,7 @@ class Route:
     fallback: bool = False
     when: tuple[IngressCondition, ...] = ()
     priority: int = 0
+    bucket: IngressBucket | None = None
 
     @property
     def key(self) -> tuple[str, str, str, bool, frozenset[IngressCondition]]:
@@ -75,6 +77,7 @@ def routes_of(spec: IngressSpec) -> Iterator[Route]:
             rule.strip_prefix,
             when=rule.when,
             priority=rule.priority,
+            bucket=rule.bucket,
         )
     if (to := spec.default_backend) is not None:
         for number, host in enumerate(hosts_of(spec)):

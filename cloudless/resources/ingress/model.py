@@ -13,6 +13,7 @@ from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import parse_timeout
 from cloudless.resources.ingress.authentication import IngressForwardAuth, IngressLogin
+from cloudless.resources.ingress.buckets import IngressBucket
 from cloudless.resources.ingress.options import (
     IngressBackendTls,
     IngressCondition,
@@ -50,6 +51,7 @@ class IngressRule:
     strip_prefix: str = ""
     when: Annotated[tuple[IngressCondition, ...], Since(17)] = ()
     priority: Annotated[int, Since(17)] = 0
+    bucket: Annotated[IngressBucket | None, Since(17)] = None
 
 
 @quick_frozen

@@ -13,6 +13,7 @@ from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.resources.ingress import model
 from cloudless.resources.ingress.authentication_rules import authentication_violations
+from cloudless.resources.ingress.bucket_rules import validate_bucket_rule
 from cloudless.resources.ingress.hosts import hosts_of, is_private, tls_of
 from cloudless.resources.ingress.matching import routes_of
 from cloudless.resources.ingress.model import IngressBackend, IngressRule, IngressSpec
@@ -95,7 +96,9 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
         yield from _rule(rule, f"spec.rules[{index}]")
         if spec.console:
             continue
-        if rule.service or rule.port or rule.protocol or not any(step.redirect for step in spec.middlewares):
+        if rule.bucket is not None:
+            yield from validate_bucket_rule(spec, rule, f"spec.rules[{index}]")
+        elif rule.service or rule.port or rule.protocol or not any(step.redirect for step in spec.middlewares):
             yield from _backend(rule, f"spec.rules[{index}]")
     if spec.default_backend is not None:
         yield from _backend(spec.default_backend, "spec.defaultBackend")

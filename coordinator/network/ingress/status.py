@@ -12,6 +12,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.certificates.state import find
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, services_touched
+from cloudless.coordinator.network.ingress.buckets import bucket_problems
 from cloudless.coordinator.network.ingress.policies import decide_hosts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
@@ -70,6 +71,7 @@ class Statuses:
             problems.append(
                 IngressProblem("HostDenied", message, "remove the host, or change the policy", warning=True)
             )
+        problems += bucket_problems(self.state, ingress, self._nodes)
         routes = list(routes_of(ingress.spec))
         problems += filter(None, (self._backend_problem(key[0], route) for route in routes if route.service))
         if (auth := ingress.spec.basic_auth) is not None:
@@ -188,7 +190,7 @@ def ingresses_touched(before: State, after: State, changes: Iterable[Change]) ->
     changes, ingresses = tuple(changes), after.table(Ingress)
     if not ingresses:
         return ()
-    if any(change.kind == "policy" for change in changes):
+    if any(change.kind in ("policy", "bucket") for change in changes):
         return sorted(ingresses)
     applied_before: int | None = None
     for node_id in {change.key for change in changes if change.kind in ("node", NODES.kind)}:

@@ -16,11 +16,18 @@ from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.storage.buckets import grants, sealing
 from cloudless.coordinator.storage.buckets.grants import Grant
-from cloudless.coordinator.storage.buckets.state import CONFIGURABLE, ConfigureBucket, DeleteBucket, bucket_named
+from cloudless.coordinator.storage.buckets.state import (
+    CONFIGURABLE,
+    PERMISSIONS,
+    ConfigureBucket,
+    DeleteBucket,
+    bucket_named,
+)
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import Conflict, InvalidArgument, NotFound
-from cloudless.resources.bucket.model import Bucket, BucketSpec
+from cloudless.resources.bucket import policy, public
+from cloudless.resources.bucket.model import POLICY, Bucket, BucketPermissions, BucketSpec
 from cloudless.resources.bucket.rules import validate_bucket_name, validate_bucket_spec
 
 _INVALID: Final = {"versioning": "MalformedXML", "cors": "InvalidRequest", "tags": "InvalidTag"}  # S3's codes
@@ -69,9 +76,12 @@ class S3Gateway:
         if existing is not None and grant.covers(existing):
             return pb.CreateS3BucketResponse(existed=True)
         _refuse_limited(grant, "create")
+        if not grants.reaches(backend.state, current().caller.name, grant.namespace, name):
+            raise grants.denied(f"this endpoint does not serve bucket {name}")
+        spec = BucketSpec(public_access=POLICY if request.public_read else "")
 
         def put(state: State) -> Command:
-            return sealing.put_bucket(state, self._envelope, Metadata(name, grant.namespace), BucketSpec(), 0)
+            return sealing.put_bucket(state, self._envelope, Metadata(name, grant.namespace), spec, 0)
 
         try:
             await sealing.write_sealed(backend, put)
@@ -85,14 +95,7 @@ class S3Gateway:
         self, request: pb.ConfigureS3BucketRequest, context: Any
     ) -> pb.ConfigureS3BucketResponse:
         await self._grant_for_change(request.access)
-        bucket, field = self._authorize(request.access, write=True), request.field
-        if field not in CONFIGURABLE:
-            raise InvalidArgument(f"an S3 client can set only {', '.join(CONFIGURABLE)}", reason="InvalidArgument")
-        change = {field: getattr(from_proto(request.spec, BucketSpec), field)}
-        for violation in validate_bucket_spec(replace(bucket.spec, **change)):
-            raise InvalidArgument(str(violation), reason=_INVALID.get(field, "InvalidArgument"))
-        metadata = bucket.metadata
-        await self._write(ConfigureBucket(metadata.namespace, metadata.name, bucket.uid, field, BucketSpec(**change)))
+        await self._write(_configuration(self._authorize(request.access, write=True), request))
         return pb.ConfigureS3BucketResponse()
 
     async def DeleteS3Bucket(self, request: pb.DeleteS3BucketRequest, context: Any) -> pb.DeleteS3BucketResponse:
@@ -106,7 +109,7 @@ class S3Gateway:
     async def GetCorsRules(self, request: pb.GetCorsRulesRequest, context: Any) -> pb.GetCorsRulesResponse:
         state, node_id = self._backend.state, current().caller.name
         bucket = bucket_named(state, request.bucket)
-        rules = bucket.spec.cors if bucket is not None and grants.serves(state, node_id, bucket) else ()
+        rules = bucket.spec.cors if bucket is not None and grants.answers_for(state, node_id, bucket) else ()
         return pb.GetCorsRulesResponse(rules=[to_proto(rule, bucket_pb2.CorsRule) for rule in rules])
 
     def _grant(self, access_key_id: str) -> Grant:
@@ -132,6 +135,26 @@ class S3Gateway:
             await self._backend.write(command)
         except NotFound:
             raise grants.no_such_bucket(command.name) from None
+
+
+def _configuration(bucket: Bucket, request: pb.ConfigureS3BucketRequest) -> ConfigureBucket:
+    name, field = bucket.metadata.name, request.field
+    command = ConfigureBucket(bucket.metadata.namespace, name, bucket.uid, field)
+    if field in PERMISSIONS:
+        permissions = BucketPermissions(**{field: getattr(request.permissions, field)})
+        if permissions.policy:
+            policy.parse(permissions.policy, name)
+        if permissions != BucketPermissions() and not public.is_open(bucket.spec.public_access):
+            raise public.blocked(name)
+        return replace(command, permissions=permissions)
+    if field == "website":
+        command = replace(command, permissions=BucketPermissions())
+    elif field not in CONFIGURABLE:
+        raise InvalidArgument(f"an S3 client cannot set {field[:40]!r}", reason="InvalidArgument")
+    change = {field: getattr(from_proto(request.spec, BucketSpec), field)}
+    for violation in validate_bucket_spec(replace(bucket.spec, **change)):
+        raise InvalidArgument(str(violation), reason=_INVALID.get(field, "InvalidArgument"))
+    return replace(command, spec=BucketSpec(**change))
 
 
 def _refuse_limited(grant: Grant, verb: str) -> None:

@@ -5,6 +5,9 @@
     a workflow step's key         on the node of the step's replica, until the replica is removed
     an internal bucket's key      on nodes that have a task for that bucket
     a snapshot's key              on the node that takes the snapshot of that bucket, for reading
+    no key                        on nodes that serve the bucket, for reading what is public
+
+An ingress node counts as a gateway node for the buckets that ingresses publish as S3 endpoints.
 
 An unknown key is NotFound, not Unauthenticated: the caller is the node, whose own identity is valid.
 """
@@ -14,15 +17,23 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.storage.buckets import keys
+from cloudless.coordinator.storage.buckets import keys, published
 from cloudless.coordinator.storage.buckets.state import bucket_named
 from cloudless.coordinator.volumes.core.tasks import bucket_grants
 from cloudless.core.model import Node, Replica, ReplicaPhase
 from cloudless.core.spec import BucketUse
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
-from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX, SNAPSHOT_KEY_PREFIX, STEP_KEY_PREFIX
+from cloudless.core.storage.bucket_access import (
+    REPLICA_KEY_PREFIX,
+    SITE_KEY,
+    SNAPSHOT_KEY_PREFIX,
+    STEP_KEY_PREFIX,
+    UNSIGNED_KEYS,
+)
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+from cloudless.resources.bucket import public
 from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
+from cloudless.resources.ingress.buckets import S3, SITE
 
 INTERNAL_KEY_PREFIX: Final = "CLI-"  # followed by the bucket's name
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
@@ -63,7 +74,9 @@ def serves_buckets(state: State, node_id: str) -> bool:
     if not in_use(state):
         return False
     replicas = state.replicas_on(node_id)
-    return is_gateway(node) or any(bucket_use(state, each) or _step_bucket(state, each) for each in replicas)
+    if is_gateway(node) or published.on(state, node):
+        return True
+    return any(bucket_use(state, each) or _step_bucket(state, each) for each in replicas)
 
 
 def serves(state: State, node_id: str, bucket: Bucket) -> bool:
@@ -73,6 +86,20 @@ def serves(state: State, node_id: str, bucket: Bucket) -> bool:
         return node is not None
     uses = (bucket_use(state, each) for each in state.replicas_on(node_id) if each.namespace == namespace)
     return any(use is not None and use.name == bucket.metadata.name for use in uses)
+
+
+def reaches(state: State, node_id: str, namespace: str, name: str) -> bool:
+    """Whether clients outside the fabric may use the bucket at this node. An empty name: any of the namespace."""
+    node = state.nodes[node_id]
+    return is_gateway(node) or published.has(state, node, namespace=namespace, name=name, mode=S3)
+
+
+def answers_for(state: State, node_id: str, bucket: Bucket, modes: tuple[str, ...] = (S3, SITE)) -> bool:
+    """Whether the node answers unsigned requests for the bucket, in one of these modes."""
+    node, namespace, name = state.nodes.get(node_id), bucket.metadata.namespace, bucket.metadata.name
+    if node is not None and any(published.has(state, node, namespace=namespace, name=name, mode=m) for m in modes):
+        return True
+    return S3 in modes and serves(state, node_id, bucket)
 
 
 def unserved(state: State, bucket: Bucket) -> str:
@@ -119,11 +146,11 @@ def grant_of(state: State, node_id: str, access_key_id: str, *, now_ms: int) -> 
 def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant | None:
     if access_key_id.startswith(REPLICA_KEY_PREFIX):
         replica = state.replicas.get(access_key_id.removeprefix(REPLICA_KEY_PREFIX))
-        if replica is None or not replica.node_id or not (replica.node_id == node.id or is_gateway(node)):
+        if replica is None or not replica.node_id:
             return None
         # Also covers the assignment, in case an id is used again.
         use, subject = bucket_use(state, replica), f"replica/{replica.id}/{replica.node_id}/{replica.created_at_ms}"
-        if use is None:
+        if use is None or not (replica.node_id == node.id or reaches(state, node.id, replica.namespace, use.name)):
             return None
         return Grant(replica.namespace, use.name, use.read_only, f"replica/{replica.id}", subject)
     if access_key_id.startswith(STEP_KEY_PREFIX):
@@ -142,21 +169,29 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
             return None
         return internal_grant(bucket, node.id, write=False)
     key = keys.find(state, access_key_id)
-    if key is None or not is_gateway(node) or not keys.works(state, key, now_ms):
+    if key is None or not reaches(state, node.id, key.namespace, key.bucket) or not keys.works(state, key, now_ms):
         return None
     return Grant(key.namespace, key.bucket, key.read_only, key.owner)
 
 
 def authorize(state: State, node_id: str, access: Any, *, write: bool, now_ms: int) -> Bucket:
     """The bucket of a `BucketAccess` message. Raises NotFound (InvalidAccessKeyId, NoSuchBucket), PermissionDenied
-    (AccessDenied), FailedPrecondition (StaleBucket)."""
-    grant = grant_of(state, node_id, access.access_key_id, now_ms=now_ms)
+    (AccessDenied), FailedPrecondition (StaleBucket). Without a key, the caller must also check each object."""
+    key_id = access.access_key_id
+    grant = None if key_id in UNSIGNED_KEYS else grant_of(state, node_id, key_id, now_ms=now_ms)
     bucket = bucket_named(state, access.bucket)
     if bucket is None:
         raise no_such_bucket(access.bucket)
-    if not grant.covers(bucket):
+    if grant is None:
+        site = key_id == SITE_KEY
+        is_open = public.is_open(bucket.spec.public_access, site=site)
+        if write or not is_open or not answers_for(state, node_id, bucket, (SITE if site else S3,)):
+            raise public.not_public()
+    elif not grant.covers(bucket):
         raise denied(f"the access key is not for bucket {access.bucket}")
-    if write and grant.read_only:
+    elif not grant.bucket and not reaches(state, node_id, grant.namespace, access.bucket):
+        raise denied(f"this endpoint does not serve bucket {access.bucket}")
+    elif write and grant.read_only:
         raise denied("the access key is read-only")
     if access.bucket_uid not in (0, bucket.uid):
         raise FailedPrecondition(f"bucket {access.bucket} was deleted and created again", reason="StaleBucket")

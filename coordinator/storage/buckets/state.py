@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.access.core.quotas.pools import share_excess
 from cloudless.coordinator.access.secrets import sealed_keys
@@ -18,12 +18,21 @@ from cloudless.coordinator.storage.core.object_store import usage_of
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, ResourceExhausted
-from cloudless.resources.bucket.model import Bucket, BucketKey, BucketSpec, is_internal, with_defaults
+from cloudless.resources.bucket.model import (
+    Bucket,
+    BucketKey,
+    BucketPermissions,
+    BucketSpec,
+    is_internal,
+    with_defaults,
+)
 
 BUCKETS_MAX: Final = 10_000  # every coordinator holds all records in memory
 CONFIGURABLE: Final = ("versioning", "expiry", "cors", "tags")  # the fields that S3 clients set
+PERMISSIONS: Final = ("policy", "listable")
 
 
 @quick_frozen
@@ -44,13 +53,15 @@ class DeleteBucket(Command):
 
 @quick_frozen
 class ConfigureBucket(Command):
-    """Replaces one field of a bucket's spec."""
+    """Replaces one field of a bucket's spec or permissions. A field that schema 16 lacks needs `permissions`, even if
+    that is empty, so that clearing the field also needs schema 17."""
 
     namespace: str = ""
     name: str = ""
     uid: int = 0
     field: str = ""
     spec: BucketSpec = BucketSpec()
+    permissions: Annotated[BucketPermissions | None, Since(17)] = None
 
 
 TABLE: Final = Table(kind="bucket", record=Bucket, field="buckets", since=10)
@@ -94,11 +105,23 @@ def put_bucket(t: Transition, command: PutBucket) -> ApplyResult:
 
 
 def configure_bucket(t: Transition, command: ConfigureBucket) -> ApplyResult:
-    if command.field not in CONFIGURABLE:
+    if command.permissions is not None and command.field in PERMISSIONS:
+        return _permit(t, command)
+    if command.field not in CONFIGURABLE and (command.permissions is None or command.field != "website"):
         raise InvalidArgument(f"an S3 client can set only {', '.join(CONFIGURABLE)}", reason="InvalidArgument")
     before = _existing(t.state, command.namespace, command.name, command.uid)
     spec = replace(before.spec, **{command.field: getattr(command.spec, command.field)})
     return _update(t, before, before.metadata, spec)
+
+
+def _permit(t: Transition, command: ConfigureBucket) -> ApplyResult:
+    before = _existing(t.state, command.namespace, command.name, command.uid)
+    old = before.permissions or BucketPermissions()
+    new = replace(old, **{command.field: getattr(command.permissions, command.field)})
+    if new == old:
+        return t.accepted("unchanged", revision=before.revision)
+    t.put(TABLE, replace(before, permissions=new))
+    return t.accepted("updated")
 
 
 def _update(t: Transition, before: Bucket, metadata: Metadata, spec: BucketSpec) -> ApplyResult:

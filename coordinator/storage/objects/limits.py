@@ -70,6 +70,7 @@ def attribute_bytes(attributes: ObjectAttributes) -> bytes:
     stored = ObjectAttributes(headers=attributes.headers)
     if stored.ByteSize() > HEADER_BYTES_MAX:
         raise _invalid(f"the object's headers exceed {HEADER_BYTES_MAX} bytes", "MetadataTooLarge")
+    stored.public_read = attributes.public_read
     for tag in attributes.tags:
         stored.tags.add(key=tag.key, value=tag.value)
     encoded: bytes = stored.SerializeToString(deterministic=True)

@@ -14,12 +14,13 @@ from cloudless.api.v1 import object_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.buckets import grants
 from cloudless.coordinator.storage.core.object_store import INLINE_BUDGET_BYTES
-from cloudless.coordinator.storage.objects import limits, listing, reads, uploads, writes
+from cloudless.coordinator.storage.objects import anonymous, limits, listing, reads, uploads, writes
 from cloudless.coordinator.storage.objects.commands import PARTS_MAX, StoredPart, StoredVersion
 from cloudless.coordinator.storage.objects.committer import Committer, Write
 from cloudless.coordinator.storage.objects.draft import ObjectEdits
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
+from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
 from cloudless.resources.bucket.model import Bucket
 
 T = TypeVar("T")
@@ -95,7 +96,7 @@ class ObjectStore:
             request,
             [key],
             pb.TagObjectResponse,
-            lambda draft: writes.tag_object(draft, key, request.version_id, request.tags),
+            lambda draft: writes.tag_object(draft, key, request),
         )
 
     async def DeleteObjects(self, caller: Caller, request: pb.DeleteObjectsRequest) -> pb.DeleteObjectsResponse:
@@ -166,6 +167,10 @@ class ObjectStore:
         await self._store.read_barrier()
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         bucket = grants.authorize(state, caller.node_id, request.access, write=False, now_ms=now_ms)
+        if request.access.access_key_id in UNSIGNED_KEYS:
+            return await self._store.tables.read(
+                lambda view: anonymous.read(bucket, request, lambda: query(view, bucket))
+            )
         return await self._store.tables.read(lambda view: query(view, bucket))
 
     async def _write(

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.api.v1 import object_pb2 as pb
-from cloudless.api.v1.bucket_pb2 import BucketTag
 from cloudless.coordinator.storage.core.object_store import INLINE_OBJECT_BYTES_MAX
 from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.objects import limits, records
@@ -77,14 +76,19 @@ def put_object(
     return pb.PutObjectResponse(object=records.object_record(draft.bucket, added))
 
 
-def tag_object(draft: ObjectEdits, key: bytes, version_id: str, tags: Sequence[BucketTag]) -> pb.TagObjectResponse:
-    history = draft.history(key)
+def tag_object(draft: ObjectEdits, key: bytes, request: pb.TagObjectRequest) -> pb.TagObjectResponse:
+    history, version_id = draft.history(key), request.version_id
     version = history.find(version_id) if version_id else history.latest()
     if version is None:
         raise refusal("NoSuchVersion" if version_id else "NoSuchKey")
     if not version.data:
         raise refusal("MethodNotAllowed")
-    attributes = pb.ObjectAttributes(headers=pb.ObjectAttributes.FromString(version.attributes).headers, tags=tags)
+    attributes = pb.ObjectAttributes.FromString(version.attributes)
+    if request.HasField("public_read"):
+        attributes.public_read = request.public_read
+    else:
+        del attributes.tags[:]
+        attributes.tags.extend(request.tags)
     history.update(replace(version, attributes=limits.attribute_bytes(attributes)))
     return pb.TagObjectResponse(version_id=records.shown_version_id(draft.bucket, version.version_id))
 

@@ -39,6 +39,15 @@ def create(
     expire_after: Annotated[
         str, typer.Option("--expire-after", metavar="DURATION", help="Delete objects at this age, such as 30d.")
     ] = "",
+    public_access: Annotated[
+        str,
+        typer.Option(
+            "--public-access",
+            metavar="MODE",
+            help="Reading without a key: read (every object), site (only through an ingress) or policy (as bucket "
+            "policies and ACLs allow).  [default: blocked]",
+        ),
+    ] = "",
     labels: Annotated[tuple[str, ...], options.label("bucket")] = (),
 ) -> None:
     """Create a bucket. As in S3, its name is unique across namespaces.
@@ -49,6 +58,7 @@ def create(
     \b
     cloudlessctl bucket create photos
     cloudlessctl bucket create logs --quota 50Gi --expire-after 30d
+    cloudlessctl bucket create downloads --public-access read
     """
     from cloudless.core.spec import Metadata
     from cloudless.resources.bucket.manifest import BucketManifest
@@ -61,6 +71,7 @@ def create(
         positive(quantity.parse_bytes, quota, "--quota"),
         ENABLED if versioning else "",
         (ExpiryRule("expire-after", after_ms=age_ms),) if age_ms else (),
+        public_access=public_access,
     )
     document = BucketManifest("", 0, Metadata(name, app.namespace, pairs(labels, "--label")), spec)
     try:

@@ -57,7 +57,10 @@ def credentials(
         namespace=app.namespace, bucket=bucket, all_buckets=all_buckets, read_only=read_only, name=name
     )
     access = gateway.obtain(app, request, endpoint=endpoint)
-    key, bundle_file = access.key, str(_write_bundle(app, access.bundle, ca_file))
+    key, bundle_file = (
+        access.key,
+        "" if access.public and not ca_file else str(_write_bundle(app, access.bundle, ca_file)),
+    )
     if format != "env":
         found = {"secretAccessKey": access.secret, "endpointUrl": access.endpoint, "region": REGION}
         formats.print_data(app, format, _plain(key) | found | {"caBundle": bundle_file})
@@ -72,7 +75,7 @@ def credentials(
         "AWS_CA_BUNDLE": bundle_file,
     }
     for variable, value in variables.items():
-        app.print(f"export {variable}={shlex.quote(value)}")
+        app.print(f"export {variable}={shlex.quote(value)}" if value else f"unset {variable}")
 
 
 def _write_bundle(app: App, bundle: str, given: str) -> Path:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 import time
 from collections.abc import Sequence
 from functools import partial
@@ -17,6 +18,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.host.tls_clients import client_context
+from cloudless.s3 import trust
 
 Endpoint = Annotated[
     str, typer.Option("--endpoint", metavar="URL", help="URL of an S3 gateway.  [default: the first that answers]")
@@ -32,6 +34,7 @@ class GatewayAccess(NamedTuple):
     key: Any  # a BucketKey
     secret: str
     bundle: str  # PEM; verifies the gateway
+    public: bool = False  # a public CA certifies the gateway, so clients need no bundle
 
 
 def obtain(app: App, request: Any, *, endpoint: str) -> GatewayAccess:
@@ -48,7 +51,11 @@ def obtain(app: App, request: Any, *, endpoint: str) -> GatewayAccess:
     # The key comes first: gateways start with the fabric's first bucket or key.
     answer = app.client.call("Bucket", "IssueBucketKey", request, write=True)
     bundle = app.context.bundle if app.rotated is None else app.rotated.bundle_pem.decode()
-    return GatewayAccess(endpoint or _reachable_endpoint(app, bundle), answer.key, answer.secret_access_key, bundle)
+    endpoint = endpoint or _reachable_endpoint(app, bundle)
+    if urlsplit(endpoint).scheme == "http" or _handshake(endpoint, bundle) is None:
+        return GatewayAccess(endpoint, answer.key, answer.secret_access_key, bundle)
+    public = _handshake(endpoint, trust.public_cas()) is None
+    return GatewayAccess(endpoint, answer.key, answer.secret_access_key, trust.with_system_cas(bundle), public)
 
 
 def _check(endpoint: str) -> None:
@@ -101,7 +108,14 @@ def _first_reachable(endpoints: Sequence[str], bundle: str) -> tuple[str, list[s
 
 
 def _problem(endpoint: str, *, bundle: str) -> str:
-    """Empty if a server with a certificate of this fabric answers there."""
+    """Empty if a server with a trusted certificate answers there."""
+    error = _handshake(endpoint, bundle)
+    if isinstance(error, ssl.SSLCertVerificationError):  # loading all CAs is slow
+        error = _handshake(endpoint, trust.with_system_cas(bundle))
+    return getattr(error, "verify_message", "") or getattr(error, "strerror", "") or str(error or "")
+
+
+def _handshake(endpoint: str, bundle: str) -> Exception | None:
     import socket
 
     try:
@@ -109,5 +123,5 @@ def _problem(endpoint: str, *, bundle: str) -> str:
         with socket.create_connection((url.hostname, url.port or 443), _CONNECT_TIMEOUT_S) as connection:
             context.wrap_socket(connection, server_hostname=url.hostname).close()
     except (OSError, ValueError) as error:
-        return getattr(error, "verify_message", "") or getattr(error, "strerror", "") or str(error)
-    return ""
+        return error
+    return None

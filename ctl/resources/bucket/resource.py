@@ -58,6 +58,7 @@ def _describe(app: App, bucket: Any) -> Iterator[str]:
         yield pair("", f"each copy needs a storage node of its own, and the fabric has {status.storage_nodes}")
     yield from describe_health(app, namespace, name)
     yield pair("Versioning", spec.versioning or "off")
+    yield pair("Public", _public(bucket))
     yield pair("Size", _size(bucket))
     yield pair("Objects", f"{status.objects}; {status.versions} earlier versions, {status.uploads} incomplete uploads")
     yield from snapshots.describe_snapshots(bucket, app.clock.now_ms())
@@ -67,6 +68,11 @@ def _describe(app: App, bucket: Any) -> Iterator[str]:
     yield pair("Created", f"{age(bucket.created_at_ms, app.clock.now_ms())} ago")
     yield from block("Expiry", (safe(_expiry(rule)) for rule in spec.expiry))
     yield from block("CORS", (safe(f"{', '.join(rule.methods)} from {', '.join(rule.origins)}") for rule in spec.cors))
+
+
+def _public(bucket: Any) -> str:
+    permissions = (("has a policy", bucket.permissions.policy), ("ACL public-read", bucket.permissions.listable))
+    return ", ".join((bucket.spec.public_access or "blocked", *(text for text, is_set in permissions if is_set)))
 
 
 def _expiry(rule: Any) -> str:
@@ -84,5 +90,6 @@ _COLUMNS: Final = (
     Column("SIZE", lambda bucket, _: _size(bucket)),
     AGE_COLUMN,
     Column("VERSIONING", lambda bucket, _: bucket.spec.versioning or "off", wide=True),
+    Column("PUBLIC", lambda bucket, _: bucket.spec.public_access or "blocked", wide=True),
 )
 BUCKET: Final = standard(STUB, _COLUMNS, describe=_describe, status=_status)

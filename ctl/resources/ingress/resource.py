@@ -53,6 +53,8 @@ def _tls(ingress: Any) -> str:
 
 
 def _backend(to: Any) -> str:
+    if hasattr(to, "bucket") and to.HasField("bucket"):
+        return f"bucket/{to.bucket.name} ({to.bucket.mode or 's3'})"
     return str(to.service) + (f":{to.port}" if to.port else "") + (f" ({to.protocol})" if to.protocol else "")
 
 

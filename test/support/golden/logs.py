@@ -88,6 +88,7 @@ from cloudless.testing.golden import node_ports as golden_node_ports
 from cloudless.testing.golden import node_releases as golden_node_releases
 from cloudless.testing.golden import notification_channels as golden_notification_channels
 from cloudless.testing.golden import objects as golden_objects
+from cloudless.testing.golden import public_buckets as golden_public_buckets
 from cloudless.testing.golden import recovery_key as golden_recovery_key
 from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
@@ -219,6 +220,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "alerts": lambda: _encoded(golden_alerts.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),
+    "public_buckets": lambda: _encoded(golden_public_buckets.commands()),
     "bucket_snapshots": lambda: _encoded(golden_bucket_snapshots.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),

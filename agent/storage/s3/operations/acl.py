@@ -1,4 +1,4 @@
-"""The private ACL, which every bucket and object has: its namespace has full control, and nobody else has access."""
+"""The two ACLs of a bucket or an object. Its namespace has full control; with public-read, everyone may also read."""
 
 from __future__ import annotations
 
@@ -7,41 +7,70 @@ from typing import Final
 from cloudless.agent.storage.s3 import documents
 from cloudless.agent.storage.s3.call import Call
 from cloudless.agent.storage.s3.errors import S3Error, not_implemented
-from cloudless.agent.storage.s3.operations import read
+from cloudless.agent.storage.s3.operations import buckets, read
+from cloudless.api.v1.object_pb2 import TagObjectRequest
+from cloudless.resources.bucket import public
 
-_USER: Final = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser"'
+_TYPE: Final = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type'
+_EVERYONE: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 
 
 async def get(call: Call) -> None:
-    await _check_exists(call)
-    grantee = f"<Grantee {_USER}>{documents.joined([call.owner])}</Grantee>"
-    grant = documents.Markup(f"{grantee}<Permission>FULL_CONTROL</Permission>")
-    await call.reply("AccessControlPolicy", {"Owner": call.owner, "AccessControlList": {"Grant": grant}})
+    grants = [("Group", {"URI": _EVERYONE}, "READ")] if await _is_public(call) else []
+    markup = [
+        documents.Markup(f'<Grantee {_TYPE}="{kind}">{documents.joined([who])}</Grantee><Permission>{may}</Permission>')
+        for kind, who, may in (*grants, ("CanonicalUser", call.owner, "FULL_CONTROL"))
+    ]
+    await call.reply("AccessControlPolicy", {"Owner": call.owner, "AccessControlList": {"Grant": markup}})
 
 
 async def put(call: Call) -> None:
-    """The router has refused every canned ACL that is not private."""
-    await _check_exists(call)
-    has_body = await call.parse_body(lambda data: _check_private(data, call.namespace))
-    if not has_body and "x-amz-acl" not in call.request.headers:
+    """The router has refused the other canned ACLs."""
+    before, canned = await _is_public(call), call.request.headers.get("x-amz-acl")
+    stated = await call.parse_body(lambda data: _parse(data, call.namespace) if data else None)
+    if stated is None and not canned:
         raise S3Error("InvalidRequest", "the request needs the header x-amz-acl or a body")
+    wanted = canned == buckets.PUBLIC_READ if canned else bool(stated)
+    if stated not in (None, wanted):
+        raise S3Error("InvalidRequest", "the header x-amz-acl and the body state different ACLs")
+    if wanted:
+        await _check_allowed(call)
+    # Only a change is sent: an older coordinator, whose buckets are all private, would take it for empty tags.
+    if wanted != before and call.request.key:
+        access, key = (await call.bucket()).access, call.request.key
+        request = TagObjectRequest(access=access, key=key, version_id=call.version_id, public_read=wanted)
+        await call.objects("TagObject", request)
+    elif wanted != before:
+        await buckets.permit(call, "listable", wanted)
     await call.exchange.send()
 
 
-def _check_private(data: bytes, namespace: str) -> bool:
-    """Returns whether there is a document. Raises S3Error."""
-    if not data:
-        return False
+async def of_new_object(call: Call) -> bool:
+    """Whether the request makes its object public. Raises PermissionDenied if the bucket does not allow that."""
+    if wanted := call.request.headers.get("x-amz-acl") == buckets.PUBLIC_READ:
+        await _check_allowed(call)
+    return wanted
+
+
+async def _check_allowed(call: Call) -> None:
+    if not public.is_open((await buckets.spec_of(call)).public_access):
+        raise public.blocked(call.request.bucket)
+
+
+def _parse(data: bytes, namespace: str) -> bool:
+    """Returns whether the ACL is public-read. Raises S3Error."""
     policy = documents.parse(data, "AccessControlPolicy", "Owner", "AccessControlList")
     owner = policy.node("Owner", "ID", "DisplayName").text("ID", namespace)
-    grants = [
-        (grant.node("Grantee", "ID", "DisplayName").text("ID", ""), grant.text("Permission"))
-        for grant in policy.node("AccessControlList", "Grant").nodes("Grant", "Grantee", "Permission")
-    ]
-    if owner != namespace or grants != [(owner, "FULL_CONTROL")]:
-        raise not_implemented("ACLs other than the private one")
-    return True
+    grants = set()
+    for grant in policy.node("AccessControlList", "Grant").nodes("Grant", "Grantee", "Permission"):
+        grantee = grant.node("Grantee", "ID", "DisplayName", "URI")
+        grants.add((grantee.text("ID", ""), grantee.text("URI", ""), grant.text("Permission")))
+    if owner != namespace or grants - {("", _EVERYONE, "READ")} != {(owner, "", "FULL_CONTROL")}:
+        raise not_implemented("ACLs other than private and public-read")
+    return len(grants) > 1
 
 
-async def _check_exists(call: Call) -> None:
-    await (read.find_requested(call) if call.request.key else call.bucket(fresh=True))
+async def _is_public(call: Call) -> bool:
+    if call.request.key:
+        return (await read.find_requested(call)).record.attributes.public_read
+    return (await call.bucket(fresh=True)).record.permissions.listable

@@ -9,10 +9,11 @@ from cloudless.agent.storage.s3.call import INLINE_XML_BYTES, Call
 from cloudless.agent.storage.s3.errors import S3Error, not_implemented
 from cloudless.agent.storage.s3.request import number
 from cloudless.api.v1 import s3_gateway_pb2 as pb
-from cloudless.api.v1.bucket_pb2 import BucketSpec
+from cloudless.api.v1.bucket_pb2 import BucketPermissions, BucketSpec
 from cloudless.resources.bucket.model import ENABLED, SUSPENDED
 
 REGION: Final = "us-east-1"
+PUBLIC_READ: Final = "public-read"
 _VERSIONING: Final = {"Enabled": ENABLED, "Suspended": SUSPENDED}
 
 
@@ -27,7 +28,9 @@ async def list_all(call: Call) -> None:
     entries = [
         {"Name": name, "CreationDate": documents.timestamp(bucket.created_at_ms)}
         for bucket in response.buckets
-        if (name := bucket.metadata.name).startswith(prefix) and name > after
+        if (name := bucket.metadata.name).startswith(prefix)
+        and name > after
+        and (call.via is None or call.via.serves(name))
     ]
     fields = {
         "Owner": call.owner,
@@ -43,7 +46,10 @@ async def create(call: Call) -> None:
     if data := await call.body.read(INLINE_XML_BYTES):  # no bucket exists yet to authorize a larger body
         # Clients name the region that they are configured with, and every name stands for the fabric.
         documents.parse(data, "CreateBucketConfiguration", "LocationConstraint")
-    await _change(call, "CreateS3Bucket", pb.CreateS3BucketRequest())
+    public_read = call.request.headers.get("x-amz-acl") == PUBLIC_READ
+    response = await _change(call, "CreateS3Bucket", pb.CreateS3BucketRequest(public_read=public_read))
+    if public_read and not response.existed:
+        await permit(call, "listable", True)
     await call.exchange.send(200, {"Location": f"/{call.request.bucket}"})
 
 
@@ -92,7 +98,14 @@ async def configure(call: Call, field: str, value: Any) -> None:
     await _change(call, "ConfigureS3Bucket", request)
 
 
-async def _change(call: Call, method: str, request: Any) -> None:
+async def permit(call: Call, field: str, value: Any) -> None:
+    """Replaces one field of the bucket's permissions."""
+    request = pb.ConfigureS3BucketRequest(field=field, permissions=BucketPermissions(**{field: value}))
+    await _change(call, "ConfigureS3Bucket", request)
+
+
+async def _change(call: Call, method: str, request: Any) -> Any:
     request.access.access_key_id, request.access.bucket = call.key_id, call.request.bucket
-    await call.buckets(method, request)
+    response = await call.buckets(method, request)
     call.backend.access.forget_bucket(key_id=call.key_id, name=call.request.bucket)
+    return response

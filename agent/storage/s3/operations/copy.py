@@ -14,7 +14,7 @@ from cloudless.agent.storage.s3.access import OpenBucket
 from cloudless.agent.storage.s3.body import SMALL_BYTES
 from cloudless.agent.storage.s3.call import Call
 from cloudless.agent.storage.s3.errors import S3Error, not_implemented
-from cloudless.agent.storage.s3.operations import attributes, conditions, multipart, read, write
+from cloudless.agent.storage.s3.operations import acl, attributes, conditions, multipart, read, write
 from cloudless.agent.storage.s3.request import check_names, decode, parse_query
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import object_pb2 as pb
@@ -22,6 +22,7 @@ from cloudless.api.v1 import object_pb2 as pb
 T = TypeVar("T")
 
 PAD_AFTER_S: Final = 20.0  # clients give up after 60 s of silence
+_REWRITING: Final = {"x-amz-storage-class", "x-amz-server-side-encryption"}
 _SOURCE_VERSION: Final = "x-amz-copy-source-version-id"
 
 
@@ -35,10 +36,11 @@ async def copy_object(call: Call) -> None:
     bucket, source = await call.bucket(), await _source(call)
     old = source.record.attributes
     described = attributes.from_headers(headers) if new_headers else pb.ObjectAttributes(headers=old.headers)
+    described.public_read = await acl.of_new_object(call)
     del described.tags[:]
     described.tags.extend(attributes.tags_of_header(headers) if new_tags else old.tags)
     onto_itself = parse_source(headers["x-amz-copy-source"]) == (call.request.bucket, call.request.key, "")
-    if onto_itself and not (new_headers or new_tags or algorithm or "x-amz-storage-class" in headers):
+    if onto_itself and not (new_headers or new_tags or algorithm or headers.keys() & _REWRITING):
         raise S3Error("InvalidRequest", "a copy of an object onto itself must replace its metadata or tags")
     # A composite checksum describes parts, which the copy does not have.
     algorithm = algorithm or ("" if old.checksum.composite else checksums.algorithm_named(old.checksum.algorithm))

@@ -82,7 +82,7 @@ async def preflight(access: AccessCache, exchange: Exchange, request: Request) -
     names = request.headers.get("access-control-request-headers", "").lower().replace(",", " ").split()
     if not origin or not method or not request.bucket or len(names) > _REQUESTED_HEADERS_MAX:
         raise S3Error("InvalidRequest", "a preflight request needs a bucket, Origin and Access-Control-Request-Method")
-    rules = await access.cors_rules(request.bucket, exchange.connection.client)
+    rules = await access.cors_rules(request.bucket, exchange.client)
     if not (headers := allowed(rules, origin=origin, method=method, names=names)):
         raise S3Error("AccessForbidden", "no CORS rule of the bucket allows this origin, method and headers", _VARY)
     await exchange.send(200, headers | _VARY)
@@ -93,8 +93,14 @@ async def add_headers(access: AccessCache, exchange: Exchange, request: Request)
     exchange.headers |= _VARY
     if request.bucket:
         with contextlib.suppress(S3Error, CloudlessError):  # the request itself may still succeed
-            rules = await access.cors_rules(request.bucket, exchange.connection.client)
+            rules = await access.cors_rules(request.bucket, exchange.client)
             exchange.headers |= allowed(rules, origin=request.headers["origin"], method=request.method, names=())
+
+
+def vary(exchange: Exchange, rules: Sequence[CorsRule]) -> None:
+    """Otherwise a browser would answer a script's request from the cached response to an <img>, which has no Origin."""
+    if rules:
+        exchange.headers |= _VARY
 
 
 def allowed(rules: Iterable[CorsRule], *, origin: str, method: str, names: Sequence[str]) -> dict[str, str]:

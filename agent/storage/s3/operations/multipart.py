@@ -9,7 +9,7 @@ from cloudless.agent.storage.s3 import checksums, documents
 from cloudless.agent.storage.s3.access import OpenBucket
 from cloudless.agent.storage.s3.call import Call
 from cloudless.agent.storage.s3.errors import S3Error
-from cloudless.agent.storage.s3.operations import attributes, conditions
+from cloudless.agent.storage.s3.operations import acl, attributes, conditions
 from cloudless.agent.storage.s3.operations.read import PARTS_MAX
 from cloudless.agent.storage.s3.request import number
 from cloudless.api.v1 import object_pb2 as pb
@@ -21,6 +21,7 @@ _CHECKSUM_ELEMENTS: Final = {f"Checksum{algorithm}": algorithm for algorithm in 
 async def create(call: Call) -> None:
     request, headers = call.request, {}
     described = attributes.from_headers(request.headers)
+    described.public_read = await acl.of_new_object(call)
     if checksum := checksums.of_upload(request.headers):
         described.checksum.CopyFrom(checksum)
         headers = {"x-amz-checksum-algorithm": checksum.algorithm, "x-amz-checksum-type": checksums.type_of(checksum)}
@@ -128,9 +129,9 @@ def parse_parts(data: bytes) -> list[pb.PartRecord]:
         parts.append(part)
     if not parts:
         raise documents.malformed("it lists no part")
-    if any(first.number >= second.number for first, second in pairwise(parts)):
-        raise S3Error("InvalidPartOrder", "the parts must be listed in ascending order, each once")
-    return parts
+    if any(first.number > second.number for first, second in pairwise(parts)):
+        raise S3Error("InvalidPartOrder", "the parts must be listed in ascending order")
+    return list({part.number: part for part in parts}.values())  # of a part that was sent again, the last entry counts
 
 
 def _object_checksum(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -13,11 +14,16 @@ from cloudless.agent.storage.s3.body import SMALL_BYTES
 from cloudless.agent.storage.s3.call import Call
 from cloudless.agent.storage.s3.errors import S3Error
 from cloudless.agent.storage.s3.exchange import http_date
-from cloudless.agent.storage.s3.operations import attributes, conditions, lifecycle
+from cloudless.agent.storage.s3.operations import attributes, conditions, cors, lifecycle
 from cloudless.agent.storage.s3.request import number
 from cloudless.api.v1 import object_pb2 as pb
+from cloudless.core.storage.bucket_access import ANONYMOUS_KEY
 
 PARTS_MAX: Final = 10_000
+# All buckets share the endpoint's origin, and its host may have the console's cookies. So a public page gets an origin
+# of its own. Browsers' viewers for the passive types fail in a sandbox.
+_SANDBOX: Final = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads"
+_PASSIVE_TYPE: Final = re.compile(r"application/pdf|(audio|video)/[a-z0-9.-]+")
 _ATTRIBUTES: Final = ("ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize")
 
 
@@ -71,8 +77,17 @@ async def get(call: Call) -> None:
     start, stop = wanted or (0, 0)
     with_body = request.method == "GET"
     found = await find_requested(call, with_extents=with_body, start=start, stop=stop, with_parts=bool(part))
-    record = found.record
+    await send(found, wanted, part)
+
+
+async def send(found: Found, wanted: tuple[int, int] | None, part: int = 0, *, status: int = 200) -> None:
+    """Answers with the object, its `wanted` range or one part."""
+    call, record = found.call, found.record
+    request = call.request
     headers = attributes.to_headers(record.attributes, request.query) | _identity(record)
+    cors.vary(call.exchange, found.bucket.record.spec.cors)
+    if call.key_id == ANONYMOUS_KEY and not _PASSIVE_TYPE.fullmatch(headers["content-type"]):
+        headers["Content-Security-Policy"] = _SANDBOX
     headers["ETag"] = attributes.quoted(record.etag)
     if not conditions.is_modified(request.headers, record):
         await call.exchange.send(304, {name: value for name, value in headers.items() if name[:8] != "content-"})
@@ -96,10 +111,10 @@ async def get(call: Call) -> None:
     if not call.version_id:
         headers |= lifecycle.expiration_header(found.bucket.record, record)
     headers |= {"Accept-Ranges": "bytes", "Content-Length": str(stop - start)}
-    if with_body and start < stop:
-        await _send_range(found, 206 if partial else 200, headers, start, stop)
+    if request.method == "GET" and start < stop:
+        await _send_range(found, 206 if partial else status, headers, start, stop)
     else:
-        await call.exchange.send(206 if partial else 200, headers)
+        await call.exchange.send(206 if partial else status, headers)
 
 
 async def _send_range(found: Found, status: int, headers: dict[str, str], start: int, stop: int) -> None:

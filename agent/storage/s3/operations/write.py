@@ -9,7 +9,7 @@ from cloudless.agent.storage.s3 import checksums
 from cloudless.agent.storage.s3.access import OpenBucket
 from cloudless.agent.storage.s3.call import Call
 from cloudless.agent.storage.s3.errors import not_implemented
-from cloudless.agent.storage.s3.operations import attributes, conditions, lifecycle, multipart, read
+from cloudless.agent.storage.s3.operations import acl, attributes, conditions, lifecycle, multipart, read
 from cloudless.api.v1 import object_pb2 as pb
 
 BODY_BYTES_MAX: Final = 5 << 30
@@ -25,14 +25,20 @@ class Stored:
 
 
 async def put_object(call: Call) -> None:
+    await call.exchange.send(200, await store_object(call))
+
+
+async def store_object(call: Call) -> dict[str, str]:
+    """Returns the headers of the response."""
     headers = call.request.headers
     described, condition = attributes.from_headers(headers), conditions.of_write(headers)
+    described.public_read = await acl.of_new_object(call)
     bucket = await call.bucket()
     stored = await _store_body(call, bucket)
     record = await commit_object(call, bucket, stored, described, condition)
     answer = {"ETag": attributes.quoted(stored.etag), **attributes.new_version_header(record.version_id)}
     answer |= checksums.as_headers(stored.checksum) | lifecycle.expiration_header(bucket.record, record)
-    await call.exchange.send(200, answer)
+    return answer
 
 
 async def put_part(call: Call) -> None:

@@ -41,6 +41,7 @@ interface Route {
   /** Absent for a wildcard host, and while no node serves a route without a host. */
   url: string | undefined;
   service: string;
+  bucket: string;
   port: string;
 }
 
@@ -61,12 +62,13 @@ function urlOf({ status }: Ingress, host: string, pathname: string): string | un
 export function routesOf(ingress: Ingress): Route[] {
   const { namespace } = nameOf(ingress);
   const { rules = [], defaultBackend } = ingress.spec ?? {};
-  const fallback = defaultBackend?.service ? [{ ...defaultBackend, host: "", path: "/" }] : [];
-  return [...rules, ...fallback].map(({ host, path: pathname, service, port }) => ({
+  const fallback = defaultBackend?.service ? [{ ...defaultBackend, bucket: undefined, host: "", path: "/" }] : [];
+  return [...rules, ...fallback].map(({ host, path: pathname, service, port, bucket }) => ({
     namespace,
     text: (host || "*") + (pathname === "/" ? "" : pathname),
     url: urlOf(ingress, host, pathname),
     service,
+    bucket: bucket?.name ?? "",
     port,
   }));
 }
@@ -139,7 +141,7 @@ const ROUTES: Column<Route>[] = [
   { header: "URL", cell: (route) => <RouteLink route={route} />, wrap: true },
   {
     header: "Service",
-    cell: ({ namespace, service, port }) => (
+    cell: ({ namespace, service, port, bucket }) => bucket ? `bucket ${bucket}` : (
       <Link href={path`/services/${namespace}/${service}`}>{port ? `${service}:${port}` : service}</Link>
     ),
     width: 150,

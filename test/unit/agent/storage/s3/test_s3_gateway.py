@@ -14,7 +14,7 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from botocore.auth import S3SigV4Auth
+from botocore.auth import S3SigV4Auth, S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.session import Session
@@ -380,8 +380,8 @@ def selected(method: str, target: str, headers: dict[str, str]) -> str:
 
 def test_every_api_operation_is_routed_correctly_or_not_implemented():
     model = Session().get_service_model("s3")
-    same = {"GetBucketLifecycle", "PutBucketLifecycle", "ListDirectoryBuckets"}  # as another, on the wire
-    supported = set()
+    same = {"GetBucketLifecycle", "PutBucketLifecycle", "ListDirectoryBuckets", "GetBucketNotification"}  # on the wire
+    supported = {"PostObject"}  # SDKs only sign it
     for name in sorted(set(model.operation_names) - same):
         operation = model.operation_model(name)
         target, headers = operation.http["requestUri"].replace("{Bucket}", "b").replace("{Key+}", "k"), {}
@@ -399,7 +399,7 @@ def test_every_api_operation_is_routed_correctly_or_not_implemented():
 @pytest.mark.parametrize(
     "header",
     [
-        "x-amz-acl:public-read",
+        "x-amz-acl:public-read-write",
         "x-amz-grant-read:id=other",
         "x-amz-object-lock-mode:COMPLIANCE",
         "x-amz-bucket-object-lock-enabled:true",
@@ -431,3 +431,39 @@ def test_two_busy_replicas_do_not_lock_out_a_third():
     for each in newcomers:
         pool.add(each)
     assert (list(pool.idle), len(pool.open)) == (newcomers, connections.CONNECTIONS_MAX)
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "expected"),
+    [
+        ("GET", "/b?list-type=2&metadata=true", "ListObjectsV2"),
+        ("GET", "/b/k?v=1&v=2&123", "GetObject"),
+        ("PUT", "/b/k?trace=1", "PutObject"),
+        ("PUT", "/b/k?partNumber=1", "NotImplemented"),
+        ("DELETE", "/b?futureSubresource", "NotImplemented"),
+        ("GET", "/b?prefix=a&prefix=b", "InvalidArgument"),
+    ],
+)
+def test_parameters_that_are_no_subresource_are_ignored(method, target, expected):
+    assert selected(method, target, {}) == expected
+
+
+@pytest.mark.parametrize(("checksum", "status"), [("AAAAAA", b"200"), ("AAAAAQ", b"400")])
+async def test_a_presigned_put_ignores_only_the_checksum_of_an_empty_body(client, checksum, status):
+    query = f"x-amz-checksum-crc32={checksum}%3D%3D&x-amz-sdk-checksum-algorithm=CRC32"
+    request = AWSRequest("PUT", f"http://h/b/k?{query}")
+    S3SigV4QueryAuth(Credentials("KEY", "secret"), "s3", "us-east-1").add_auth(request)
+    reader, writer = await client.connect()
+    writer.write(
+        f"PUT {request.url.removeprefix('http://h')} HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\na".encode()
+    )
+    assert (await reader.readline()).split()[1] == status
+
+
+async def test_unsigned_requests_for_private_buckets_hardly_reach_the_coordinators(client, store):
+    statuses = []
+    for number in range(7):
+        reader, writer = await client.connect()
+        writer.write(f"GET /b{number}/k HTTP/1.1\r\nHost: h\r\n\r\n".encode())
+        statuses.append((await reader.readline()).split()[1])
+    assert (statuses, store.calls) == ([b"403"] * 5 + [b"503"] * 2, ["OpenBucket"] * 5)

@@ -1,20 +1,26 @@
 """Which node may use which bucket with which key, and when that ends."""
 
+import contextlib
+
 import pytest
 
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken, RevokeApiToken
 from cloudless.coordinator.access.secrets.master_keys import BeginRotation
 from cloudless.coordinator.core.commands import DeleteWorkload, PutUser, RevokeUser, UpdateNode
+from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
 from cloudless.coordinator.storage.buckets import grants, keys
 from cloudless.coordinator.storage.buckets.state import ConfigureBucket, DeleteBucket
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import Feature, Role, RoleBinding, User
 from cloudless.core.replacing import replace
-from cloudless.core.spec import BucketUse
+from cloudless.core.spec import BucketUse, Metadata
+from cloudless.core.storage.bucket_access import ANONYMOUS_KEY, SITE_KEY
 from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.model import BucketKey, BucketSpec
+from cloudless.resources.ingress.buckets import IngressBucket
+from cloudless.resources.ingress.model import INGRESS_LABEL, IngressRule, IngressSpec
 from cloudless.testing.buckets import OWNER, add_key, put_bucket
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, refusal, service
 
@@ -145,3 +151,29 @@ def test_a_replica_has_its_bucket_on_a_capable_node_until_it_ends(fabric):
     assert outcome(fabric, key, node="worker") == UNKNOWN
     assert not grants.serves_buckets(fabric.state, "worker")
     accepted(fabric, DeleteBucket(NAMESPACE, "photos"))
+
+
+@pytest.mark.parametrize(("mode", "usable"), [("s3", {"CLKPHOTOS", ANONYMOUS_KEY}), ("site", {SITE_KEY})])
+def test_an_ingress_node_opens_only_what_is_published(fabric, mode, usable):
+    def keys_for(node, bucket):
+        found = set()
+        for key in ("CLKPHOTOS", "CLKLOGS", ANONYMOUS_KEY, SITE_KEY):
+            with contextlib.suppress(CloudlessError):
+                grants.authorize(
+                    fabric.state, node, BucketAccess(access_key_id=key, bucket=bucket), write=False, now_ms=0
+                )
+                found.add(key)
+        return found
+
+    for name in ("photos", "logs"):
+        accepted(fabric, put_bucket(name, BucketSpec(public_access="read"), namespace=NAMESPACE))
+        accepted(fabric, add_key(f"CLK{name.upper()}", bucket=name, namespace=NAMESPACE))
+    accepted(fabric, UpdateNode("worker", set_labels={INGRESS_LABEL: "true"}))
+    assert not grants.serves_buckets(fabric.state, "worker")
+    rule = IngressRule("a.test", bucket=IngressBucket("photos", mode))
+    accepted(fabric, PutIngress(Metadata("web", NAMESPACE), IngressSpec((rule,))))
+    assert grants.serves_buckets(fabric.state, "worker")
+    assert keys_for("worker", "photos") == usable
+    assert keys_for("worker", "logs") == keys_for("boaster", "photos") == set()
+    accepted(fabric, DeleteIngress(NAMESPACE, "web"), PutIngress(Metadata("web", "other"), IngressSpec((rule,))))
+    assert keys_for("worker", "photos") == set()

@@ -1,0 +1,66 @@
+"""Routes to buckets, which the node's own S3 gateway serves on loopback. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Set
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+from cloudless.agent.storage.ingress_link import HEADER, NO_DOMAIN
+from cloudless.api.v1 import ingress_table_pb2 as pb
+from cloudless.resources.ingress.bucket_rules import validate_bucket
+from cloudless.resources.ingress.buckets import S3, IngressBucket
+
+if TYPE_CHECKING:
+    from cloudless.agent.ingress.routes import Route, Routing
+
+
+@dataclass(frozen=True, slots=True)
+class BucketBackend:
+    name: str
+    mode: str
+    domain: str = NO_DOMAIN
+    address: str = ""  # of the gateway; empty: there is none
+    token: str = field(default="", repr=False)
+
+
+def backend_of(entry: pb.IngressRoute) -> BucketBackend | None:
+    """Raises ValueError."""
+    if not entry.HasField("bucket"):
+        return None
+    for violation in validate_bucket(IngressBucket(entry.bucket.name, entry.bucket.mode), "bucket"):
+        raise ValueError(violation.message)
+    return BucketBackend(entry.bucket.name, entry.bucket.mode or S3)
+
+
+def connected(routing: Routing, *, address: str, token: str) -> Routing:
+    endpoints = {(route.namespace, route.host) for route in routing.routes if route.bucket and route.bucket.mode == S3}
+
+    def connect(route: Route) -> Route:
+        if route.bucket is None:
+            return route
+        return replace(
+            route, bucket=replace(route.bucket, domain=_domain(route, endpoints), address=address, token=token)
+        )
+
+    return replace(routing, routes=tuple(map(connect, routing.routes)))
+
+
+def unreachable(routing: Routing, cause: str) -> Routing:
+    return replace(routing, rejected={**routing.rejected, **{each.id: cause for each in routing.routes if each.bucket}})
+
+
+def _domain(route: Route, endpoints: Set[tuple[str, str]]) -> str:
+    """A host names its bucket if it is a wildcard, or BUCKET.HOST beside an S3 endpoint at HOST."""
+    assert route.bucket is not None
+    if route.host.startswith("*."):
+        return route.host[2:]
+    parent = route.host.removeprefix(f"{route.bucket.name}.")
+    return parent if parent != route.host and (route.namespace, parent) in endpoints else NO_DOMAIN
+
+
+def lines(route: Route) -> Iterator[str]:
+    """They must follow the middlewares and checkers, which must neither see nor change the header."""
+    if to := route.bucket:
+        fixed = f"{to.token} {to.mode} {route.namespace} {to.name} {to.domain}"
+        yield f"http-request set-header {HEADER} '{fixed} %[var(txn.scheme)] %[src]'"
