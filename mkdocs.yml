@@ -59,6 +59,7 @@ nav:
       - Connect them:
           - Reach a service: services.md
           - Publish with a host name and HTTPS: ingress.md
+          - Proxy labels and annotations: proxy-labels.md
           - Certificates: certificates.md
       - Store data:
           - Keep data in volumes: volumes.md

@@ -202,6 +202,12 @@ ingress:
   advertise: []
   # HOST or HOST:PORT at which clients reach ingress.https_listen; redirects use its port; empty: the hosts of ingress.advertise.
   https_advertise: []
+  # Addresses or networks of proxies and tunnels whose X-Forwarded-* headers are believed.
+  trusted_proxies: []
+  # Addresses or networks of load balancers that start each connection with the PROXY protocol.
+  proxy_protocol_from: []
+  # Largest size of a request's or response's headers; it sets the size of each buffer.
+  header_size: 64Ki
   # Name or path of HAProxy, version 2.4 or later.
   program: haproxy
   # The access log is rotated at this size, and one rotated file is kept.

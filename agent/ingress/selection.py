@@ -24,7 +24,7 @@ _KEY_BYTES_MAX: Final = 1025  # more than any route's path, and little enough to
 _SAMPLES: Final = {
     "method": "method,upper",
     "header": "req.fhdr({name})",
-    "query": "urlp({name},&),url_dec(1)",
+    "query": "urlp({name}),url_dec(1)",  # with & as its delimiter, urlp misses the first parameter
     "path": "var(txn.text)",
     "host": "var(txn.host),rtrim(.)",
     "scheme": "fe_name",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.deployed import Deployed
@@ -10,6 +10,8 @@ from cloudless.errors import FailedPrecondition
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
+
+_PROTECTIONS: Final = ("basic_auth", "forward_auth", "login", "allow_from", "deny_from", "private")
 
 
 def former_routes(deployed: Deployed, read: Parsed) -> list[tuple[str, str, str]]:
@@ -25,7 +27,7 @@ def former_routes(deployed: Deployed, read: Parsed) -> list[tuple[str, str, str]
             raise
         return []  # an older coordinator does not know the method
     former = []
-    for there in sorted(found, key=lambda each: each.spec.HasField("basic_auth") or bool(each.spec.allow_from)):
+    for there in sorted(found, key=lambda each: any(field.name in _PROTECTIONS for field, _ in each.spec.ListFields())):
         namespace, name, labels = there.metadata.namespace, there.metadata.name, there.metadata.labels
         is_ours = (namespace, labels.get(COMPOSE_PROJECT), labels[COMPOSE_SERVICE]) in services
         if is_ours and (namespace, name) not in stated:

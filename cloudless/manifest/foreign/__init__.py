@@ -8,7 +8,7 @@ refused.
     kubernetes     Kubernetes kinds; `workloads` has the workload kinds, `pods` and `containers` their templates
     compose.files  merges the files of a Compose project into one tree, with its variables replaced
     compose        converts that tree; `fields` is its table, `deploying` and most other modules convert one topic
-                   each; `traefik_*` read the labels from which `routes` makes ingresses
+                   each; `routes` makes ingresses from what `traefik_*`, `caddy_*` and `virtual_hosts` read
 
 May import: `compose_settings`, `core`, `manifest` and `resources`.
 """
@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from cloudless.core.image_port import IMAGE_PORT
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.foreign import compose, kubernetes
 from cloudless.manifest.foreign.compose.files.loading import load_project
@@ -102,7 +103,7 @@ def _is_superseded(document: Mapping, services: set[str]) -> bool:
     """Whether this is the Service of a Compose service without ports, for which the user has written their own."""
     ports = items_below(document, "spec", "ports")
     is_bare = word(document, "kind") == "Service" and all(
-        word(p, "name").startswith(compose.ROUTED_PORT) for p in ports
+        word(p, "name").startswith((compose.ROUTED_PORT, IMAGE_PORT)) for p in ports
     )
     return is_bare and _name(document) in services
 

@@ -7,12 +7,19 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from cloudless.manifest.foreign.kubernetes_values import is_off, is_on
+from cloudless.manifest.foreign.nginx_annotations import NGINX, take_effects
 from cloudless.manifest.foreign.reading import Reader
+from cloudless.manifest.foreign.route_effects import (
+    LONG_TIMEOUT,
+    NGINX_BODY_BYTES,
+    PROTECT,
+    UNPROTECTED,
+    Effects,
+    realm_of,
+)
 from cloudless.manifest.foreign.traefik_rules import entry_point
+from cloudless.resources.ingress.model import H2C, HTTPS, TIMEOUT_MS_NONE
 
-UNPROTECTED: Final = "it may protect the routes, and cannot be honoured"
-PROTECT: Final = "remove it, and use basic authentication or an allow list, or protect the application itself"
-_NGINX: Final = ("nginx.ingress.kubernetes.io", "ingress.kubernetes.io")
 _CONTROLLERS: Final = re.compile(
     r"ingress|nginx\.(org|com)|haproxy|konghq|contour|apisix|traefik|networking\.gke|pomerium|tailscale|skipper|zalando"
 )
@@ -24,8 +31,9 @@ _TUNING: Final = re.compile(
     r"|affinity.*|session-cookie-.*|upstream-(hash-by.*|vhost)|load-balance|service-upstream|mirror-.*|http2-.*"
     r"|connection-proxy-header|custom-http-errors|default-backend|app-root|from-to-www-redirect|server-alias"
     r"|preserve-trailing-slash|use-port-in-redirects|x-forwarded-prefix|relative-redirects|websocket-services"
+    r"|auth-(cache-.*|keepalive.*|always-set-cookie)|limit-(white|allow)list"
 )
-_REROUTING: Final = re.compile(r"canary.*|(permanent|temporal)-redirect.*|ssl-passthrough|secure-backends|fastcgi-.*")
+_REROUTING: Final = re.compile(r"canary.*|secure-backends|fastcgi-.*")
 # Harmless annotations of other known controllers; unknown ones are refused too.
 _HARMLESS: Final = re.compile(
     r"(?!.*(auth|oidc|jwt|limit|snippet)).*(health|timeout|buffer|websocket|cors|affinity|sticky|static-ip|certificate-arn|managed-certificates).*"
@@ -51,7 +59,8 @@ _SIZE: Final = re.compile(r"([0-9]{1,12})([kmg]?)", re.IGNORECASE)
 @dataclass(slots=True)
 class Annotations:
     at: tuple[int, int]
-    options: dict[str, Any] = field(default_factory=dict)  # fields of the native spec
+    effects: Effects = field(default_factory=Effects)
+    passthrough: bool = False
     issued: bool = False  # cert-manager would write the TLS secrets
     https_only: bool = False
     redirects: bool | None = None
@@ -62,7 +71,11 @@ class Annotations:
 
     @property
     def protects(self) -> bool:
-        return "basicAuth" in self.options or "allowFrom" in self.options
+        return self.effects.protects
+
+    @property
+    def options(self) -> dict[str, Any]:
+        return self.effects.options
 
 
 def check_class(source: Reader, key: str, name: str) -> None:
@@ -71,8 +84,10 @@ def check_class(source: Reader, key: str, name: str) -> None:
         source.refuse(key, what, "remove it, and set nginx.ingress.kubernetes.io/allowlist-source-range")
 
 
-def read_annotations(source: Reader, namespace: str) -> Annotations:
-    found = Annotations(source.at)
+def read_annotations(source: Reader, namespace: str, ingress_class: str = "") -> Annotations:
+    defaults = _defaults(source, ingress_class or source.peek("kubernetes.io/ingress.class"))
+    found = Annotations(source.at, take_effects(source))
+    found.options.update(defaults)
     auth: dict[str, tuple[str, str]] = {}
     for key in source.names():
         (domain, _, name), value = key.rpartition("/"), source.peek(key).strip()
@@ -82,12 +97,12 @@ def read_annotations(source: Reader, namespace: str) -> Annotations:
             check_class(source, key, value)
         elif key == "kubernetes.io/ingress.allow-http":
             found.https_only |= is_off(value)
-        elif domain in _NGINX and name in ("auth-type", "auth-secret", "auth-realm", "auth-secret-type"):
+        elif domain in NGINX and name in ("auth-type", "auth-secret", "auth-realm", "auth-secret-type"):
             auth[name] = key, value
         elif not _CONTROLLERS.search(domain or name):
             _unknown(source, key, domain)
         elif not _honour(source, key, value, found):
-            if (_TUNING.fullmatch(name) and domain in _NGINX) or _HARMLESS.fullmatch(name):
+            if (_TUNING.fullmatch(name) and domain in NGINX) or _HARMLESS.fullmatch(name):
                 source.warn(key, "ignored: the routes are served without it")
             elif _REROUTING.fullmatch(name) and not is_off(value):
                 found.obstacle = key, f"{name} is not supported"
@@ -96,6 +111,16 @@ def read_annotations(source: Reader, namespace: str) -> Annotations:
     if auth:
         _basic_auth(source, auth, namespace, found)
     return found
+
+
+def _defaults(source: Reader, ingress_class: str) -> dict[str, Any]:
+    """Those of the controller that the class names, or else the annotations."""
+    for hint in (ingress_class, " ".join(source.names())):
+        if "traefik" in hint:
+            return {"timeout": LONG_TIMEOUT}
+        if "nginx" in hint:
+            return {"maxBodySize": NGINX_BODY_BYTES}
+    return {}
 
 
 def _unknown(source: Reader, key: str, domain: str) -> None:
@@ -114,7 +139,7 @@ def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:
             networks = [each.strip() for each in value.split(",")]
             if found.options.setdefault("allowFrom", networks) != networks:
                 source.refuse(key, "another annotation has a different allow list", "keep one of them")
-        case "ssl-redirect" if key.startswith(_NGINX):
+        case "ssl-redirect" if key.startswith(NGINX):
             found.redirects = not is_off(value)
         case "force-ssl-redirect" | "ssl-redirect" | "redirect-to-https" | "router.tls":
             found.https_only |= not is_off(value)
@@ -131,17 +156,18 @@ def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:
         case "proxy-body-size" | "client-max-body-size":
             if (size := _SIZE.fullmatch(value)) is None:
                 source.refuse(key, f"{value[:40]!r} is not a size", "write one such as 8m, or 0 for no limit")
-            elif count := int(size[1]) * 1024 ** " kmg".index(size[2].lower() or " "):
-                found.options["maxBodySize"] = count
+            else:
+                found.options["maxBodySize"] = int(size[1]) * 1024 ** " kmg".index(size[2].lower() or " ")
         case "proxy-read-timeout" if re.fullmatch("[1-9][0-9]{0,9}s?", value):
-            seconds = int(value.removesuffix("s"))
-            found.options["timeout"] = f"{min(seconds, 86_400)}s"
-            if seconds > 86_400:
-                source.warn(key, "the timeout is 24h, which is the longest")
+            found.options["timeout"] = f"{min(int(value.removesuffix('s')) * 1000, TIMEOUT_MS_NONE)}ms"
+        case "ssl-passthrough":
+            found.passthrough = is_on(value)
+        case "proxy-ssl-verify":
+            return value in ("off", "false")
         case "backend-protocol":
-            found.protocol = "h2c" if value.upper() == "GRPC" else ""
-            if value.upper() not in ("GRPC", "HTTP", "AUTO_HTTP"):
-                found.obstacle = key, f"the proxy speaks HTTP and gRPC to replicas, not {value[:20]}"
+            found.protocol = {"GRPC": H2C, "HTTPS": HTTPS}.get(value.upper(), "")
+            if value.upper() not in ("GRPC", "HTTP", "HTTPS", "AUTO_HTTP"):
+                found.obstacle = key, f"the proxy speaks HTTP, HTTPS and gRPC to replicas, not {value[:20]}"
         case "use-regex":
             found.regex = is_on(value)
         case "rewrite-target":
@@ -162,5 +188,5 @@ def _basic_auth(source: Reader, stated: dict[str, tuple[str, str]], namespace: s
         source.refuse(secret_key, "auth-secret must name a secret of the Ingress's namespace", "create one there")
     elif stated.get("auth-secret-type", ("", "auth-file"))[1] != "auth-file":
         source.refuse(stated["auth-secret-type"][0], "only auth-file is supported", "put the users in the key auth")
-    realm = re.sub(r"[^ !#-\[\]-~]", "", stated.get("auth-realm", ("", ""))[1])[:128]
+    realm = realm_of(stated.get("auth-realm", ("", ""))[1])
     found.options["basicAuth"] = {"secret": secret or "none", "realm": realm or None}

@@ -3,33 +3,24 @@
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from functools import reduce
+from typing import Final
 
-from cloudless.resources.ingress.matching import path_matches
+from cloudless.manifest.foreign.route_matches import Match, both, negated, of_host, of_host_regex, of_path_regex, where
 from cloudless.resources.ingress.model import EXACT, STRING_PREFIX
+from cloudless.resources.ingress.option_rules import CONDITIONS_MAX
 
 LENGTH_MAX: Final = 8192
 DEPTH_MAX: Final = 16
 MATCHES_MAX: Final = 128
 
 _TOKEN: Final = re.compile(r"""\s*(&&|\|\||[!(),]|[A-Za-z]+|`[^`]*`|"[^"\\]*")""")
+_VARIABLE: Final = re.compile(r"\{[A-Za-z_]\w*(?::((?:[^{}]|\{[0-9,]*\})*+))?\}")
 _PRIVATE: Final = re.compile(r"intern|intra|priv|lan\b|local|vpn|tail|admin|mgmt")
 
 
 class BadRule(ValueError):
-    """The rule cannot be parsed, or matches on more than hosts and paths."""
-
-
-class Match(NamedTuple):
-    """One alternative of a rule."""
-
-    name: str | None = None  # of the host; None: any
-    path: str = "/"
-    path_type: str = STRING_PREFIX
-
-    @property
-    def host(self) -> str:
-        return self.name or ""
+    """The rule cannot be parsed, or has an unknown matcher."""
 
 
 def entry_point(name: str) -> str | None:
@@ -51,19 +42,9 @@ def parse_rule(text: str) -> list[Match]:
         tokens.append(found[1])
         at = found.end()
     parser = _Parser(tokens)
-    matches = parser.any_of(0)
+    matches = parser.any_of(0, negate=False)
     parser.expect("")
     return matches
-
-
-def both(one: Match, other: Match) -> Match | None:
-    """The intersection of two alternatives."""
-    if None not in (one.name, other.name) and one.name != other.name:
-        return None
-    for wide, narrow in ((one, other), (other, one)):
-        if path_matches(wide, narrow.path) and (wide.path_type != EXACT or narrow.path_type == EXACT):
-            return narrow._replace(name=other.name if one.name is None else one.name)
-    return None
 
 
 class _Parser:
@@ -82,37 +63,35 @@ class _Parser:
         if (found := self._next()) != token:
             raise BadRule(f"the rule has {found[:20] or 'its end'} where {token or 'its end'} belongs")
 
-    def any_of(self, depth: int) -> list[Match]:
-        matches = self._all_of(depth)
+    def any_of(self, depth: int, *, negate: bool) -> list[Match]:
+        matches = self._all_of(depth, negate=negate)
         while self._takes("||"):
-            matches = _bounded(matches + self._all_of(depth))
+            matches = (_and if negate else _or)(matches, self._all_of(depth, negate=negate))
         return matches
 
-    def _all_of(self, depth: int) -> list[Match]:
-        matches = self._one(depth)
+    def _all_of(self, depth: int, *, negate: bool) -> list[Match]:
+        matches = self._one(depth, negate=negate)
         while self._takes("&&"):
-            others = self._one(depth)
-            matches = _bounded([found for one in matches for other in others if (found := both(one, other))])
+            matches = (_or if negate else _and)(matches, self._one(depth, negate=negate))
         return matches
 
-    def _one(self, depth: int) -> list[Match]:
+    def _one(self, depth: int, *, negate: bool) -> list[Match]:
         if depth > DEPTH_MAX:
             raise BadRule(f"the rule is nested more than {DEPTH_MAX} deep")
+        if self._takes("!"):
+            return self._one(depth + 1, negate=not negate)
         if self._takes("("):
-            matches = self.any_of(depth + 1)
+            matches = self.any_of(depth + 1, negate=negate)
             self.expect(")")
             return matches
         matcher = self._next()
-        if matcher.lower() not in ("host", "hostheader", "path", "pathprefix"):
-            raise BadRule(f"only Host, Path and PathPrefix are supported, not {matcher[:40] or 'an empty rule'}")
         self.expect("(")
         values = [self._text()]
         while self._takes(","):
             values.append(self._text())
         self.expect(")")
-        if matcher.lower().startswith("host"):
-            return _bounded([Match(value.lower().removesuffix(".")) for value in values])
-        return _bounded([Match(None, value, EXACT if matcher.lower() == "path" else STRING_PREFIX) for value in values])
+        matches = _bounded(_matcher(matcher, values))
+        return reduce(_and, map(negated, matches)) if negate else matches
 
     def _text(self) -> str:
         if not (token := self._next()).startswith(("`", '"')):
@@ -120,7 +99,59 @@ class _Parser:
         return token[1:-1]
 
 
+def _matcher(matcher: str, values: list[str]) -> list[Match]:
+    match matcher.lower(), values:
+        case (("host" | "hostheader" | "hostsni"), _):
+            return [Match() if value == "*" else of_host(value) for value in values]
+        case "hostregexp", _:
+            regexes = [f"{_template(value, '[^.]+')}$" if _VARIABLE.search(value) else value for value in values]
+            return [each for regex in regexes for each in of_host_regex(regex)]
+        case (("path" | "pathprefix"), _):
+            return [_path(value, is_exact=matcher.lower() == "path") for value in values]
+        case "pathregexp", [regex]:
+            return [of_path_regex(regex)]
+        case "method", _:
+            return [where("method", *map(str.upper, values))]
+        case "clientip", _:
+            return [where("client", *values)]
+        case (("header" | "headers"), [name, value]):
+            return [where("header", value, name=name)]
+        case (("headerregexp" | "headersregexp"), [name, regex]):
+            return [where("header", name=name, regex=regex)]
+        case "query", [pair]:
+            return [where("query", pair.partition("=")[2], name=pair.partition("=")[0])]
+        case "query", [name, value] if "=" not in name:
+            return [where("query", value, name=name)]
+        case "queryregexp", [name, regex]:
+            return [where("query", name=name, regex=regex)]
+    raise BadRule(f"the matcher {matcher[:40]} is not supported, or not with these arguments")
+
+
+def _path(text: str, *, is_exact: bool) -> Match:
+    if _VARIABLE.search(text):
+        return of_path_regex(_template(text, "[^/]+") + "$" * is_exact)
+    return Match(None, text, EXACT if is_exact else STRING_PREFIX)
+
+
+def _template(text: str, default: str) -> str:
+    """The regular expression for a text of Traefik 2 with {name} or {name:pattern} in it."""
+    parts = enumerate(_VARIABLE.split(text))
+    return "^" + "".join(
+        f"(?:{part or default})" if n % 2 else re.escape(part).replace(r"\-", "-") for n, part in parts
+    )
+
+
+def _or(some: list[Match], others: list[Match]) -> list[Match]:
+    return _bounded(some + others)
+
+
+def _and(some: list[Match], others: list[Match]) -> list[Match]:
+    return _bounded([found for one in some for other in others if (found := both(one, other))])
+
+
 def _bounded(matches: list[Match]) -> list[Match]:
     if len(matches := list(dict.fromkeys(matches))) > MATCHES_MAX:
         raise BadRule(f"the rule has more than {MATCHES_MAX} alternatives")
+    if any(len(each.when) > CONDITIONS_MAX for each in matches):
+        raise BadRule(f"the rule has more than {CONDITIONS_MAX} conditions")
     return matches

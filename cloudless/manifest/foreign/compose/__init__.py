@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from graphlib import TopologicalSorter
 from typing import Final
 
+from cloudless.core.image_port import IMAGE_PORT
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
 from cloudless.manifest.foreign.compose import app_names, fields, sharing, static_addresses
@@ -31,14 +32,15 @@ from cloudless.manifest.foreign.compose.networks import (
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
+from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled
 from cloudless.manifest.foreign.compose.routes import routed
 from cloudless.manifest.foreign.compose.security import privileges
-from cloudless.manifest.foreign.compose.traefik_routers import Labelled
 from cloudless.manifest.foreign.compose.updates import declare_updates
 from cloudless.manifest.foreign.compose.values import (
     annotate,
     append,
     as_mapping,
+    at_of,
     document,
     native,
     pairs,
@@ -48,13 +50,17 @@ from cloudless.manifest.foreign.compose.values import (
     written,
 )
 from cloudless.manifest.foreign.compose.volumes import mounted
+from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
 from cloudless.yamlfile.loader import Mapping, Node
 
-ROUTED_PORT: Final = "route-"  # name prefix of a port that only a Traefik label declares
+ROUTED_PORT: Final = "route-"  # name prefix of a port that only a proxy's label declares
+_IMAGE_PORT_NUMBER: Final = 65535  # on the virtual IP, where it hides that port of the replicas
 _SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
 _DNS_NAME: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
-_HASHES: Final = re.compile(r"traefik\..*\.basicauth\.users", re.IGNORECASE)  # viewers can read annotations
+_CREDENTIALS: Final = re.compile(  # viewers can read annotations
+    r"traefik\..*\.basicauth\.users|caddy.*(basic_?auth|dns).*", re.IGNORECASE
+)
 _STRICTNESS: Final = ("Started", "Ready", "Completed")
 
 
@@ -133,11 +139,20 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
 
 
 def _routes(project: Project, services: dict[str, _Service]) -> dict[str, dict[int, At]]:
-    labelled = {
-        name: Labelled(each.labels, tuple(int(port) for port, protocol in each.ports.places if protocol == "TCP"))
-        for name, each in services.items()
-    }
+    labelled = {name: _labelled(each) for name, each in services.items()}
     return routed(project, labelled, {name: each.label for name, each in services.items()})
+
+
+def _labelled(service: _Service) -> Labelled:
+    variables = items_below(items_below(service.workload.node, "spec", "containers")[0], "env")
+    return Labelled(
+        service.labels,
+        ports=tuple(int(port) for port, protocol in service.ports.places if protocol == "TCP"),
+        environment={word(each, "name"): (word(each, "value"), at_of(each)) for each in variables},
+        names=frozenset(name.lower() for name in (service.name, *service.aliases)),
+        is_guest=bool(service.attachment.guest_of),
+        is_published=bool(service.ports.published),
+    )
 
 
 def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
@@ -223,7 +238,7 @@ def _workload(project: Project, service: _Service) -> None:
         labels |= {name: (value or "", place) for name, value, place in pairs(reader, key)}
     _label(project, service, target)
     service.labels = labels
-    annotate(target, {key: each for key, each in labels.items() if not _HASHES.fullmatch(key)})
+    annotate(target, {key: each for key, each in labels.items() if not _CREDENTIALS.fullmatch(key)})
     if project.name and not project.is_named:
         set_entry(target, "metadata.annotations", COMPOSE_UNNAMED, "true", at)
     project.record_directory(target, at)
@@ -262,7 +277,10 @@ def _service(project: Project, service: _Service, networks: Networks, reserved: 
     target = Writer(at)
     (target.node,) = service_of(service.source, service.label, service.ports, at, project.workloads[service.name])
     for port, place in service.routed.items():
-        if (str(port), "TCP") not in service.ports.places:
+        if port == FROM_IMAGE:
+            row = {"name": IMAGE_PORT, "port": _IMAGE_PORT_NUMBER, "targetPort": IMAGE_PORT}
+            append(target, "spec.ports", row, place)
+        elif (str(port), "TCP") not in service.ports.places:
             append(target, "spec.ports", {"name": f"{ROUTED_PORT}{port}", "port": port}, place)
     _label(project, service, target)
     aliases = {name.lower(): place for name, place in service.aliases.items() if name.lower() != service.label}

@@ -122,7 +122,7 @@ DEPLOY: Final = _table(
     {
         "mode": honoured("global runs a replica on each node, and the job modes run to completion"),
         "endpoint_mode": honoured("dnsrr gives a headless service, unless ports are published"),
-        "labels": honoured("as annotations of the workload, and Traefik's routers as ingresses"),
+        "labels": honoured("as annotations of the workload, and Traefik's and Caddy's as ingresses"),
         "rollback_config": ignored("a rollback proceeds like an update"),
         "update_config": honoured("without it, the old replica stops before the new one starts", of=UPDATE),
         "resources": honoured(of=RESOURCES),
@@ -235,7 +235,7 @@ SERVICE: Final = _table(
         "healthcheck": honoured("the image's HEALTHCHECK when left out", of=HEALTHCHECK),
         "ipc": honoured("host, private and shareable"),
         "isolation": _WINDOWS,
-        "labels": honoured("as annotations of the workload, and Traefik's routers as ingresses"),
+        "labels": honoured("as annotations of the workload, and Traefik's and Caddy's as ingresses"),
         "logging": ignored("the node keeps and rotates the logs", "read them with `cloudlessctl logs`"),
         "mac_address": _MAC,
         "mem_swappiness": ignored("the node decides what is swapped", unless=("0", "-1")),

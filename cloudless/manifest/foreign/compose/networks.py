@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import combinations
 from typing import Final
 
+from cloudless.core.image_port import IMAGE_PORT
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_upgrade import DOCKER_RESOLVER
 from cloudless.manifest.foreign.compose import fields
@@ -225,7 +226,7 @@ def _policies(project: Project, member: Member, networks: Networks) -> Iterator[
     if member.routed and not member.attachment.is_cut_off:
         what = "the proxy is on none of the project's networks, so this route's port is open to all of them"
         project.translation.warn(next(iter(member.routed.values())), "", what)
-        rule = {"ports": [{"protocol": "TCP", "port": port} for port in member.routed]}
+        rule = {"ports": [{"protocol": "TCP", "port": port or IMAGE_PORT} for port in member.routed]}
         yield named(f"{member.service}-routes", "routes"), {"ingress": {"allow": [rule]}}
 
 

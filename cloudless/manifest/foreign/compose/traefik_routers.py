@@ -3,101 +3,100 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import replace
 from typing import Final
 
-from cloudless.manifest.foreign.compose.origins import At
-from cloudless.manifest.foreign.compose.traefik_middlewares import Effects, Settings, effects_of, listed, own_name
-from cloudless.manifest.foreign.ingress_annotations import PROTECT, UNPROTECTED
+from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled, Router, Settings, texts_of, title
+from cloudless.manifest.foreign.compose.traefik_middlewares import Options, effects_of, own_name
 from cloudless.manifest.foreign.reading import Translation
-from cloudless.manifest.foreign.traefik_rules import BadRule, Match, entry_point, parse_rule
-from cloudless.resources.ingress.hosts import is_private
-from cloudless.resources.ingress.validation import host_problem, path_problem
-
-_LABEL: Final = re.compile(r"traefik\.http\.(routers|services|middlewares)\.([^.]+)\.(.+)")
-_ROUTER_KEYS: Final = re.compile(
-    r"rule|rulesyntax|entrypoints|middlewares|service|priority|tls|tls\.(certresolver|domains.*)|observability\..*"
+from cloudless.manifest.foreign.route_effects import (
+    LONG_TIMEOUT,
+    PROTECT,
+    UNPROTECTED,
+    Refused,
+    denial,
+    listed,
+    seconds,
+    stated,
 )
-_PORT: Final = "loadbalancer.server.port"
-_SCHEME: Final = "loadbalancer.server.scheme"
+from cloudless.manifest.foreign.route_matches import Match
+from cloudless.manifest.foreign.traefik_rules import BadRule, entry_point, parse_rule
+from cloudless.resources.ingress.model import H2C, HTTP, HTTPS, PASSTHROUGH
+
+_LABEL: Final = re.compile(r"traefik\.((?:http|tcp)\.(?:routers|services|middlewares))\.([^.]+)\.(.+)")
+_ROUTER_KEYS: Final = re.compile(
+    r"rule|rulesyntax|entrypoints|middlewares|service|priority|tls|tls\.(certresolver|passthrough|domains.*)"
+    r"|observability\..*"
+)
+_PUBLISH: Final = "publish the service's port with `ports`"
 
 
-@dataclass(frozen=True, slots=True)
-class Labelled:
-    """A Compose service. `ports` are the TCP ports that it lists."""
+class _Labels:
+    """The routers, services and middlewares of a project, by section (such as http.routers) and name."""
 
-    labels: Settings
-    ports: tuple[int, ...]
+    def __init__(self, translation: Translation) -> None:
+        self.translation = translation
+        self.defined: dict[str, dict[str, Settings]] = defaultdict(dict)
+        self.owners: dict[tuple[str, str], str] = {}
+        self.of_owner: dict[tuple[str, str], list[str]] = defaultdict(list)
 
-
-@dataclass(slots=True)
-class Router:
-    name: str
-    at: At
-    effects: Effects
-    priority: int
-    plain: bool  # it serves HTTP
-    secure: bool  # it serves HTTPS
-    matches: list[Match] = field(default_factory=list)
-    service: str = ""  # the Compose service
-    port: int = 0
-    protocol: str = ""
-    obstacle: str = ""
-
-    @property
-    def only_redirects(self) -> bool:
-        return self.effects.redirects and not self.secure
-
-
-def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Router]:
-    defined: dict[str, dict[str, Settings]] = {"routers": {}, "services": {}, "middlewares": {}}
-    owners: dict[tuple[str, str], str] = {}
-    for owner, service in services.items():
+    def add(self, owner: str, service: Labelled) -> None:
         labels = {key.lower(): value for key, value in service.labels.items() if key.lower().startswith("traefik.")}
         if labels.get("traefik.enable", ("true",))[0].lower() in ("false", "0", "f"):
-            continue
+            return
         own: dict[tuple[str, str], Settings] = {}
         for key, (value, at) in labels.items():
             if found := _LABEL.fullmatch(key):
                 own.setdefault((found[1], found[2]), {})[found[3]] = value.strip(), at
-            elif key.startswith("traefik.http."):
-                translation.report(at, "", f"unknown label: {UNPROTECTED}", "check its spelling")
+            elif key.startswith(("traefik.http.", "traefik.tcp.")):
+                self.translation.report(at, "", f"unknown label: {UNPROTECTED}", "check its spelling")
+            elif key.startswith("traefik.udp.") and key.endswith(".entrypoints"):
+                self.translation.warn(at, "", "UDP routers are not served", _PUBLISH)
             elif key.endswith(".rule"):
-                translation.warn(at, "", "ignored: only the HTTP routers of Traefik 2 and 3 are served")
+                self.translation.warn(at, "", "ignored: only the routers of Traefik 2 and 3 are served")
         for (section, name), settings in own.items():
-            first = defined[section].setdefault(name, settings)
-            is_same = section == "middlewares" and _texts(first) == _texts(settings)
-            if owners.setdefault((section, name), owner) != owner and not is_same:
-                what = f"the name {name[:60]!r} is also defined by {owners[section, name][:60]}"
-                translation.report(next(iter(settings.values()))[1], "", what, "rename one of them")
-    backends: dict[str, list[str]] = {}
-    for name in defined["services"]:
-        backends.setdefault(owners["services", name], []).append(name)
-    for name, settings in defined["routers"].items():
-        owner = owners["routers", name]
-        wanted = own_name(settings["service"][0]) if "service" in settings else ""
-        if "rule" not in settings or (wanted.endswith("@internal") and wanted != "noop@internal"):
-            why = "it routes to Traefik itself" if "rule" in settings else "it has no rule"
-            translation.warn(next(iter(settings.values()))[1], "", f"the router {name[:60]!r} is not served: {why}")
-            continue
-        router = _router(translation, name, settings, defined["middlewares"])
-        candidates = [wanted] if wanted else backends.get(owner, [])
-        if len(candidates) > 1 or (wanted and wanted not in defined["services"]):
-            router.obstacle = "it does not name one service that these labels define"
-        elif not router.only_redirects:
-            router.service = owners["services", candidates[0]] if candidates else owner
-            stated = defined["services"][candidates[0]] if candidates else {}
-            _backend(translation, router, stated, services[router.service].ports)
-        yield router
+            first = self.defined[section].setdefault(name, settings)
+            self.of_owner[section, owner].append(name)
+            is_same = section.endswith("middlewares") and texts_of(first) == texts_of(settings)
+            if self.owners.setdefault((section, name), owner) != owner and not is_same:
+                what = f"the name {name[:60]!r} is also defined by {self.owners[section, name][:60]}"
+                self.translation.report(next(iter(settings.values()))[1], "", what, "rename one of them")
 
 
-def _texts(settings: Settings) -> dict[str, str]:
-    return {key: value for key, (value, _) in settings.items()}
+def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Router]:
+    labels = _Labels(translation)
+    for owner, service in services.items():
+        labels.add(owner, service)
+    for layer in ("http", "tcp"):
+        for name, settings in labels.defined[f"{layer}.routers"].items():
+            if why := _why_not_served(layer, texts_of(settings)):
+                translation.warn(next(iter(settings.values()))[1], "", f"{title(name)} is not served: {why}")
+                continue
+            router = _router(translation, name, settings, labels.defined[f"{layer}.middlewares"])
+            router.owner = labels.owners[f"{layer}.routers", name]
+            if not router.only_redirects:
+                _connect(labels, router, f"{layer}.services", own_name(texts_of(settings).get("service", "")), services)
+            if layer == "tcp":
+                router.protocol = PASSTHROUGH
+            yield router
+
+
+def _why_not_served(layer: str, texts: Mapping[str, str]) -> str:
+    if "rule" not in texts:
+        return "it has no rule"
+    if (service := texts.get("service", "").lower()).endswith("@internal") and service != "noop@internal":
+        return "it routes to Traefik itself"
+    if layer == "tcp":
+        is_https = "https" in map(entry_point, listed(texts.get("entrypoints", "https")))
+        if not is_https or texts.get("tls.passthrough", "").lower() != "true" or "`*`" in texts["rule"]:
+            return f"a TCP router can only pass on TLS from the HTTPS port, by name; {_PUBLISH}"
+    return ""
 
 
 def _router(translation: Translation, name: str, settings: Settings, middlewares: Mapping[str, Settings]) -> Router:
-    (rule, at), texts = settings["rule"], _texts(settings)
+    (rule, at), texts = settings["rule"], texts_of(settings)
     for key, (value, place) in settings.items():
         if not _ROUTER_KEYS.fullmatch(key) and (key, value) != ("tls.options", "default"):
             # TLS options can demand client certificates.
@@ -109,39 +108,64 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
         )
         translation.report(settings["entrypoints"][1], "", what, "use web or websecure, with ipallowlist if necessary")
     effects = effects_of(translation, *settings.get("middlewares", ("", at)), middlewares)
+    effects.options["timeout"] = LONG_TIMEOUT
     tls = texts.get("tls", "false").lower() != "false" or any(key.startswith("tls.") for key in texts)
-    stated = texts.get("priority", "")
-    priority = (int(stated) if re.fullmatch("-?[0-9]{1,18}", stated) else 0) or len(rule)
+    priority = (int(texts["priority"]) if re.fullmatch("-?[0-9]{1,19}", texts.get("priority", "")) else 0) or len(rule)
     plain = not tls and (not entries or "http" in entries.values())
     router = Router(name, at, effects, priority, plain, tls or "https" in entries.values(), obstacle=effects.obstacle)
+    if wildcard := next((key for key, value in texts.items() if key.startswith("tls.domains") and "*" in value), ""):
+        what = "each host of the rule gets its own certificate, and only a wildcard host a wildcard certificate"
+        translation.warn(settings[wildcard][1], "", what, "for the DNS challenge, list the domain in acme.dns_domains")
     try:
         router.matches = parse_rule(rule)
     except BadRule as error:
         if router.only_redirects:
             router.matches = [Match()]
         else:
-            translation.report(at, "", str(error), "match on hosts and paths, joined with && and ||")
-    for match in router.matches:
-        problem = (host_problem(match.name) if match.name is not None else None) or path_problem(match.path)
-        has_certificate = match.host and (is_private(match.host) or not match.host.startswith("*."))
-        if problem is not None:
-            router.obstacle = problem[0]
-        elif not has_certificate and (effects.redirects or not plain):
-            router.obstacle = "HTTPS needs a certificate, which needs a host name"
+            translation.report(at, "", str(error), "write it like Host(`example.org`) && PathPrefix(`/api`)")
     return router
 
 
-def _backend(translation: Translation, router: Router, settings: Settings, ports: tuple[int, ...]) -> None:
-    texts = _texts(settings)
-    for key, (_, at) in settings.items():
-        if not key.startswith("loadbalancer.") or key == "loadbalancer.server.url":
+def _connect(labels: _Labels, router: Router, section: str, wanted: str, services: Mapping[str, Labelled]) -> None:
+    if wanted == "noop@internal":
+        if not router.effects.has("redirect"):
+            router.effects = replace(denial(), redirects=router.effects.redirects)
+        return
+    candidates = [wanted] if wanted else labels.of_owner[section, router.owner]
+    if len(candidates) > 1 or (wanted and wanted not in labels.defined[section]):
+        router.obstacle = "it does not name one service that these labels define"
+        return
+    router.service = labels.owners[section, candidates[0]] if candidates else router.owner
+    router.port = min(services[router.service].ports, default=FROM_IMAGE)
+    left = dict(labels.defined[section][candidates[0]]) if candidates else {}
+    labels.translation.count(router.at, values=len(left))
+    try:
+        _load_balancer(router, left)
+    except Refused as error:
+        labels.translation.report(router.at, "", *error.args)
+    for key, (value, at) in left.items():
+        if not key.startswith("loadbalancer.") or key.endswith(".server.url") or ".proxyprotocol" in key:
             router.obstacle = f"the service's {key[:60]} is not supported"
-        elif key not in (_PORT, _SCHEME) and (key, texts[key]) != ("loadbalancer.passhostheader", "true"):
-            translation.warn(at, "", f"ignored: the routes are served without {key[:80]}")
-    port, scheme = texts.get(_PORT, str(min(ports, default=""))), texts.get(_SCHEME, "http").lower()
-    if not (re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 1 << 16):
-        router.obstacle = f"its port is not known; set traefik.http.services.NAME.{_PORT}"
-    elif scheme not in ("http", "h2c"):
-        router.obstacle = f"the proxy speaks http and h2c to replicas, not {scheme[:20]}"
-    else:
-        router.port, router.protocol = int(port), scheme
+        elif (key, value.lower()) != ("loadbalancer.passhostheader", "true"):
+            labels.translation.warn(at, "", f"ignored: the routes are served without {key[:80]}")
+
+
+def _load_balancer(router: Router, left: Settings) -> None:
+    server, cookie = Options(left, "loadbalancer.server"), Options(left, "loadbalancer.sticky.cookie")
+    if "loadbalancer.server.port" in left:
+        router.set_port(server.text("port"))
+    router.protocol = server.text("scheme").lower() or HTTP
+    if router.protocol not in (HTTP, H2C, HTTPS):
+        router.obstacle = f"the proxy speaks http, https and h2c to replicas, not {router.protocol[:20]}"
+    elif router.protocol == HTTPS:
+        # Traefik connects to the container's address, which no certificate names, so its users turn the check off.
+        router.effects.options["backendTls"] = {"insecureSkipVerify": True}
+    switches = [cookie.is_on(""), Options(left, "loadbalancer").is_on("sticky")]
+    if any(switches) or any(key.startswith(cookie.prefix) for key in left):
+        router.effects.options["stickyCookie"] = stated(
+            name=cookie.text("name"),
+            secure=cookie.is_on("secure"),
+            httpOnly=cookie.is_on("httponly"),
+            sameSite=cookie.text("samesite").lower(),
+            maxAge=seconds(cookie.text("maxage")),
+        )

@@ -9,7 +9,7 @@ from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.manifest import Source, parse
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import match
-from cloudless.resources.ingress.model import IngressBasicAuth
+from cloudless.resources.ingress.model import TIMEOUT_MS_NONE, IngressBasicAuth
 
 NGINX = "nginx.ingress.kubernetes.io/"
 HASH = "$apr1$12345678$" + "a" * 22
@@ -133,13 +133,18 @@ def test_rewrites_that_strip_a_prefix(path, target, expected):
     "annotations",
     [
         *({NGINX + key: "x"} for key in ("auth-url", "auth-tls-secret", "configuration-snippet", "limit-rps", "new")),
-        *({NGINX + key: "10.0.0.0/8"} for key in ("denylist-source-range", "auth-secret")),
+        {NGINX + "auth-secret": "s"},
+        {NGINX + "auth-url": ""},
+        {NGINX + "auth-url": "http://sso/", NGINX + "ssl-passthrough": "true"},
+        {NGINX + "auth-url": "http://sso/", NGINX + "auth-snippet": "proxy_set_header X-Group admins;"},
+        {NGINX + "configuration-snippet": 'more_set_headers "A: b"; deny all;'},
+        {NGINX + "backend-protocol": "HTTPS", NGINX + "proxy-ssl-verify": "on"},
         {NGINX + "whitelist-source-range": ""},
         {NGINX + "enable-modsecurity": "true"},
         {NGINX + "satisfy": "any"},
         {NGINX + "auth-type": "digest", NGINX + "auth-secret": "s"},
         {NGINX + "auth-type": "basic", NGINX + "auth-secret": "other/s"},
-        {NGINX + "backend-protocol": "HTTPS", NGINX + "whitelist-source-range": "10.0.0.0/8"},
+        {NGINX + "backend-protocol": "FCGI", NGINX + "whitelist-source-range": "10.0.0.0/8"},
         {"traefik.ingress.kubernetes.io/router.middlewares": "default-auth@kubernetescrd"},
         {"traefik.ingress.kubernetes.io/router.tls.options": "mtls"},
         {"traefik.ingress.kubernetes.io/router.entrypoints": "vpn"},
@@ -175,12 +180,12 @@ def test_a_protected_path_that_nginx_matches_in_any_case_is_refused(key, value):
 
 
 def test_an_ingress_that_cannot_work_is_skipped_unless_another_gets_its_requests():
-    broken = ingress({NGINX + "permanent-redirect": "https://b.example.org"}, "moved", rules=[rule(path="/old")])
+    broken = ingress({NGINX + "canary": "true"}, "moved", rules=[rule(path="/old")])
     alone = read(broken, ingress(rules=[rule("b.example.org")]))
     assert [each.metadata.name for each in of_kind(alone)] == ["web"]
-    assert "'moved' is not served: permanent-redirect" in said(alone.warnings)
+    assert "'moved' is not served: canary" in said(alone.warnings)
     for host in ("a.example.org", "*.example.org", ""):
-        assert "permanent-redirect is not supported" in said(read(broken, ingress(rules=[rule(host)])).problems)
+        assert "canary is not supported" in said(read(broken, ingress(rules=[rule(host)])).problems)
 
 
 @pytest.mark.parametrize(
@@ -250,26 +255,23 @@ AUTH = ("routers.r.middlewares=m", f"middlewares.m.basicauth.users={USERS}")
     [
         *(
             ((HOST, "routers.r.middlewares=m", f"middlewares.m.{setting}"), "cannot be honoured")
-            for setting in ("forwardauth.address=x", "plugin.a.b=c", "ratelimit.average=1", "headers.framedeny=true")
+            for setting in ("digestauth.users=x", "plugin.a.b=c", "basicauth.usersfile=/u", "headers.allowedhosts=a")
         ),
-        *(
-            ((f"routers.r.rule=Host(`a.test`) && {more}",), "only Host, Path and PathPrefix")
-            for more in ("ClientIP(`10.0.0.0/8`)", "Method(`GET`)", "!PathPrefix(`/admin`)", "Header(`a`, `b`)")
-        ),
+        ((f"{HOST} && Country(`x`)",), "Country is not supported"),
+        ((HOST, AUTH[0], "middlewares.m.forwardauth.trustforwardheader=true"), "has no address"),
+        ((HOST, AUTH[0], "middlewares.m.headers.framedeny=yes"), "true or false"),
         ((HOST, "routers.r.middlewares=authelia@file"), "not defined"),
         ((HOST, "routers.r.middleware=m"), "cannot be honoured"),
         ((HOST, "router.r.middlewares=m"), "unknown label"),
         ((HOST, "routers.r.tls.options=mtls@file"), "cannot be honoured"),
         ((HOST, "routers.r.entrypoints=web-internal"), "may be private"),
-        ((HOST, *AUTH, "middlewares.m.basicauth.headerfield=X-User"), "cannot be honoured"),
+        ((HOST, AUTH[0], f"{AUTH[1]},b{USERS}", "middlewares.m.basicauth.headerfield=X-User"), "cannot be honoured"),
         ((HOST, AUTH[0], "middlewares.m.basicauth.users="), "users are not valid"),
         ((HOST, AUTH[0], "middlewares.m.basicauth.realm=x"), "has no users"),
         ((HOST, AUTH[0], "middlewares.m.ipallowlist.sourcerange="), "allow list is empty"),
         ((HOST, AUTH[0], "middlewares.m.chain.middlewares=m"), "cycle"),
         ((HOST, *AUTH, *TWIN), "treats them differently"),
-        ((HOST, *AUTH, "routers.r.priority=99", "routers.o.rule=Host(`a.test`) && Path(`/x`)"), "avoid its protection"),
-        (("routers.r.rule=PathPrefix(`/admin`)", *AUTH, "routers.o.rule=Host(`a.test`)"), "avoid its protection"),
-        ((HOST, "routers.b.rule=Host(`a.test`) && Path(`/x`)", "routers.b.service=noop@internal"), "would go to"),
+        ((HOST, "routers.b.rule=Host(`a.test`) && Path(`/x`)", "routers.b.service=other@file"), "would go to"),
         (("routers.r.rule=" + "(" * 99,), "nested"),
         (("routers.r.rule=" + "||".join(f"Host(`h{n}`)" for n in range(200)),), "alternatives"),
     ],
@@ -285,7 +287,7 @@ def test_traefik_refusals(labels, cause):
     [
         ("traefik.enable=false", ""),
         ("routers.r.service=api@internal", "Traefik itself"),
-        ("services.s.loadbalancer.server.scheme=https", "not https"),
+        ("services.s.loadbalancer.server.scheme=ftp", "not ftp"),
         ("services.s.loadbalancer.server.port=", "port is not known"),
     ],
 )
@@ -301,3 +303,113 @@ def test_the_proxy_reaches_a_service_on_a_separate_network():
     parsed = read({"services": services, "networks": {"b": {}}}, name="compose.yaml")
     rules = [rule for each in of_kind(parsed, "NetworkPolicy") for rule in each.spec.ingress.allow]
     assert [[port.port for port in rule.ports] for rule in rules if not rule.peers] == [["80"]]
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        (HOST, "routers.r.priority=99", "routers.o.rule=Host(`a.test`) && Path(`/admin`)"),
+        ("routers.r.rule=PathPrefix(`/admin`)", "routers.o.rule=Host(`a.test`)"),
+        (f"{HOST} && Path(`/admin`)", "routers.o.rule=Host(`a.test`)", "routers.o.priority=99"),
+    ],
+)
+def test_no_order_of_routers_costs_a_protection(labels):
+    assert route(compose(*labels, *AUTH), "a.test", "/admin").user_list
+
+
+@pytest.mark.parametrize(
+    ("regex", "hosts"),
+    [
+        (r"^(www\.)?a\.org$$", {"www.a.org": "acme", "a.org": "acme"}),
+        ("{name:[a-z]+}.a-b.org", {"*.a-b.org": "acme"}),
+        (r"^.+\.a\.test$$", {"*.a.test": "fabric"}),
+        (r"^app\..+", {"": "none"}),
+    ],
+)
+def test_host_patterns_get_certificates_where_they_can(regex, hosts):
+    made = of_kind(compose(f"routers.r.rule=HostRegexp(`{regex}`)", "routers.r.tls.domains[0].main=*.a.org"))
+    assert {host: tls.issuer for each in made for host, tls in tls_of(each.spec).items()} == hosts
+
+
+def service(**fields):
+    return read({"name": "p", "services": {"web": {"image": "web:1", **fields}}}, name="compose.yaml")
+
+
+TRAEFIK = {"traefik.http.routers.r.rule": "Host(`a.test`)"}
+CADDY = {"caddy": "a.test", "caddy.reverse_proxy": "{{upstreams 80}}"}
+VIRTUAL = {"VIRTUAL_HOST": "a.test"}
+
+
+def test_each_origin_keeps_its_default_limits():
+    def limits(parsed):
+        (made,) = of_kind(parsed)
+        return made.spec.timeout_ms, made.spec.max_body_size_bytes
+
+    for parsed in (service(labels=TRAEFIK), service(labels=CADDY), read(ingress(ingressClassName="traefik"))):
+        assert limits(parsed) == (86_400_000, 0)
+    assert limits(service(environment=VIRTUAL)) == limits(read(ingress(ingressClassName="nginx"))) == (0, 2**20)
+    assert limits(read(ingress())) == limits(read(ingress({NGINX + "proxy-body-size": "0"}))) == (0, 0)
+    own = {"cloudless.dev/timeout": "none", "cloudless.dev/max-body-size": "0"}
+    assert limits(service(environment=VIRTUAL, labels=own)) == (TIMEOUT_MS_NONE, 0)
+
+
+def test_nginx_limits_and_affinity():
+    (made,) = of_kind(read(ingress({NGINX + "limit-rpm": "10", NGINX + "affinity": "cookie"})))
+    limit = made.spec.middlewares[0].rate_limit
+    assert (limit.requests, limit.period_ms, limit.burst, made.spec.sticky_cookie.name) == (
+        10,
+        60_000,
+        51,
+        "INGRESSCOOKIE",
+    )
+
+
+def test_a_route_without_a_port_uses_that_of_the_image():
+    parsed = service(labels=TRAEFIK)
+    (port,) = of_kind(parsed, "Service")[0].spec.ports
+    assert (port.name, port.target_port) == (route(parsed, "a.test").port, "image-port")
+
+
+def test_a_checker_is_found_by_its_container_name():
+    labels = (HOST, AUTH[0], "middlewares.m.forwardauth.address=http://my_sso:9091/verify?a=b")
+    parsed = compose(*labels, more={"sso": {"image": "a:1", "container_name": "my_sso"}})
+    assert of_kind(parsed)[0].spec.forward_auth.url == "http://sso:9091/verify?a=b"
+    assert {each.key[1]: each.spec.ports[0].port for each in of_kind(parsed, "Service")} == {"web": 80, "sso": 9091}
+
+
+@pytest.mark.parametrize(("labels", "environment"), [(TRAEFIK, {}), (CADDY, {}), ({}, VIRTUAL)])
+def test_one_label_asks_for_a_login_or_shares_the_host(labels, environment):
+    own = {"cloudless.dev/login-groups": "family, friends", "cloudless.dev/share-hosts-with": "blog"}
+    parsed = service(labels=labels | own, environment=environment, ports=["80:80"])
+    (made,) = of_kind(parsed)
+    assert (made.spec.login.groups, made.spec.share_hosts_with) == (("family", "friends"), ("blog",))
+    assert "published ports need no login" in said(parsed.warnings)
+
+
+@pytest.mark.parametrize(
+    ("labels", "cause"),
+    [
+        ({"cloudless.dev/login-users": "al"}, "the service has none"),
+        (TRAEFIK | {"cloudless.dev/login": "true"}, "names nobody"),
+        (TRAEFIK | {"cloudless.dev/login-users": ""}, "names nobody"),
+        (CADDY | {"caddy.authorize": "with policy"}, "cannot be honoured"),
+        (CADDY | {"caddy.import": "sso"}, "cannot be honoured"),
+        (CADDY | {"caddy.tls.client_auth.mode": "require"}, "cannot be honoured"),
+        (CADDY | {"caddy.abort": "@x", "caddy.@x.expression": "true"}, "cannot be honoured"),
+        (CADDY | {"caddy.respond": "/admin/* closed"}, "would go to"),
+        (CADDY | {"caddy.uri": "strip_prefix /a", "caddy.abort": "/admin"}, "after it is rewritten"),
+        (CADDY | {"caddy.import": "a", "caddy_1": "(a)", "caddy_1.import": "a"}, "cycle"),
+    ],
+)
+def test_other_labels_that_are_refused(labels, cause):
+    assert cause in said(service(labels=labels).problems)
+
+
+def test_caddys_credentials_stay_out_of_annotations():
+    parsed = service(labels=CADDY | {"caddy.basicauth.al": USERS[3:], "caddy.tls.dns": "provider t0ken"})
+    assert route(parsed, "a.test").user_list
+    assert not any(each in str(of_kind(parsed, "Workload")[0].metadata) for each in (HASH, "t0ken"))
+
+
+def test_an_internal_virtual_host_admits_only_private_networks():
+    assert "10.0.0.0/8" in route(service(environment=VIRTUAL | {"NETWORK_ACCESS": "internal"}), "a.test").allow_from

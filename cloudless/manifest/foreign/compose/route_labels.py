@@ -1,0 +1,42 @@
+"""Our own labels for the routes of a Compose service, whichever proxy's labels state those routes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.manifest.foreign.compose.routers import Labelled, Router
+from cloudless.manifest.foreign.reading import Translation
+from cloudless.manifest.foreign.route_effects import listed
+
+_PREFIX: Final = "cloudless.dev/"
+_LOGIN: Final = {f"{_PREFIX}login-users": "users", f"{_PREFIX}login-groups": "groups"}
+_LIMITS: Final = {f"{_PREFIX}timeout": "timeout", f"{_PREFIX}max-body-size": "maxBodySize"}
+_SHARE_HOSTS: Final = f"{_PREFIX}share-hosts-with"
+
+
+def apply(router: Router, services: Mapping[str, Labelled]) -> None:
+    """The labels of the service that gets the requests override those of the service that states the router."""
+    options = router.effects.options
+    for labels in (services[name].labels for name in (router.owner, router.service) if name):
+        if login := {field: listed(labels[key][0]) for key, field in _LOGIN.items() if key in labels}:
+            options["login"] = login
+        options |= {field: labels[key][0] for key, field in _LIMITS.items() if key in labels}
+        if _SHARE_HOSTS in labels:
+            options["shareHostsWith"] = labels[_SHARE_HOSTS][0].replace(",", " ").split()
+
+
+def check(translation: Translation, services: Mapping[str, Labelled], routers: list[Router]) -> None:
+    """A login that protects nothing must not go unnoticed."""
+    routed = {name for router in routers for name in (router.owner, router.service)}
+    for name, service in services.items():
+        for key, (value, at) in service.labels.items():
+            if not (key.lower().startswith("cloudless") and "login" in key.lower()):
+                continue
+            if key not in _LOGIN or not listed(value):
+                translation.report(at, "", "this label names nobody", f"set {' or '.join(_LOGIN)}")
+            elif name not in routed:
+                remedy = "give it one with Traefik's or Caddy's labels, or with VIRTUAL_HOST"
+                translation.report(at, "", "a login protects only routes, and the service has none", remedy)
+            elif service.is_published:
+                translation.warn(at, "", "the service's published ports need no login", "replace ports with expose")

@@ -1,0 +1,68 @@
+"""A router: some requests, their treatment and their destination. The labels of every proxy are read into routers."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
+
+from cloudless.manifest.foreign.compose.origins import At
+from cloudless.manifest.foreign.route_effects import Effects
+from cloudless.manifest.foreign.route_matches import Match
+from cloudless.resources.ingress.model import HTTP
+
+Settings: TypeAlias = dict[str, tuple[str, At]]  # labels or variables
+
+FROM_IMAGE: Final = 0  # as a port: the one that the image exposes
+
+
+@dataclass(frozen=True, slots=True)
+class Labelled:
+    """A Compose service. `ports` are the TCP ports that it lists, and `names` its DNS names."""
+
+    labels: Settings
+    ports: tuple[int, ...]
+    environment: Settings = field(default_factory=dict, repr=False)
+    names: frozenset[str] = frozenset()
+    is_guest: bool = False  # it runs in the replica of another service
+    is_published: bool = False
+
+
+@dataclass(slots=True)
+class Router:
+    name: str
+    at: At
+    effects: Effects
+    priority: int
+    plain: bool  # it serves HTTP
+    secure: bool  # it serves HTTPS
+    matches: list[Match] = field(default_factory=list)
+    service: str = ""  # the Compose service; empty if it only redirects
+    port: int = FROM_IMAGE
+    protocol: str = HTTP
+    obstacle: str = ""
+    owner: str = ""  # the Compose service whose labels state it
+    issuer: str = ""
+
+    @property
+    def only_redirects(self) -> bool:
+        return self.effects.redirects and not self.secure
+
+    @property
+    def outcome(self) -> object:
+        return self.service, self.port, self.protocol, self.effects.users, self.effects.steps, self.effects.options
+
+    def set_port(self, text: str) -> None:
+        if re.fullmatch("[0-9]{1,5}", text) and 0 < int(text) < 1 << 16:
+            self.port = int(text)
+        else:
+            self.obstacle = f"its port is not known: {text[:20]!r} is not a number from 1 to 65535"
+
+
+def texts_of(settings: Settings) -> dict[str, str]:
+    return {key: value for key, (value, _) in settings.items()}
+
+
+def title(name: str) -> str:
+    """For messages. In quotes, the name would be replaced with the whole label wherever that has a variable."""
+    return f"the router {repr(name[:60])[1:-1]}"

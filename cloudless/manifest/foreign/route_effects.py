@@ -1,0 +1,116 @@
+"""What another proxy does with the requests of a route, as fields of a native Ingress manifest."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from itertools import dropwhile
+from typing import Any, Final
+
+from cloudless.resources.ingress import passwords
+from cloudless.resources.ingress.options import ADDRESSES, CREDENTIALS
+
+UNPROTECTED: Final = "it may protect the routes, and cannot be honoured"
+PROTECT: Final = "remove it, and use a login, forward or basic authentication, or an allow list"
+LONG_TIMEOUT: Final = "24h"  # for a proxy without one: the longest that coordinators of every release accept
+NGINX_BODY_BYTES: Final = 2**20  # the default of client_max_body_size
+_EVERYONE: Final = ("0.0.0.0/0", "::/0")
+_PROTECTIONS: Final = ("allowFrom", "denyFrom", "basicAuth", "forwardAuth", "login")
+
+
+class Refused(ValueError):
+    """The arguments are a message and a remedy."""
+
+
+@dataclass(slots=True)
+class Effects:
+    redirects: bool = False  # from HTTP to HTTPS
+    users: str = ""  # an htpasswd file
+    realm: str = ""
+    steps: list[dict[str, Any]] = field(default_factory=list)  # spec.middlewares
+    options: dict[str, Any] = field(default_factory=dict)  # other fields of the spec
+    obstacle: str = ""  # why the routes would not work
+
+    @property
+    def protects(self) -> bool:
+        return bool(self.users) or any(key in self.options for key in _PROTECTIONS)
+
+    def has(self, kind: str) -> bool:
+        return any(kind in step for step in self.steps)
+
+    def copy(self) -> Effects:
+        return replace(self, steps=list(self.steps), options=dict(self.options))
+
+    def add(self, kind: str, **fields: object) -> None:
+        self.steps.append({kind: stated(**fields)})
+
+    def set_headers(self, kind: str, values: Mapping[str, str], *, https_only: bool = False) -> None:
+        """An empty value removes the header."""
+        if values:
+            removed = [name for name, value in values.items() if not value]
+            kept = {name: re.sub(r"[\r\n]", " ", value) for name, value in values.items() if value}
+            self.add(kind, remove=removed, set=kept, httpsOnly=https_only)
+
+    def check(self, what: str) -> None:
+        """Places a check after the steps so far, unless it has a place."""
+        if {"check": what} not in self.steps:
+            self.steps.append({"check": what})
+
+    def ask_password(self, lines: Iterable[str], realm: str) -> None:
+        users = "".join(f"{line}\n" for line in lines)
+        if self.users not in ("", users):
+            raise Refused("the route asks for a password twice", "keep one list of users")
+        try:
+            passwords.parse_htpasswd(users.encode(errors="replace"))
+        except passwords.BadUsers as error:
+            remedy = "use a hash from `htpasswd -nB NAME`, with each $ as $$"
+            raise Refused(f"the users are not valid: {error}", remedy) from None
+        self.users, self.realm = users, realm_of(realm)
+        self.check(CREDENTIALS)
+
+    def ask_checker(self, **fields: object) -> None:
+        if self.options.setdefault("forwardAuth", stated(**fields)) != stated(**fields):
+            raise Refused("the route has forward authentication twice", "keep one of the two")
+        self.check(CREDENTIALS)
+
+    def allow_only(self, networks: tuple[str, ...]) -> None:
+        if not networks or self.options.setdefault("allowFrom", networks) != networks:
+            raise Refused("the allow list is empty, or the route's second one", "give the route one list of networks")
+        self.check(ADDRESSES)
+
+    def limit_body(self, size_bytes: int) -> None:
+        if size_bytes:
+            self.options["maxBodySize"] = min(self.options.get("maxBodySize", size_bytes), size_bytes)
+
+    def middlewares(self) -> list[dict[str, Any]]:
+        """The steps, without the checks that are at their default place."""
+        return list(dropwhile(lambda step: "check" in step, self.steps))
+
+
+def denial() -> Effects:
+    """Answers 403. A rule without a service needs a redirect, which no request reaches."""
+    return Effects(steps=[{"redirect": {"to": "/"}}], options={"denyFrom": _EVERYONE})
+
+
+def stated(**fields: object) -> dict[str, object]:
+    return {key: value for key, value in fields.items() if value}
+
+
+def listed(text: str) -> tuple[str, ...]:
+    return tuple(each.strip() for each in text.split(",") if each.strip())
+
+
+def realm_of(text: str) -> str:
+    return re.sub(r"[^ !#-\[\]-~]", "", text)[:128]
+
+
+def number(text: str, default: int = 0) -> int:
+    if text and not re.fullmatch("-?[0-9]{1,18}", text):
+        raise Refused(f"{text[:40]!r} is not a number", "write digits only")
+    return int(text) if text else default
+
+
+def seconds(text: str) -> str:
+    """A number of seconds as a duration; empty unless it is positive."""
+    return f"{number(text)}s" if number(text) > 0 else ""

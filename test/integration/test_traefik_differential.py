@@ -1,0 +1,98 @@
+"""The same labels and requests go through Traefik and through the ingress. What differs is in docs/proxy-labels.md."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from pathlib import Path
+
+import pytest
+
+from cloudless.testing.network.traefik import Container, running_traefik
+from cloudless.testing.network.traefik_cases import CASES
+from cloudless.testing.network.translated_sites import backends, exchange, serving
+
+pytestmark = pytest.mark.timeout(300)
+
+PAGE = Path(__file__).parents[2] / "docs/proxy-labels.md"
+OF_THE_CONNECTION = ("date", "content-length", "transfer-encoding", "connection")
+# By the row of the page that describes it: a pattern for `STATUS REQUEST; FIELD: TRAEFIK'S -> OURS`.
+DIFFERENCES = {
+    "Redirect to HTTPS": r"//to-https\.test.*; (status: 302 -> 308|location: https://(.*)/(.*) -> https://\2:\d+/\3)$",
+    "HTTP for a router with TLS": r"^404 http://only-https\.test/; (status: 404 -> 308|location: None)",
+    "`noop@internal`": r"; status: 418 -> 403",
+    "The proxy's own errors": r"^4.*; (cache-control|content-type|x-content-type-options|x-retry-in): ",
+    "Paths with `//` or `..`": r"; target: /a/c -> /a//b/\.\./c",
+    "Forwarding headers": r"; saw (x-forwarded-server: .* -> None|forwarded: None -> for=)",
+    "`X-Forwarded-Port`": r"; saw x-forwarded-port: (80|443) -> \d+",
+    "No `Accept-Encoding`": r"; saw accept-encoding: gzip -> None",
+    "Sticky cookies": r"; set-cookie: lb=\w+; Path=(.*) -> lb=\w+; path=\1$",
+}
+
+
+def labels_by_service() -> dict[str, dict[str, str]]:
+    found: dict[str, dict[str, str]] = {}
+    for name, case in CASES.items():
+        for label in case.labels:
+            backend, _, setting = label.replace("%%", name).partition(": ")
+            key, _, value = setting.partition("=")
+            found.setdefault(f"{backend}-{name}", {})[f"traefik.{key}"] = value
+    return found | {"checker": {"traefik.enable": "false"}}
+
+
+def replaced(labels: dict[str, str], old: str, new: str) -> dict[str, str]:
+    return {key: value.replace(old, new) for key, value in labels.items()}
+
+
+async def until_served(ports: dict[str, int]) -> None:
+    """Traefik updates the routers of its entry points one by one."""
+    async with asyncio.timeout(60):
+        for url in ("http://twins.test/", "https://twins.test/", "https://passed.test/"):
+            while True:
+                with contextlib.suppress(OSError):
+                    if "backend" in await exchange(ports, url):
+                        break
+                await asyncio.sleep(0.05)
+
+
+async def differences(traefik: dict[str, int], ingress: dict[str, int]) -> list[str]:
+    found = []
+    for name, case in CASES.items():
+        for line in case.requests:
+            status, request = re.sub(" /", " http://%%.test/", line, count=1).replace("%%", name).split(" ", 1)
+            theirs, ours = await exchange(traefik, request), await exchange(ingress, request)
+            assert theirs["status"] == status, request
+            for each in (theirs, ours):
+                if each.get("retry-after", "").isdigit():
+                    each["retry-after"] = "seconds"  # their number depends on the time between requests
+            keys = sorted(key for key in {*theirs, *ours} - {*OF_THE_CONNECTION} if theirs.get(key) != ours.get(key))
+            found += [f"{status} {request[:80]}; {key}: {theirs.get(key)} -> {ours.get(key)}" for key in keys]
+    return found
+
+
+async def test_the_ingress_answers_as_traefik_does(tmp_path: Path) -> None:
+    labels = labels_by_service()
+    services = {
+        name: {"image": "a:1", "expose": [80], "labels": replaced(each, "$", "$$")} for name, each in labels.items()
+    }
+    async with backends(tmp_path) as listening:
+        ports = {name: listening[name.partition("-")[0]] for name in labels}
+        checker = f"127.0.0.1:{ports['checker']}"
+        containers = {
+            name: Container(replaced(each, "checker:80", checker), ports[name]) for name, each in labels.items()
+        }
+        async with (
+            running_traefik(tmp_path, containers) as traefik,
+            serving(tmp_path, ports, {"name": "p", "services": services}) as ingress,
+        ):
+            await until_served(traefik)
+            found = await differences(traefik, ingress)
+    unknown = [line for line in found if not any(re.search(pattern, line) for pattern in DIFFERENCES.values())]
+    assert not unknown, "\n".join(unknown)
+    for row, pattern in DIFFERENCES.items():
+        assert any(re.search(pattern, line) for line in found), f"no longer a difference: {row}"
+
+
+def test_each_difference_is_documented() -> None:
+    assert [row for row in DIFFERENCES if f"\n| {row} |" not in PAGE.read_text()] == []
