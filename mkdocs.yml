@@ -60,6 +60,7 @@ nav:
           - Reach a service: services.md
           - Publish with a host name and HTTPS: ingress.md
           - Proxy labels and annotations: proxy-labels.md
+          - Put a login in front: site-login.md
           - Certificates: certificates.md
       - Store data:
           - Keep data in volumes: volumes.md

@@ -29,7 +29,7 @@ def checker_endpoints(
         if checker.service:
             service = _service_of(checker, services)
             each = Endpoints() if service is None else of_port(service, checker.port, distance, only_replicas)
-            lacks = "does not exist" if service is None else f"has no ready replica at port {checker.port}".strip()
+            lacks = "does not exist" if service is None else "has no ready replica, or lacks the port"
             if service is None and checker.guest:  # a guest does not learn which of the two
                 lacks += f", or does not list {checker.guest} in allowFrom"
             cause = each.problem or f"service {checker.namespace}/{checker.service} {lacks}"

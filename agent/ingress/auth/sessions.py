@@ -14,6 +14,7 @@ FRESH_MS: Final = 2_000  # how long a revocation may take
 GRACE_MS: Final = 30_000  # the same while no coordinator answers; it outlasts an election
 SESSIONS_MAX: Final = 4096
 ANONYMOUS_CALLS_MAX: Final = 32
+_PATIENCE_S: Final = 1.0  # after this, a silent coordinator counts as unreachable
 
 Call = Callable[[str, Any], Awaitable[Any]]
 
@@ -50,7 +51,11 @@ class Sessions:
             return known
         if visit not in self._asking:
             self._asking[visit] = asyncio.create_task(self._ask(visit), name="site-session")
-        answer = await asyncio.shield(self._asking[visit])
+        asking = self._asking[visit]
+        await asyncio.wait([asking], timeout=_PATIENCE_S)
+        if not asking.done() and (known := self._younger(visit, GRACE_MS)) is not None:
+            return known
+        answer = await asyncio.shield(asking)
         if not isinstance(answer, CloudlessError):
             return answer
         if isinstance(answer, Unavailable | DeadlineExceeded) and (known := self._younger(visit, GRACE_MS)) is not None:

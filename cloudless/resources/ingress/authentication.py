@@ -154,7 +154,7 @@ def login_violations(login: IngressLogin) -> Iterator[Violation]:
 def admits(login: IngressLogin, user: str, groups: Collection[str], *, by_email: bool) -> bool:
     """`by_email`: `user` is a verified e-mail address. Only then do its domain and other capitalisations match."""
     names = {name.removeprefix("oidc/") for name in login.users}
-    if user in names or not set(login.groups).isdisjoint(groups):
+    if (user in names and "*" not in user) or not set(login.groups).isdisjoint(groups):
         return True
     if not (by_email and user.isascii() and "@" in user):
         return False

@@ -71,6 +71,12 @@ def _options(spec: Any) -> Iterator[str]:
         yield pair("Redirect", "to HTTPS" if spec.redirect_to_https else "never")
     if spec.HasField("basic_auth"):
         yield pair("Basic auth", f"users of secret {spec.basic_auth.secret}")
+    if spec.HasField("forward_auth"):
+        yield pair("Forward auth", spec.forward_auth.url)
+    if spec.HasField("login"):
+        yield pair("Login", ", ".join((*spec.login.users, *(f"group {name}" for name in spec.login.groups))))
+    if spec.console:
+        yield pair("Serves", "the console")
     if spec.allow_from:
         yield pair("Allow from", ", ".join(spec.allow_from))
     if spec.max_body_size_bytes:
