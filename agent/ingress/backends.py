@@ -59,7 +59,7 @@ def lines(
         yield f"http-request set-header x-forwarded-prefix {literal(prefix)}"
         yield f"http-request deny deny_status 400 if {{ path {DOT_SEGMENT} }}"
     yield from middlewares.lines(route, placed, ports)
-    if not (route.service or route.bucket) and any(step.redirect for step in route.middlewares):
+    if not (route.service or route.bucket or route.console) and any(step.redirect for step in route.middlewares):
         yield "http-request deny deny_status 404"
     yield from buckets.lines(route)
     yield f"http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }} {{ be_sess_rate lt {_BUSY_PER_S} }}"

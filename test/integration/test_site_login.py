@@ -3,6 +3,7 @@
 import contextlib
 import ctypes
 import json
+import re
 import secrets
 import socket
 import ssl
@@ -27,6 +28,7 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.oidc import CLIENT_SECRET, OidcProvider, running_oidc_provider
 from cloudless.testing.missing import missing
 from cloudless.testing.network.ingress_node import require_haproxy
+from cloudless.testing.network.pebble import running_pebble
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("site-login"), pytest.mark.timeout(600)]
 
@@ -330,3 +332,28 @@ def test_only_an_administrator_controls_the_host_of_the_console(world, tmp_path)
         done = ctl("--config", context, "apply", "-f", "-", stdin=document("Ingress", name, **spec), check=False)
         assert refusal in done.stderr
     assert "needs role admin" in ctl("--config", context, "delete", "ingress", "console", check=False).stderr
+
+
+@pytest.mark.soak
+def test_the_console_gets_a_certificate_from_acme(tmp_path):
+    host, https = "console.example.org", free_port()
+    with running_pebble(tmp_path / "pebble", lifetime_s=3600) as pebble:
+        pebble.point(host, "127.0.0.1")
+        listen = {"ingress-listen": f"127.0.0.1:{pebble.http_port}", "ingress-https-listen": f"127.0.0.1:{https}"}
+        agent = AgentPlan("edge", 1, runtimes=("process",), labels={INGRESS_LABEL: "true"}, settings=listen)
+        acme = {re.sub("_+", "-", name): str(value).replace("True", "true") for name, value in pebble.settings.items()}
+        trust = ssl.create_default_context(cadata=pebble.root_pem())
+        with (
+            running_fabric(
+                tmp_path, tag="clsitep", agents=[agent], with_containerd=False, coordinator_settings=acme
+            ) as fabric,
+            httpx.Client(verify=trust, trust_env=False, headers={"Host": host}) as client,
+        ):
+            fabric.ctl("apply", "-f", "-", stdin=document("Ingress", "console", rules=[{"host": host}], console=True))
+            url = f"https://127.0.0.1:{https}/console/login"
+            got = fabric.wait_for(
+                lambda: client.get(url, extensions={"sni_hostname": host}).raise_for_status(),
+                what="the console",
+                retry=(httpx.HTTPError,),
+            )
+            assert got.json() == {"methods": ["token"]}

@@ -51,7 +51,7 @@ def sections(
     """The titles and lines of the inner frontend and of the checkers' backends."""
     bind = f"bind unix@{jail / _CHECKS_SOCKET} mode 600{'' if user is None else f' uid {user}'}"
     yield "frontend checks", [bind, "use_backend %[req.hdr(x-cloudless-checker)]"]
-    common = [f"timeout server {TIMEOUT_S}s", "retries 2", "http-reuse always"]
+    common = [f"timeout server {TIMEOUT_S + 5}s", "retries 2", "http-reuse always"]  # the script gives up first
     common += ["http-request del-header x-cloudless-checker", "http-request del-header connection"]
     yield f"backend {_LOGIN_BACKEND}", [*common, f"server agent unix@{sockets / LOGIN_SOCKET}"]
     for checker, lines in servers.items():

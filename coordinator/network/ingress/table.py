@@ -112,7 +112,7 @@ def _routes(
             timeout_ms=spec.timeout_ms or TIMEOUT_MS_DEFAULT,
             allow_from=networks,
             closed=closed,
-            forward_auth=spec.forward_auth and to_proto(spec.forward_auth, auth_pb.IngressForwardAuth),
+            forward_auth=to_proto(spec.forward_auth, auth_pb.IngressForwardAuth) if spec.forward_auth else None,
             login=spec.login is not None,
             console=spec.console,
             middlewares=middlewares,
