@@ -75,7 +75,7 @@ class Context:
     @property
     def is_from_login(self) -> bool:
         """Whether `cloudlessctl login` wrote this context. The name of a certificate's user has no slash."""
-        return self.user.startswith("oidc/")
+        return self.user.startswith(("oidc/", "ci/"))
 
     def bearer_token(self) -> str:
         """The token, read from its file on each call. Raises InvalidArgument with reason `BadToken`."""

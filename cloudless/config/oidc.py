@@ -14,6 +14,11 @@ from cloudless.config.fields import setting
 from cloudless.core.syntax.labels import is_dns_label
 
 _ROLES: Final = ("tasks", "viewer", "operator", "admin")
+CI_ISSUERS: Final = {"github": "https://token.actions.githubusercontent.com", "gitlab": "https://gitlab.com"}
+_CI_OWNERS: Final = (
+    *("repository", "repository_id", "repository_owner", "repository_owner_id"),
+    *("project_path", "project_id", "namespace_path", "namespace_id", "sub"),
+)
 _URL_LENGTH_MAX: Final = 2048
 _TOKEN_TTL_MS_MAX: Final = 30 * 24 * 3_600_000
 
@@ -42,6 +47,40 @@ def parse_roles(text: str) -> list[tuple[str, str]]:
             raise ValueError(f"{word[:80]!r} is not ROLE or ROLE@NAMESPACE, with a role of {', '.join(_ROLES)}")
         pairs.append((role, namespace or "*"))
     return pairs
+
+
+@dataclasses.dataclass(frozen=True)
+class CiRule:
+    issuer: str
+    roles: list[tuple[str, str]]
+    claims: dict[str, list[str]]  # each claim must match one of its patterns
+
+
+def parse_ci_rule(text: str) -> CiRule:
+    """Reads words such as `issuer=github repository=example/shop role=operator@shop`. Raises ValueError."""
+    claims: dict[str, list[str]] = {}
+    for word in text.split():
+        name, _, value = word.partition("=")
+        if not name or not value:
+            raise ValueError(f"{word[:80]!r} is not NAME=VALUE")
+        claims.setdefault(name, []).append(value)
+    issuers, roles = [CI_ISSUERS.get(each, each) for each in claims.pop("issuer", ())], claims.pop("role", ())
+    if len(issuers) != 1 or not is_protected_url(issuers[0]) or not roles:
+        raise ValueError("it needs one of issuer=github, issuer=gitlab and issuer=HTTPS_URL, and role=ROLE@NAMESPACE")
+    # Anyone can get a token from a public CI system, with any audience, branch and project name.
+    if not any(all("*" not in each.partition("/")[0] for each in claims[name]) for name in claims.keys() & _CI_OWNERS):
+        raise ValueError(f"it matches other owners' jobs; add one of {', '.join(_CI_OWNERS)}, with no * in the owner")
+    return CiRule(issuers[0], parse_roles(" ".join(roles)), claims)
+
+
+def _ci_rules(rules: Mapping[str, str]) -> None:
+    for name, text in rules.items():
+        if not is_dns_label(name):
+            raise ValueError(f"{name[:80]!r} is not a name of lower-case letters, digits and hyphens")
+        try:
+            parse_ci_rule(text)
+        except ValueError as error:
+            raise ValueError(f"rule {name}: {error}") from None
 
 
 def _urls(urls: tuple[str, ...]) -> None:
@@ -86,3 +125,11 @@ class OidcConfig:
     token_ttl_ms: int = setting(
         12 * 3_600_000, "Lifetime of the API token that a login yields.", kinds.Kind("DURATION", _token_ttl)
     )
+    ci_rules: dict[str, str] = setting(
+        {},
+        "CI jobs that may log in, such as shop=issuer=github repository=example/shop role=operator@shop.",
+        kinds.Kind("LIST", _ci_rules),
+    )
+    ci_audience: str = setting("", "Audience of CI jobs' ID tokens: the host name at which they reach this fabric.")
+    ci_ca_file: Path = setting(Path(), "CA certificates of self-hosted CI systems (PEM); empty: those of the system.")
+    ci_token_ttl_ms: int = setting(3_600_000, "Lifetime of a CI job's API token.", kinds.Kind("DURATION", _token_ttl))

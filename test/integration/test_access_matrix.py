@@ -97,7 +97,7 @@ EXPECTED = {
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin
-        NotifyAppPush
+        ExchangeCiToken NotifyAppPush
     """,
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}

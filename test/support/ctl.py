@@ -117,10 +117,12 @@ def here(fabric: _Fabric, *arguments: str, check: bool = True) -> subprocess.Com
     return subprocess.CompletedProcess(arguments, code, out.text(), err.text())
 
 
-async def in_thread(context_file: Path, *arguments: str, stdin: str = "") -> Outcome:
+async def in_thread(
+    context_file: Path, *arguments: str, stdin: str = "", variables: dict[str, str] | None = None
+) -> Outcome:
     """Runs a command line against a coordinator in the caller's event loop. One at a time: the standard streams are
     the process's, and the coordinator's log is dropped meanwhile so that it does not end up in them."""
-    environment = {"CLOUDLESS_CONFIG": str(context_file), "NO_COLOR": "1", "COLUMNS": "200"}
+    environment = {"CLOUDLESS_CONFIG": str(context_file), "NO_COLOR": "1", "COLUMNS": "200", **(variables or {})}
     out, err, given = _Text(), _Text(), io.TextIOWrapper(io.BytesIO(stdin.encode()))
     with capture_logs(), redirect_stdout(out), redirect_stderr(err), mock.patch.object(sys, "stdin", given):
         code = await asyncio.to_thread(run, list(arguments), App(environment=environment))

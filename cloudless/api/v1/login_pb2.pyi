@@ -88,3 +88,15 @@ class FinishBrowserLoginResponse(_message.Message):
     RESULT_FIELD_NUMBER: _ClassVar[int]
     result: LoginResult
     def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ...) -> None: ...
+
+class ExchangeCiTokenRequest(_message.Message):
+    __slots__ = ("id_token",)
+    ID_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    id_token: str
+    def __init__(self, id_token: _Optional[str] = ...) -> None: ...
+
+class ExchangeCiTokenResponse(_message.Message):
+    __slots__ = ("result",)
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    result: LoginResult
+    def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ...) -> None: ...

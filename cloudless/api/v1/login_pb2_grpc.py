@@ -54,6 +54,11 @@ class LoginServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.FinishBrowserLoginRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.FinishBrowserLoginResponse.FromString,
                 _registered_method=True)
+        self.ExchangeCiToken = channel.unary_unary(
+                '/cloudless.api.v1.LoginService/ExchangeCiToken',
+                request_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenResponse.FromString,
+                _registered_method=True)
 
 
 class LoginServiceServicer(object):
@@ -87,6 +92,13 @@ class LoginServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ExchangeCiToken(self, request, context):
+        """Logs a CI job in with an ID token of its CI system. The setting oidc.ci_rules maps its claims to roles.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LoginServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -109,6 +121,11 @@ def add_LoginServiceServicer_to_server(servicer, server):
                     servicer.FinishBrowserLogin,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.FinishBrowserLoginRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.FinishBrowserLoginResponse.SerializeToString,
+            ),
+            'ExchangeCiToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExchangeCiToken,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -219,6 +236,33 @@ class LoginService(object):
             '/cloudless.api.v1.LoginService/FinishBrowserLogin',
             cloudless_dot_api_dot_v1_dot_login__pb2.FinishBrowserLoginRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_login__pb2.FinishBrowserLoginResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExchangeCiToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.LoginService/ExchangeCiToken',
+            cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_login__pb2.ExchangeCiTokenResponse.FromString,
             options,
             channel_credentials,
             insecure,

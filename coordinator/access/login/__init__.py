@@ -3,4 +3,5 @@
 The coordinator is the provider's client: `provider` makes its requests, `id_tokens` validates the answer, and
 `identity` maps the claims to a name and roles. A login in progress is stored nowhere; `tickets` seals it for the caller
 to keep. `limits` bounds the work that unauthenticated callers cause, and `api` serves the RPCs.
+`ci_jobs` identifies CI jobs, which bring an ID token of their own system.
 """

@@ -16,7 +16,9 @@ from cloudless.api.v1 import login_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.config.oidc import is_protected_url
 from cloudless.coordinator.access.api_tokens import issuing
+from cloudless.coordinator.access.api_tokens.state import ApiToken
 from cloudless.coordinator.access.login import id_tokens, identity, tickets
+from cloudless.coordinator.access.login.ci_jobs import CiJobs
 from cloudless.coordinator.access.login.limits import LoginLimit
 from cloudless.coordinator.access.login.provider import Provider, misconfigured, quoted
 from cloudless.coordinator.rpc.access import LOGIN
@@ -45,6 +47,7 @@ class Logins:
         self._scope = " ".join(dict.fromkeys(("openid", *self._config.scopes)))
         self._provider = Provider(self._config, backend.clock) if self._config.issuer else None
         self._limit = LoginLimit(backend.clock)
+        self._ci_jobs = CiJobs(self._config, backend.clock)
 
     async def StartDeviceLogin(self, request: pb.StartDeviceLoginRequest, context: Any) -> pb.StartDeviceLoginResponse:
         with self._limited(context) as provider:
@@ -141,6 +144,16 @@ class Logins:
             )
         return await provider.post("token_endpoint", {"grant_type": "authorization_code", "code": code, **login}), nonce
 
+    async def ExchangeCiToken(self, request: pb.ExchangeCiTokenRequest, context: Any) -> pb.ExchangeCiTokenResponse:
+        with self._limit.call(source_of(context.peer())):
+            job = await self._ci_jobs.identify(request.id_token)
+            note_for_audit(actor=job.actor, detail=job.description)
+            ttl_ms = self._config.ci_token_ttl_ms
+            token, text = await issuing.issue(
+                self._backend, owner=job.actor, bindings=job.bindings, ttl_ms=ttl_ms, description=job.description
+            )
+        return pb.ExchangeCiTokenResponse(result=self._result(token, text))
+
     @contextmanager
     def _limited(self, context: Any, *, peer: str = "") -> Iterator[Provider]:
         """`peer`: the client, if the caller speaks for another."""
@@ -179,6 +192,10 @@ class Logins:
             description=description,
             groups=identity.groups_of(claims, config),
         )
+        return self._result(token, text)
+
+    def _result(self, token: ApiToken, text: str) -> pb.LoginResult:
+        backend = self._backend
         return pb.LoginResult(
             token=to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken),
             bearer_token=text,
@@ -239,5 +256,6 @@ SERVICER: Final = Servicer(
         # READ: a code can be used once, so it is not spent while there is no leader to store the token.
         Method("PollDeviceLogin", LOGIN, READ, "POST /v1/login/device:poll", audit=Audit.CALLS),
         Method("FinishBrowserLogin", LOGIN, READ, "POST /v1/login/browser:finish", audit=Audit.CALLS),
+        Method("ExchangeCiToken", LOGIN, READ, "POST /v1/login/ci", audit=Audit.CALLS),
     ),
 )

@@ -19,10 +19,17 @@ _RSA_BITS_MIN: Final = 2048
 
 
 def validate(
-    token: object, keys: Sequence[Mapping[str, Any]], *, issuer: str, client_id: str, nonce: str, now_ms: int
+    token: object,
+    keys: Sequence[Mapping[str, Any]],
+    *,
+    issuer: str,
+    client_id: str,
+    nonce: str,
+    now_ms: int,
+    any_party: bool = False,
 ) -> dict[str, Any]:
     """The claims. `nonce` is empty if none was sent. Raises Unauthenticated: IdTokenSignature if none of the JWKs
-    `keys` has signed it, else IdTokenInvalid."""
+    `keys` has signed it, else IdTokenInvalid. `any_party` accepts a token that another party requested for us."""
     claims = _verified(token, keys)
     if claims.get("iss") != issuer:
         raise _invalid(f"its issuer is {quoted(claims.get('iss'))}, not {issuer!r}")
@@ -30,7 +37,7 @@ def validate(
     audiences = audience if isinstance(audience, list) else [audience]
     if client_id not in audiences:
         raise _invalid(f"its audience is {quoted(audience)}, not {client_id!r}")
-    if ("azp" in claims or len(audiences) > 1) and claims.get("azp") != client_id:
+    if not any_party and ("azp" in claims or len(audiences) > 1) and claims.get("azp") != client_id:
         raise _invalid(f"it was issued to {quoted(claims.get('azp'))}, not to {client_id!r}")
     if not isinstance(claims.get("sub"), str) or not claims["sub"]:
         raise _invalid("it has no subject")

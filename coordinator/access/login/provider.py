@@ -27,7 +27,8 @@ class Provider:
     """Requests raise Unavailable (ProviderUnreachable) and FailedPrecondition (ProviderMisconfigured). The constructor
     raises InvalidArgument (BadSetting)."""
 
-    def __init__(self, config: OidcConfig, clock: Clock) -> None:
+    def __init__(self, config: OidcConfig, clock: Clock, *, ca_setting: str = "oidc.ca_file") -> None:
+        self._ca_setting = ca_setting
         self._config = config
         self._clock = clock
         self._metadata: dict[str, Any] = {}
@@ -42,7 +43,7 @@ class Provider:
         try:
             self._tls = client_context(ca_file=config.ca_file if config.ca_file.name else None)
         except OSError:
-            raise InvalidArgument(f"oidc.ca_file: no certificates in {config.ca_file}", reason="BadSetting") from None
+            raise InvalidArgument(f"{ca_setting}: no certificates in {config.ca_file}", reason="BadSetting") from None
 
     async def metadata(self) -> Mapping[str, Any]:
         """The discovery document (OpenID Connect Discovery 1.0, section 4)."""
@@ -138,7 +139,7 @@ class Provider:
                     if len(body) > ANSWER_BYTES_MAX:
                         raise misconfigured(f"{url} answered with more than {ANSWER_BYTES_MAX} bytes")
         except aiohttp.ClientConnectorCertificateError:
-            raise misconfigured(f"the certificate of {url} is not trusted (oidc.ca_file)") from None
+            raise misconfigured(f"the certificate of {url} is not trusted ({self._ca_setting})") from None
         except TimeoutError:
             raise _unreachable(f"{url} did not answer within {TIMEOUT_S} s") from None
         except (aiohttp.ClientError, OSError, ValueError) as error:

@@ -13,7 +13,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.config import change_contexts
-from cloudless.ctl.commands.login import flows, trust
+from cloudless.ctl.commands.login import ci_tokens, flows, trust
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import FailedPrecondition, NotFound, Unauthenticated
@@ -34,6 +34,10 @@ def login(
     port: Annotated[
         int, typer.Option("--port", min=0, max=65535, help="Local port for the redirect of --browser; 0: any.")
     ] = 0,
+    ci: Annotated[bool, typer.Option("--ci", help="Log a CI job in with the ID token of its CI system.")] = False,
+    audience: Annotated[
+        str, typer.Option("--audience", help="With --ci on GitHub Actions: the setting oidc.ci_audience, if not HOST.")
+    ] = "",
 ) -> None:
     """Log in through the fabric's identity provider.
 
@@ -41,16 +45,28 @@ def login(
     selects that context. The first login needs a coordinator's address and --ca-file or --ca-hash; later ones use the
     current context. A context with a certificate is never replaced.
 
+    With --ci it needs no browser and no stored secret. On GitHub Actions, give the job the permission
+    `id-token: write`. On GitLab and other systems, put the job's ID token into CLOUDLESS_ID_TOKEN.
+
     \b
     cloudlessctl login fabric.example.com --ca-file ca.pem
     cloudlessctl login
     cloudlessctl login --browser
+    cloudlessctl login fabric.example.com --ca-file ca.pem --ci
     """
+    if ci and browser:
+        raise usage("--ci and --browser exclude each other", "remove one")
+    if audience and not ci:
+        raise usage("--audience applies only to a CI job", "add --ci")
     if not address and (ca_file or ca_hash or not app.contexts.contexts):
         raise usage("the fabric's address is missing", "run `cloudlessctl login HOST[:PORT] --ca-file FILE`")
     fabric = trust.first_contact(address, ca_file=ca_file, ca_hash=ca_hash) if address else _stored(app)
     app.contexts  # noqa: B018 (an unreadable file should fail before the user logs in)
-    result = flows.by_browser(app, fabric, port=port) if browser else flows.by_device_code(app, fabric)
+    if ci:
+        host = next(iter(fabric.coordinators), "").rpartition(":")[0]
+        result = flows.by_ci_token(app, fabric, ci_tokens.of_job(app.environment, audience=audience or host))
+    else:
+        result = flows.by_browser(app, fabric, port=port) if browser else flows.by_device_code(app, fabric)
     context = _context_of(fabric, result)
 
     def store(contexts: Contexts) -> Contexts:

@@ -1,4 +1,4 @@
-"""The client side of the two login flows. Each returns the coordinator's `LoginResult`."""
+"""The client side of the login flows. Each returns the coordinator's `LoginResult`."""
 
 from __future__ import annotations
 
@@ -64,6 +64,10 @@ def by_browser(app: App, context: Context, *, port: int) -> Any:
     given = {name: listener.received.get(name, "") for name in ("code", "state", "iss")}
     finish = login_pb2.FinishBrowserLoginRequest(login=started.login, **given)
     return _call(app, context, "FinishBrowserLogin", finish).result
+
+
+def by_ci_token(app: App, context: Context, id_token: str) -> Any:
+    return _call(app, context, "ExchangeCiToken", login_pb2.ExchangeCiTokenRequest(id_token=id_token)).result
 
 
 def has_display(app: App) -> bool:
