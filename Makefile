@@ -77,6 +77,7 @@ fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds
 
 soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests; timed fuzzing, also under sanitizers; simulation seeds; chaos rounds (root)
 	@scripts/build-victorialogs
+	@scripts/build-pebble
 	@SOAK=1 ALL=1 scripts/test
 	@$(MAKE) --no-print-directory test-pipeline
 	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)

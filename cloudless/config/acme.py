@@ -3,10 +3,35 @@
 from __future__ import annotations
 
 import dataclasses
+import ipaddress
+from collections.abc import Mapping
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from cloudless.config import kinds
 from cloudless.config.fields import setting
+from cloudless.core.syntax.labels import is_dns_name
+
+
+def dns_address(text: str) -> tuple[str, int]:
+    """The host and port of a DNS server, from `HOST[:PORT]`. Raises ValueError."""
+    parts = urlsplit(f"//[{text}]" if text.count(":") > 1 and "[" not in text else f"//{text}")
+    if not parts.hostname or parts.path:
+        raise ValueError("write a DNS server as ADDRESS or ADDRESS:PORT")
+    return parts.hostname, parts.port or 53
+
+
+def _resolvers(resolvers: tuple[str, ...]) -> None:
+    for each in resolvers:
+        ipaddress.ip_address(dns_address(each)[0])
+
+
+def _domains(domains: Mapping[str, str]) -> None:
+    for domain, secret in domains.items():
+        if not is_dns_name(domain) or "." not in domain:
+            raise ValueError(f"{domain[:80]!r} is not a domain such as example.org, which includes all names below it")
+        if not is_dns_name(secret):  # not quoted: it may be a token
+            raise ValueError(f"the value of {domain} is not the name of a secret")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -26,3 +51,17 @@ class AcmeConfig:
     retry_ms: int = setting(
         120_000, "Delay after a name's first failure; it doubles up to an hour. Less can exceed a public CA's limits."
     )
+    dns_domains: dict[str, str] = setting(
+        {},
+        "Domains that use DNS-01, as DOMAIN=SECRET; the secret in cloudless-ingress has the provider's credentials.",
+        kinds.Kind("LIST", _domains),
+    )
+    dns_resolvers: tuple[str, ...] = setting(
+        (),
+        "Resolvers that see the DNS as the CA does, as IP[:PORT]; empty: the system's.",
+        kinds.Kind("LIST", _resolvers),
+    )
+    dns_timeout_ms: int = setting(
+        1_200_000, "Longest wait for a TXT record to appear on its name servers; the CA is then asked anyway."
+    )
+    dns_delay_ms: int = setting(60_000, "Further wait after the record has appeared, for anycast servers and caches.")

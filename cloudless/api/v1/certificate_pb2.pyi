@@ -29,7 +29,7 @@ class CertificateStatus(_message.Message):
     def __init__(self, host: _Optional[str] = ..., issuer: _Optional[str] = ..., state: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., renew_at_ms: _Optional[int] = ..., last_error: _Optional[str] = ..., remedy: _Optional[str] = ..., next_attempt_at_ms: _Optional[int] = ..., not_before_ms: _Optional[int] = ...) -> None: ...
 
 class StoredCertificate(_message.Message):
-    __slots__ = ("issuer", "source", "serial", "not_before_ms", "expires_at_ms", "renew_at_ms", "secret_created_at_ms", "secret_version")
+    __slots__ = ("issuer", "source", "serial", "not_before_ms", "expires_at_ms", "renew_at_ms", "secret_created_at_ms", "secret_version", "issued_at_ms")
     ISSUER_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     SERIAL_FIELD_NUMBER: _ClassVar[int]
@@ -38,6 +38,7 @@ class StoredCertificate(_message.Message):
     RENEW_AT_MS_FIELD_NUMBER: _ClassVar[int]
     SECRET_CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     SECRET_VERSION_FIELD_NUMBER: _ClassVar[int]
+    ISSUED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     issuer: str
     source: str
     serial: str
@@ -46,23 +47,44 @@ class StoredCertificate(_message.Message):
     renew_at_ms: int
     secret_created_at_ms: int
     secret_version: int
-    def __init__(self, issuer: _Optional[str] = ..., source: _Optional[str] = ..., serial: _Optional[str] = ..., not_before_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., renew_at_ms: _Optional[int] = ..., secret_created_at_ms: _Optional[int] = ..., secret_version: _Optional[int] = ...) -> None: ...
+    issued_at_ms: int
+    def __init__(self, issuer: _Optional[str] = ..., source: _Optional[str] = ..., serial: _Optional[str] = ..., not_before_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., renew_at_ms: _Optional[int] = ..., secret_created_at_ms: _Optional[int] = ..., secret_version: _Optional[int] = ..., issued_at_ms: _Optional[int] = ...) -> None: ...
 
 class AcmeOrder(_message.Message):
-    __slots__ = ("directory_url", "url", "token", "key_authorization", "served_by", "created_at_ms")
+    __slots__ = ("directory_url", "url", "token", "key_authorization", "served_by", "created_at_ms", "dns_value")
     DIRECTORY_URL_FIELD_NUMBER: _ClassVar[int]
     URL_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     KEY_AUTHORIZATION_FIELD_NUMBER: _ClassVar[int]
     SERVED_BY_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    DNS_VALUE_FIELD_NUMBER: _ClassVar[int]
     directory_url: str
     url: str
     token: str
     key_authorization: str
     served_by: _containers.RepeatedScalarFieldContainer[str]
     created_at_ms: int
-    def __init__(self, directory_url: _Optional[str] = ..., url: _Optional[str] = ..., token: _Optional[str] = ..., key_authorization: _Optional[str] = ..., served_by: _Optional[_Iterable[str]] = ..., created_at_ms: _Optional[int] = ...) -> None: ...
+    dns_value: str
+    def __init__(self, directory_url: _Optional[str] = ..., url: _Optional[str] = ..., token: _Optional[str] = ..., key_authorization: _Optional[str] = ..., served_by: _Optional[_Iterable[str]] = ..., created_at_ms: _Optional[int] = ..., dns_value: _Optional[str] = ...) -> None: ...
+
+class ChallengeRecord(_message.Message):
+    __slots__ = ("name", "value", "secret", "validate_at_ms", "visible", "removals", "remove_at_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    VISIBLE_FIELD_NUMBER: _ClassVar[int]
+    REMOVALS_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    value: str
+    secret: str
+    validate_at_ms: int
+    visible: bool
+    removals: int
+    remove_at_ms: int
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., secret: _Optional[str] = ..., validate_at_ms: _Optional[int] = ..., visible: bool = ..., removals: _Optional[int] = ..., remove_at_ms: _Optional[int] = ...) -> None: ...
 
 class AcmeBackoff(_message.Message):
     __slots__ = ("directory_url", "failures", "failed_at_ms", "retry_at_ms", "retry_after_ms", "error", "remedy")
@@ -83,7 +105,7 @@ class AcmeBackoff(_message.Message):
     def __init__(self, directory_url: _Optional[str] = ..., failures: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., retry_at_ms: _Optional[int] = ..., retry_after_ms: _Optional[int] = ..., error: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class HostCertificate(_message.Message):
-    __slots__ = ("host", "namespace", "ingress", "issuer", "stored", "order", "backoff", "problem", "remedy", "revision")
+    __slots__ = ("host", "namespace", "ingress", "issuer", "stored", "order", "backoff", "problem", "remedy", "revision", "dns_records")
     HOST_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     INGRESS_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +116,7 @@ class HostCertificate(_message.Message):
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     REMEDY_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    DNS_RECORDS_FIELD_NUMBER: _ClassVar[int]
     host: str
     namespace: str
     ingress: str
@@ -104,7 +127,8 @@ class HostCertificate(_message.Message):
     problem: str
     remedy: str
     revision: int
-    def __init__(self, host: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., issuer: _Optional[str] = ..., stored: _Optional[_Union[StoredCertificate, _Mapping]] = ..., order: _Optional[_Union[AcmeOrder, _Mapping]] = ..., backoff: _Optional[_Union[AcmeBackoff, _Mapping]] = ..., problem: _Optional[str] = ..., remedy: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+    dns_records: _containers.RepeatedCompositeFieldContainer[ChallengeRecord]
+    def __init__(self, host: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., issuer: _Optional[str] = ..., stored: _Optional[_Union[StoredCertificate, _Mapping]] = ..., order: _Optional[_Union[AcmeOrder, _Mapping]] = ..., backoff: _Optional[_Union[AcmeBackoff, _Mapping]] = ..., problem: _Optional[str] = ..., remedy: _Optional[str] = ..., revision: _Optional[int] = ..., dns_records: _Optional[_Iterable[_Union[ChallengeRecord, _Mapping]]] = ...) -> None: ...
 
 class ServeChallenges(_message.Message):
     __slots__ = ("node_id", "hosts", "tokens")

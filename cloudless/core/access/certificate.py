@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 
 NAMESPACE: Final = "cloudless-ingress"  # holds the secrets with the keys; tenants' roles cannot access it
 
@@ -41,6 +42,7 @@ class StoredCertificate:
     renew_at_ms: int = 0
     secret_created_at_ms: int = 0
     secret_version: int = 0
+    issued_at_ms: Annotated[int, Since(17)] = 0
 
 
 @quick_frozen
@@ -51,6 +53,18 @@ class AcmeOrder:
     key_authorization: str = ""
     served_by: tuple[str, ...] = ()
     created_at_ms: int = 0
+    dns_value: Annotated[str, Since(17)] = ""
+
+
+@quick_frozen
+class ChallengeRecord:
+    name: str = ""
+    value: str = ""
+    secret: str = ""
+    validate_at_ms: int = 0
+    visible: bool = False
+    removals: int = 0
+    remove_at_ms: int = 0
 
 
 @quick_frozen
@@ -76,3 +90,4 @@ class HostCertificate:
     problem: str = ""
     remedy: str = ""
     revision: int = 0
+    dns_records: Annotated[tuple[ChallengeRecord, ...], Since(17)] = ()

@@ -26,7 +26,7 @@ from cloudless.release.builder.interpreter import EXECUTABLE, GLIBC, HEADERS, PA
 
 _MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
 _EXTRAS: Final = ("agent", "coordinator", "ctl", "tracing")
-_AWS_SERVICES: Final = ("s3", "signin", "sso", "sso-oidc", "sts")  # S3, and the sources of credentials for it
+_AWS_SERVICES: Final = ("route53", "s3", "signin", "sso", "sso-oidc", "sts")  # DNS-01, S3, and sources of credentials
 _MODIFIED_S: Final = 946_684_800  # in the past, also for a device without a clock
 
 # Links are resolved, so that a process stays in its release when `current` moves, and its command line names it.

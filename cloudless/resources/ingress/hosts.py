@@ -56,4 +56,4 @@ def _source(host: str, entry: IngressTls) -> HostTls:
         return HostTls(NONE)
     if is_private(host):
         return HostTls(FABRIC)
-    return HostTls(NONE if host.startswith("*.") else ACME)  # HTTP-01 cannot prove a wildcard
+    return HostTls(NONE if host.startswith("*.") else ACME)  # a wildcard needs DNS-01, so it is opt-in

@@ -57,7 +57,7 @@ class IngressManifest(Document):
             "hosts": "Hosts of the rules. When left out, all that no other entry names.",
             "issuer": (
                 "acme, fabric (the fabric's CA) or none (plain HTTP only). When left out, fabric for private names "
-                "such as *.internal, and acme for the others."
+                "such as *.internal, none for a public wildcard, and acme for the others."
             ),
             "secret": "Secret with the keys tls.crt and tls.key, instead of an issuer.",
         },

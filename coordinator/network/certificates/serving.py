@@ -65,6 +65,11 @@ def status_of(state: State, namespace: str, host: str, *, now_ms: int) -> Certif
         error, remedy, next_attempt_at_ms = backoff.error, backoff.remedy, backoff.retry_at_ms
     stored = record.stored
     if stored is None:
+        unseen = [each for each in record.dns_records if each.validate_at_ms and not each.visible]
+        if unseen and not error:
+            waiting = f"waiting for the TXT record {unseen[0].name} to appear on its name servers"
+            remedy = "wait; set acme.dns_resolvers if this network has its own view of the domain"
+            return CertificateStatus(host, record.issuer, PENDING, 0, 0, waiting, remedy, unseen[0].validate_at_ms)
         return CertificateStatus(
             host, record.issuer, FAILED if error else PENDING, 0, 0, error, remedy, next_attempt_at_ms
         )

@@ -11,6 +11,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -48,11 +49,23 @@ class Pebble:
 
     def root_pem(self) -> str:
         """The root of the certificates that it issues."""
+        return self._manage("GET", "/roots/0")
+
+    def suggest_renewal(self, chain_pem: bytes, start: datetime, end: datetime) -> None:
+        """Needs `with_ari`."""
+        answer = json.dumps({"suggestedWindow": {"start": start.isoformat(), "end": end.isoformat()}})
+        leaf = "".join(chain_pem.decode().partition("-----END CERTIFICATE-----\n")[:2])
+        self._manage("POST", "/set-renewal-info/", json.dumps({"Certificate": leaf, "ARIResponse": answer}))
+
+    def _manage(self, method: str, path: str, body: str | None = None) -> str:
         context = ssl.create_default_context(cafile=self.directory / "ca" / "root.pem")
         connection = http.client.HTTPSConnection("localhost", self.management_port, timeout=60, context=context)
         with contextlib.closing(connection):
-            connection.request("GET", "/roots/0")
-            return connection.getresponse().read().decode()
+            connection.request(method, path, body, {"User-Agent": "cloudless-tests"})
+            response = connection.getresponse()
+            text = response.read().decode()
+        assert response.status == 200, text
+        return text
 
     def logged(self, text: str) -> int:
         return (self.directory / "pebble.log").read_text().count(text)
@@ -63,11 +76,17 @@ class Pebble:
 
 
 @contextlib.contextmanager
-def running_pebble(directory: Path, *, lifetime_s: int = 90 * 86_400, **config: Any) -> Iterator[Pebble]:
-    """`config`: more fields of Pebble's configuration."""
+def running_pebble(
+    directory: Path, *, lifetime_s: int = 90 * 86_400, resolver: str = "", with_ari: bool = False, **config: Any
+) -> Iterator[Pebble]:
+    """`config`: more fields of Pebble's configuration. `resolver` replaces its DNS server."""
     programs = [shutil.which(name) for name in ("pebble", "pebble-challtestsrv")]
     if programs[0] is None or programs[1] is None:
         missing("pebble is not installed (apt-get install pebble)")
+    if with_ari:
+        programs[0] = str(Path(__file__).parents[3] / "build/pebble/bin/pebble")
+        if not shutil.which(programs[0]):
+            missing("Debian's Pebble has no renewal information: run scripts/build-pebble")
     pebble, dns = Pebble(directory, free_port(), free_port(), free_port(), free_port()), f"127.0.0.1:{free_port()}"
     authority, key = CertificateAuthority.create(directory / "ca", "pebble.example", SystemClock()), new_private_key()
     (directory / "tls.crt").write_bytes(authority.sign_host(key.public_key(), "localhost", 86_400_000).chain_pem)
@@ -86,7 +105,7 @@ def running_pebble(directory: Path, *, lifetime_s: int = 90 * 86_400, **config: 
     only_dns = ("-http01", "", "-https01", "", "-tlsalpn01", "", "-defaultIPv6", "")
     commands = (
         [programs[1], "-dns01", dns, "-management", f"127.0.0.1:{pebble.dns_management_port}", *only_dns],
-        [programs[0], "-config", str(directory / "pebble.json"), "-dnsserver", dns],
+        [programs[0], "-config", str(directory / "pebble.json"), "-dnsserver", resolver or dns],
     )
     # By default it sleeps, refuses nonces and reuses authorizations, all at random.
     environment = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}

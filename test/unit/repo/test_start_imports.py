@@ -21,6 +21,7 @@ spec: {containers: [{name: main, process: [/bin/true]}]}
 """
 LIBRARIES = (
     "rich pygments aiohttp boto3 botocore httpx acme requests numpy jsonschema cel_expr_python re2 wasmtime aioquic"
+    " dns lexicon"
 )
 
 

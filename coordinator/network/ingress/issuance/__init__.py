@@ -2,5 +2,5 @@
 
 `names` says which names the fabric's CA certifies, and `decisions` when to order, renew and retry; both are pure.
 `controller` carries the decisions out on the leader, with `acme_client` and `key_pairs`, and stores the results in
-`network.certificates`.
+`network.certificates`. `dns01` answers challenges in the DNS, and `renewal_info` lets the CA move a renewal.
 """

@@ -20,17 +20,19 @@ from urllib.parse import urlsplit
 import requests
 from acme import challenges, client, crypto_util, errors, messages
 from josepy.errors import Error as JoseError
+from josepy.json_util import field
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 
 from cloudless.aio.clock import Clock
 from cloudless.config.acme import AcmeConfig
+from cloudless.coordinator.network.ingress.issuance import renewal_info
+from cloudless.coordinator.network.ingress.issuance.failure import AcmeFailure
 from cloudless.host.tls_clients import client_context
 from cloudless.identity.keys import load_key_pem
 
 TIMEOUT_S: Final = 20
 _NONCE_ATTEMPTS: Final = 5
-_TEXT_MAX: Final = 600
 _URL_MAX: Final = 2048
 _RATE_LIMIT_MS: Final = 3_600_000  # used if the CA sends no Retry-After
 _TOKEN: Final = re.compile(r"[A-Za-z0-9_-]{22,128}")
@@ -43,25 +45,33 @@ _REMEDIES: Final = {
     "externalAccountRequired": "set acme.eab_key_id and acme.eab_key_file to the values from the CA",
     "rejectedIdentifier": "use a name that this CA certifies, or a secret",
 }
-_REACH: Final = "point every A and AAAA record of the name at an ingress node, and open its port 80 to the internet"
+_REACH: Final = (
+    "point every A and AAAA record of the name at an ingress node, and open its port 80 to the internet; "
+    "or list its domain in acme.dns_domains"
+)
+_PROPAGATE: Final = (
+    "check that the provider serves the domain's public DNS; raise acme.dns_delay or acme.dns_timeout if it is slow, "
+    "and set acme.dns_resolvers if this network has its own view of the domain"
+)
+# The library lacks the status `expired` (RFC 8555, section 7.1.6). Creating a status registers it.
+_ENDED: Final = (
+    messages.Status("expired"),
+    messages.STATUS_INVALID,
+    messages.STATUS_DEACTIVATED,
+    messages.STATUS_REVOKED,
+)
 
 
-class AcmeFailure(Exception):
-    """`order_lost`: the order cannot succeed any more. `retry_after_ms`: the delay that the CA asked for."""
-
-    def __init__(self, message: str, remedy: str, *, order_lost: bool = False, retry_after_ms: int = 0) -> None:
-        self.message = "".join(c if c.isprintable() else " " for c in message[:_TEXT_MAX])
-        super().__init__(self.message)
-        self.remedy = remedy
-        self.order_lost = order_lost
-        self.retry_after_ms = retry_after_ms
+class _NewOrder(messages.NewOrder):
+    replaces: str | None = field("replaces", omitempty=True)  # RFC 9773, section 5
 
 
 @dataclass(frozen=True, slots=True)
 class NewOrder:
     url: str
-    token: str = ""  # empty if the account has recently validated the name
+    token: str = ""  # empty for DNS-01, and if the account has recently validated the name
     key_authorization: str = ""
+    dns_value: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +98,11 @@ class _Adapter(requests.adapters.HTTPAdapter):
 
 class _Network(client.ClientNetwork):
     retry_after = ""  # the header of the last response
+    status = 0
 
     def remember(self, response: requests.Response, **_: Any) -> None:
         self.retry_after = response.headers.get("Retry-After", "")
+        self.status = response.status_code
 
     def post(self, *args: Any, **kwargs: Any) -> requests.Response:
         """The library retries a rejected nonce only once, and a busy CA may reject several."""
@@ -113,50 +125,64 @@ class AcmeClient:
         self._account: messages.RegistrationResource | None = None
         self._registering = threading.Lock()
 
-    def order(self, host: str, key_pem: bytes) -> NewOrder:
-        """Raises AcmeFailure."""
+    def order(self, host: str, key_pem: bytes, *, by_dns: bool = False, replaces: str = "") -> NewOrder:
+        """`replaces` is the `certificate_id` of the certificate that this renews. The CA sees the key only in
+        `advance`. Raises AcmeFailure."""
         with self._session() as (acme, _):
-            order = acme.new_order(crypto_util.make_csr(key_pem, [host]))
-            if not order.uri or len(order.uri) > _URL_MAX:
+            response = _place(acme, host, replaces if _renewal_url(acme) else "")
+            url = response.headers.get("Location", "")
+            if not url or len(url) > _URL_MAX:
                 raise AcmeFailure("the CA gave the order no usable URL", "check acme.directory_url")
-            for authorization in order.authorizations:
-                if authorization.body.status != messages.STATUS_VALID:
-                    challenge = _http_challenge(authorization.body).chall
-                    token = challenge.encode("token")
+            for each in messages.Order.from_json(response.json()).authorizations:
+                authorization = messages.Authorization.from_json(_post(acme, each).json())
+                if authorization.status != messages.STATUS_VALID:
+                    challenge = _challenge(authorization, by_dns).chall
+                    token, validation = challenge.encode("token"), challenge.validation(self._key)
                     if not _TOKEN.fullmatch(token):
                         raise AcmeFailure("the CA's challenge has a malformed token", "check acme.directory_url")
-                    return NewOrder(order.uri, token, challenge.validation(self._key))
-            return NewOrder(order.uri)
+                    return NewOrder(url, dns_value=validation) if by_dns else NewOrder(url, token, validation)
+            return NewOrder(url)
 
-    def advance(self, url: str, host: str, key_pem: bytes) -> Progress:
+    def renewal(self, certificate_id: str) -> renewal_info.RenewalInfo:
+        """Raises AcmeFailure."""
+        with self._session() as (acme, network):
+            if not certificate_id or not (url := _renewal_url(acme)):
+                return renewal_info.RenewalInfo()
+            answer = network.get(f"{url}/{certificate_id}").json()
+            return renewal_info.parse(answer, retry_after_ms=self._delay_ms(network.retry_after))
+
+    def advance(self, url: str, host: str, key_pem: bytes, *, by_dns: bool = False) -> Progress:
         """Asks for validation, finalises the order or fetches its certificate, whichever is next. Call it only while
         the challenge is served. Raises AcmeFailure."""
         with self._session() as (acme, network):
-
-            def read(url: str) -> requests.Response:
-                return network.post(url, None, new_nonce_url=acme.directory["newNonce"])
-
-            order = messages.Order.from_json(read(url).json())
+            order = messages.Order.from_json(_post(acme, url).json())
             if order.status == messages.STATUS_READY:
                 csr_pem = crypto_util.make_csr(key_pem, [host])
                 order = acme.begin_finalization(messages.OrderResource(body=order, uri=url, csr_pem=csr_pem)).body
             if order.status == messages.STATUS_VALID:
-                return Progress(read(order.certificate).content)
+                return Progress(_post(acme, order.certificate).content)
             if order.status in (messages.STATUS_PENDING, messages.STATUS_INVALID):
                 for each in order.authorizations:
-                    self._validate(acme, messages.Authorization.from_json(read(each).json()), order)
-            if order.status == messages.STATUS_INVALID:
+                    self._validate(acme, messages.Authorization.from_json(_post(acme, each).json()), order, by_dns)
+            if order.status in _ENDED:
                 detail = _describe(order.error) if order.error else "it expired"
                 raise AcmeFailure(f"the CA invalidated the order: {detail}", "a new order follows", order_lost=True)
             return Progress(retry_after_ms=self._delay_ms(network.retry_after))
 
-    def _validate(self, acme: client.ClientV2, authorization: messages.Authorization, order: messages.Order) -> None:
+    def _validate(
+        self, acme: client.ClientV2, authorization: messages.Authorization, order: messages.Order, by_dns: bool
+    ) -> None:
         for each in authorization.challenges:
             if each.error is not None and authorization.status == messages.STATUS_INVALID:
                 what = f"the CA could not validate the name: {_describe(each.error)}"
-                raise AcmeFailure(what, _REMEDIES.get(each.error.code or "", _REACH), order_lost=True)
+                code = each.error.code or ""
+                remedy = _PROPAGATE if by_dns and code != "caa" else _REMEDIES.get(code, _REACH)
+                raise AcmeFailure(what, remedy, order_lost=True)
+        if authorization.status in _ENDED and not order.error:
+            what = f"the CA's authorization of the name is {authorization.status.name}"
+            raise AcmeFailure(what, "a new order follows", order_lost=True)
         if authorization.status == order.status == messages.STATUS_PENDING:
-            challenge = _http_challenge(authorization)
+            challenge = _challenge(authorization, by_dns)
             if challenge.status == messages.STATUS_PENDING:
                 acme.answer_challenge(challenge, challenge.chall.response(self._key))
 
@@ -185,7 +211,8 @@ class AcmeClient:
             raise AcmeFailure(f"cannot reach the CA: {error}", remedy) from None
         except (errors.Error, JoseError, ValueError, KeyError, TypeError, AttributeError) as error:
             what, delay_ms = f"unexpected answer from the CA: {error!r}", self._delay_ms(network.retry_after)
-            raise AcmeFailure(what, "check acme.directory_url and the CA's status", retry_after_ms=delay_ms) from None
+            remedy, gone = "check acme.directory_url and the CA's status", network.status in (404, 410)
+            raise AcmeFailure(what, remedy, order_lost=gone, retry_after_ms=delay_ms) from None
         finally:
             network.session.close()
 
@@ -240,12 +267,34 @@ class AcmeClient:
             return 0
 
 
-def _http_challenge(authorization: messages.Authorization) -> messages.ChallengeBody:
+def _post(acme: client.ClientV2, url: str, body: messages.NewOrder | None = None) -> requests.Response:
+    return acme.net.post(url, body, new_nonce_url=acme.directory["newNonce"])
+
+
+def _place(acme: client.ClientV2, host: str, replaces: str) -> requests.Response:
+    names = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
+    try:
+        return _post(acme, acme.directory["newOrder"], _NewOrder(identifiers=names, replaces=replaces or None))
+    except (messages.Error, errors.ClientError, errors.ConflictError) as error:
+        if not replaces or getattr(error, "code", "") == "rateLimited":
+            raise
+    return _place(acme, host, "")  # an abandoned order replaces it already, or it is another account's
+
+
+def _renewal_url(acme: client.ClientV2) -> str:
+    try:
+        return str(acme.directory["renewalInfo"]).rstrip("/")
+    except KeyError:
+        return ""
+
+
+def _challenge(authorization: messages.Authorization, by_dns: bool) -> messages.ChallengeBody:
     found: messages.ChallengeBody
     for found in authorization.challenges:
-        if isinstance(found.chall, challenges.HTTP01):
+        if isinstance(found.chall, challenges.DNS01 if by_dns else challenges.HTTP01):
             return found
-    raise AcmeFailure("the CA offers no HTTP-01 challenge for the name", "use a secret", order_lost=True)
+    name = "DNS-01" if by_dns else "HTTP-01"
+    raise AcmeFailure(f"the CA offers no {name} challenge for the name", "use a secret", order_lost=True)
 
 
 def _describe(error: messages.Error) -> str:

@@ -7,6 +7,7 @@ import hashlib
 import importlib
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from types import ModuleType
 from typing import TYPE_CHECKING, Final, TypeVar
 from weakref import WeakValueDictionary
 
@@ -17,6 +18,7 @@ from cloudless.aio import work_pool
 from cloudless.coordinator.access.secrets import proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import PutSecret
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.certificates.state import (
     PutHostCertificate,
@@ -25,8 +27,10 @@ from cloudless.coordinator.network.certificates.state import (
     order_secret,
     stored_secret,
 )
-from cloudless.coordinator.network.ingress.issuance import decisions, key_pairs
+from cloudless.coordinator.network.ingress.issuance import decisions, key_pairs, renewal_info
 from cloudless.coordinator.network.ingress.issuance.decisions import Action, Issuers, Step, Wanted
+from cloudless.coordinator.network.ingress.issuance.dns01.records import domain_of
+from cloudless.coordinator.network.ingress.issuance.failure import AcmeFailure
 from cloudless.coordinator.network.ingress.issuance.names import FabricNames
 from cloudless.coordinator.network.ingress.issuance.pacing import OrderPacer
 from cloudless.coordinator.network.ingress.wanted import ingress_nodes, tls_hosts
@@ -36,13 +40,14 @@ from cloudless.core.access.certificate import NAMESPACE, SECRET, AcmeOrder, Host
 from cloudless.core.replacing import replace
 from cloudless.core.secret import OPAQUE, TLS, SecretRecord
 from cloudless.core.spec import Metadata
-from cloudless.errors import CloudlessError, Conflict, InvalidArgument, ResourceExhausted
+from cloudless.errors import CloudlessError, Conflict, Corrupt, InvalidArgument, ResourceExhausted
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import server_name
 from cloudless.resources.ingress.model import Ingress
 
 if TYPE_CHECKING:
     from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient
+    from cloudless.coordinator.network.ingress.issuance.dns01.solver import DnsSolver
 
 T = TypeVar("T")
 
@@ -58,6 +63,9 @@ POLL_INTERVAL_S: Final = 0.2
 _NODES_INTERVAL_MS: Final = 1_000  # nodes change too often to recheck every host each time
 _RETRY_MS: Final = 60_000  # for local steps; nothing is written unless the outcome differs
 _POLL_DELAYS_MS: Final = (250, 500, 1_000, 2_000, 4_000, 8_000, *(15_000,) * 40)
+_DNS_POLL_MS: Final = 5_000
+_DNS_SCHEMA: Final = 17  # of TXT records and renewal information
+_DNS_ACTIONS: Final = (Action.PUBLISH, Action.CHECK, Action.REMOVE)
 _ACME_THREADS: Final = 4
 _WRITES_MAX: Final = 16
 _STARTS_AT_ONCE: Final = 100  # tasks in one turn of the event loop
@@ -95,9 +103,11 @@ class _Issuance:
         self._busy: set[str] = set()  # hosts that have a task
         self._held: dict[str, tuple[Step, int]] = {}  # the step that failed or is being polled, and until when
         self._polls: dict[str, int] = {}
+        self._ask_renewal_at_ms: dict[str, int] = {}  # 0: just issued. A new leader asks about every host
+        self._solver: DnsSolver | None = None
         self._pacer: OrderPacer | None = None
         self._writes = asyncio.Semaphore(_WRITES_MAX)
-        self._semaphores: WeakValueDictionary[tuple[str, bool], asyncio.Semaphore] = WeakValueDictionary()
+        self._semaphores: WeakValueDictionary[tuple[str, str], asyncio.Semaphore] = WeakValueDictionary()
         self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default executor
         self._account: tuple[int, AcmeClient] | None = None  # by the revision of its secret
         self._opening = asyncio.Lock()
@@ -138,7 +148,8 @@ class _Issuance:
             ACTOR, self._plan, state, self._issuers(state), set(self._busy), held, now_ms
         )
         self._wake_at_ms = min(self._wake_at_ms, wake_at_ms)
-        for host in held.keys() - hosts:
+        for host in (held.keys() | self._ask_renewal_at_ms.keys()) - hosts:
+            self._ask_renewal_at_ms.pop(host, None)
             self._held.pop(host, None)
         for number, (step, before, wanted) in enumerate(work, 1):
             self._busy.add(step.record.host)
@@ -184,7 +195,18 @@ class _Issuance:
         own = (server_name(authority.trust_domain), "localhost", *config.listen.names)
         names = FabricNames.of(state, own=own, private_domains=config.identity.private_domains)
         nodes = tuple(ingress_nodes(state)) if config.acme.directory_url else ()
-        return Issuers(authority.root_sha256, names, config.acme.directory_url, config.acme.agree_to_terms, nodes)
+        secrets = {name: state.table(SecretRecord).get((NAMESPACE, name)) for name in config.acme.dns_domains.values()}
+        return Issuers(
+            authority.root_sha256,
+            names,
+            config.acme.directory_url,
+            config.acme.agree_to_terms,
+            nodes,
+            dns_domains=config.acme.dns_domains,
+            dns_secrets={name: found.secret for name, found in secrets.items() if found is not None},
+            ask_renewal_at_ms=dict(self._ask_renewal_at_ms),
+            upgraded=versions.schema_of_all(state) >= _DNS_SCHEMA,
+        )
 
     async def _work(self, step: Step, before: HostCertificate, wanted: Wanted | None) -> None:
         host = step.record.host
@@ -197,7 +219,9 @@ class _Issuance:
                 else:
                     if step.record != before:
                         await self._put(step.record)
-                    if step.action is not Action.WAIT:
+                    if step.action is Action.ASK_RENEWAL:
+                        await self._ask_renewal(step.record)
+                    elif step.action is not Action.WAIT:
                         await self._issue_by_acme(step)
         except Conflict:
             pass  # a secret or the master key changed meanwhile
@@ -214,9 +238,11 @@ class _Issuance:
     def _semaphore_for(self, step: Step) -> asyncio.Semaphore:
         """Limits each namespace to one round of work queued for the shared threads and writes, so that its backlog does
         not delay other namespaces."""
-        asks_ca = step.action in (Action.ORDER, Action.ADVANCE)
-        semaphore = asyncio.Semaphore(_ACME_THREADS if asks_ca else _WRITES_MAX)
-        return self._semaphores.setdefault((step.record.namespace, asks_ca), semaphore)
+        if step.action is Action.ASK_RENEWAL:  # never urgent, so all namespaces share one thread
+            return self._semaphores.setdefault(("", "renewal"), asyncio.Semaphore(1))
+        peer = "dns" if step.action in _DNS_ACTIONS else "ca" if step.action in (Action.ORDER, Action.ADVANCE) else ""
+        semaphore = asyncio.Semaphore(_ACME_THREADS if peer else _WRITES_MAX)
+        return self._semaphores.setdefault((step.record.namespace, peer), semaphore)
 
     def _hold(self, step: Step, delay_ms: int) -> None:
         self._held[step.record.host] = step, self._store.now_ms() + delay_ms
@@ -248,17 +274,14 @@ class _Issuance:
         return self._backend.authority.sign_host(key.public_key(), host, FABRIC_TTL_MS).chain_pem, key_pem(key)
 
     async def _issue_by_acme(self, step: Step) -> None:
-        # Only a coordinator that orders imports the library, and off the event loop.
-        await self._in_thread(lambda: importlib.import_module(f"{__package__}.acme_client"))
-        from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient, AcmeFailure
-
         record, host = step.record, step.record.host
         try:
             try:
-                client = await self._client(AcmeClient)
-                if record.order is None:
-                    await self._order(client, step)
-                elif not await self._advance(client, step, record.order):
+                if step.action in _DNS_ACTIONS:
+                    await self._solve(step)
+                elif record.order is None:
+                    await self._order(await self._client(), step)
+                elif not await self._advance(await self._client(), step, record.order):
                     raise AcmeFailure("the CA has not finished the order for 10 minutes", "check its status")
             except InvalidArgument as error:
                 what = f"the CA's certificate is unusable: {error.message}"
@@ -270,7 +293,7 @@ class _Issuance:
             ATTEMPTS.labels(record.issuer, "failed").inc()
             log.warning("certificate.failed", host=host, cause=failure.message)
             after = decisions.failed(
-                record,
+                find(self._backend.state, host) or record,  # the step may have stored a TXT record
                 directory_url=step.source,
                 error=failure.message,
                 remedy=failure.remedy,
@@ -281,9 +304,44 @@ class _Issuance:
             )
             await self._put(after)
 
-    async def _client(self, create: type[AcmeClient]) -> AcmeClient:
+    async def _solve(self, step: Step) -> None:
+        create = (await self._import("dns01.solver")).DnsSolver
+        solver = self._solver = self._solver or create(self._backend, self._put)
+        work = {Action.PUBLISH: solver.publish, Action.CHECK: solver.check, Action.REMOVE: solver.remove}[step.action]
+        if not await work(step.record):
+            self._hold(step, _DNS_POLL_MS)
+
+    async def _ask_renewal(self, record: HostCertificate) -> None:
+        assert record.stored is not None
+        client, certificate_id = await self._client(), self._certificate_id(record)
+        try:
+            info = await self._in_thread(lambda: client.renewal(certificate_id))
+        except AcmeFailure as failure:
+            log.info("certificate.no_renewal_info", host=record.host, cause=failure.message)
+            info = renewal_info.RenewalInfo()
+        now_ms, is_new = self._store.now_ms(), self._ask_renewal_at_ms.get(record.host) == 0
+        stored = renewal_info.rescheduled(record.stored, info, is_new=is_new, now_ms=now_ms)
+        if stored != record.stored:
+            await self._put(replace(record, stored=stored))
+        self._ask_renewal_at_ms[record.host] = now_ms + info.interval_ms
+
+    def _certificate_id(self, record: HostCertificate) -> str:
+        """Empty unless the host has a readable certificate from the configured CA."""
+        secret, directory = stored_secret(self._backend.state, record), self._backend.config.acme.directory_url
+        if secret is None or record.stored is None or record.stored.source != directory:
+            return ""
+        try:
+            return renewal_info.certificate_id(self._envelope.open(secret)["tls.crt"])
+        except Corrupt:
+            return ""
+
+    async def _import(self, module: str) -> ModuleType:
+        """Only a coordinator that uses a library imports it, and off the event loop."""
+        return await self._in_thread(lambda: importlib.import_module(f"{__package__}.{module}"))
+
+    async def _client(self) -> AcmeClient:
         """The key is stored before the account is created, so that every leader has the same account."""
-        config = self._backend.config.acme
+        config, create = self._backend.config.acme, (await self._import("acme_client")).AcmeClient
         name = f"acme-account-{hashlib.sha256(config.directory_url.encode()).hexdigest()[:12]}"
         async with self._opening:
             if (NAMESPACE, name) not in self._backend.state.table(SecretRecord):
@@ -298,8 +356,14 @@ class _Issuance:
     async def _order(self, client: AcmeClient, step: Step) -> None:
         host, key = step.record.host, key_pem(new_private_key())
         self._polls.pop(host, None)
-        new = await self._in_thread(lambda: client.order(host, key))
-        order = AcmeOrder(step.source, new.url, new.token, new.key_authorization, (), self._store.now_ms())
+        by_dns, replaces = (
+            bool(domain_of(host, self._backend.config.acme.dns_domains)),
+            self._certificate_id(step.record),
+        )
+        new = await self._in_thread(lambda: client.order(host, key, by_dns=by_dns, replaces=replaces))
+        order = AcmeOrder(
+            step.source, new.url, new.token, new.key_authorization, (), self._store.now_ms(), new.dns_value
+        )
         await self._put(replace(step.record, order=order), (order_secret(host), OPAQUE, {"tls.key": key}))
 
     async def _advance(self, client: AcmeClient, step: Step, order: AcmeOrder) -> bool:
@@ -307,10 +371,11 @@ class _Issuance:
         host = step.record.host
         secret = self._backend.state.table(SecretRecord)[NAMESPACE, order_secret(host)]
         key = self._envelope.open(secret).get("tls.key", b"")
-        progress = await self._in_thread(lambda: client.advance(order.url, host, key))
+        progress = await self._in_thread(lambda: client.advance(order.url, host, key, by_dns=bool(order.dns_value)))
         polls = self._polls.pop(host, 0)
         if progress.chain_pem:
             await self._keep(replace(step, record=replace(step.record, backoff=None)), progress.chain_pem, key)
+            self._ask_renewal_at_ms[host] = 0
         elif polls < len(_POLL_DELAYS_MS):
             self._polls[host] = polls + 1
             self._hold(step, max(_POLL_DELAYS_MS[polls], min(progress.retry_after_ms, 3_600_000)))

@@ -7,12 +7,14 @@ The retry schedule keeps within the limits of Let's Encrypt for one name and acc
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
+from cloudless.coordinator.network.ingress.issuance.dns01 import records
 from cloudless.coordinator.network.ingress.issuance.names import FabricNames
-from cloudless.core.access.certificate import ACME, FABRIC, SECRET, AcmeBackoff, HostCertificate
+from cloudless.core.access.certificate import ACME, FABRIC, NAMESPACE, SECRET, AcmeBackoff, HostCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret, is_expired
 from cloudless.resources.ingress.model import INGRESS_LABEL
@@ -22,6 +24,7 @@ _DAY_MS: Final = 24 * _HOUR_MS
 HOURLY_FAILURES: Final = 72  # later attempts are daily
 EDIT_DELAY_MS: Final = 15 * 60_000  # after a failure, before an edit of the ingress brings another attempt
 RETRY_AFTER_MS_MAX: Final = 8 * _DAY_MS  # the longest rate-limit window is a week
+ORDER_AGE_MS_MAX: Final = _DAY_MS  # an older order is given up at its next failure, whatever the cause
 NODES_REPORT_MS: Final = 30_000  # before the status names the nodes that do not answer a challenge
 NODES_WAIT_MS: Final = 120_000  # before validation proceeds without them
 
@@ -32,6 +35,10 @@ class Action(enum.Enum):
     SIGN = enum.auto()  # with the fabric's CA
     ORDER = enum.auto()
     ADVANCE = enum.auto()  # the order
+    PUBLISH = enum.auto()  # the TXT record
+    CHECK = enum.auto()  # whether its name servers have it
+    REMOVE = enum.auto()  # a stale TXT record
+    ASK_RENEWAL = enum.auto()  # when the CA wants the certificate renewed
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +58,10 @@ class Issuers:
     directory_url: str = ""
     terms_agreed: bool = False
     nodes: tuple[str, ...] = ()  # the ingress nodes that are connected
+    dns_domains: Mapping[str, str] = field(default_factory=dict)  # the name of each one's secret
+    dns_secrets: Mapping[str, Secret] = field(default_factory=dict)  # those that exist, by name
+    ask_renewal_at_ms: Mapping[str, int] = field(default_factory=dict)  # by host; the others are due
+    upgraded: bool = False  # every coordinator can store TXT records and renewal information
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +82,18 @@ def renewal_time(*, now_ms: int, not_before_ms: int, expires_at_ms: int) -> int:
 
 
 def next_step(record: HostCertificate, wanted: Wanted | None, issuers: Issuers, *, now_ms: int) -> Step:
+    step = _certificate_step(record, wanted, issuers, now_ms)
+    stale = records.next_stale(step.record) if record.dns_records else None
+    return step if stale is None else _or_when_due(step, Action.REMOVE, at_ms=stale.remove_at_ms, now_ms=now_ms)
+
+
+def _or_when_due(step: Step, action: Action, *, at_ms: int, now_ms: int) -> Step:
+    if now_ms >= at_ms:
+        return Step(step.record, action)
+    return replace(step, wake_at_ms=min(at_ms, step.wake_at_ms or at_ms))
+
+
+def _certificate_step(record: HostCertificate, wanted: Wanted | None, issuers: Issuers, now_ms: int) -> Step:
     if wanted is None:
         return _retire(record, now_ms)
     stored = record.stored
@@ -113,7 +136,8 @@ def failed(
     allowed_at_ms = now_ms + min(retry_after_ms, RETRY_AFTER_MS_MAX) if retry_after_ms > 0 else 0
     retry_at_ms = max(now_ms + delay_ms, allowed_at_ms)
     backoff = AcmeBackoff(directory_url, failures, now_ms, retry_at_ms, allowed_at_ms, error, remedy)
-    return replace(_problem(record), backoff=backoff, order=record.order if keep_order else None)
+    is_recent = record.order is not None and now_ms < record.order.created_at_ms + ORDER_AGE_MS_MAX
+    return replace(_problem(record), backoff=backoff, order=record.order if keep_order and is_recent else None)
 
 
 def _retire(record: HostCertificate, now_ms: int) -> Step:
@@ -128,7 +152,9 @@ def _retire(record: HostCertificate, now_ms: int) -> Step:
         ends.append(backoff.retry_at_ms + _DAY_MS)
     else:
         backoff = None
-    kept = HostCertificate(record.host, stored=stored, backoff=backoff, revision=record.revision)
+    kept = HostCertificate(
+        record.host, stored=stored, backoff=backoff, revision=record.revision, dns_records=record.dns_records
+    )
     return Step(kept, wake_at_ms=min(ends, default=None))
 
 
@@ -152,21 +178,49 @@ def _from_secret(record: HostCertificate, wanted: Wanted, now_ms: int) -> Step:
 
 def _from_acme(record: HostCertificate, wanted: Wanted, issuers: Issuers, now_ms: int) -> Step:
     directory = issuers.directory_url
-    if refusal := _acme_refusal(record.host, issuers):
+    name = issuers.dns_domains.get(records.domain_of(record.host, issuers.dns_domains))
+    refusal = _acme_refusal(issuers) or (_dns_refusal(name, issuers) if name else _http_refusal(record.host))
+    if refusal:
         return Step(_problem(replace(record, order=None), *refusal))
-    if record.order is not None and record.order.directory_url != directory:
+    order, secret = record.order, issuers.dns_secrets[name] if name else None
+    if order is not None and (order.directory_url != directory or (order.token if secret else order.dns_value)):
         record = replace(record, order=None)
     if record.backoff is not None and record.backoff.directory_url != directory:
         record = replace(record, backoff=None)
     if settled := _settled(record, directory, now_ms):
-        return settled
-    if (backoff := record.backoff) is not None:
-        if wanted.edited_at_ms > backoff.failed_at_ms:
-            sooner_ms = max(backoff.failed_at_ms + EDIT_DELAY_MS, backoff.retry_after_ms)
-            backoff = replace(backoff, retry_at_ms=min(backoff.retry_at_ms, sooner_ms))
-            record = replace(record, backoff=backoff)
-        if now_ms < backoff.retry_at_ms:
-            return Step(_problem(record), wake_at_ms=backoff.retry_at_ms)
+        at_ms = issuers.ask_renewal_at_ms.get(record.host, 0)
+        return _or_when_due(settled, Action.ASK_RENEWAL, at_ms=at_ms, now_ms=now_ms) if issuers.upgraded else settled
+    record = _after_edits(record, wanted, secret)
+    if record.backoff is not None and now_ms < record.backoff.retry_at_ms:
+        return Step(_problem(record), wake_at_ms=record.backoff.retry_at_ms)
+    return _by_dns(_problem(record), directory, now_ms) if secret else _by_http(record, issuers, now_ms)
+
+
+def _after_edits(record: HostCertificate, wanted: Wanted, dns_secret: Secret | None) -> HostCertificate:
+    """Brings the next attempt forward if the ingress or the DNS provider's credentials have changed."""
+    backoff, written_at_ms = record.backoff, dns_secret.updated_at_ms if dns_secret else 0
+    if backoff is None or max(wanted.edited_at_ms, written_at_ms) <= backoff.failed_at_ms:
+        return record
+    is_free = record.order is not None and written_at_ms > backoff.failed_at_ms  # no validation has failed
+    sooner_ms = max(backoff.failed_at_ms + (0 if is_free else EDIT_DELAY_MS), backoff.retry_after_ms)
+    return replace(record, backoff=replace(backoff, retry_at_ms=min(backoff.retry_at_ms, sooner_ms)))
+
+
+def _by_dns(record: HostCertificate, directory: str, now_ms: int) -> Step:
+    if record.order is None:
+        return Step(record, Action.ORDER, directory)
+    text = records.current(record)
+    if record.order.dns_value and (text is None or not text.validate_at_ms):
+        return Step(record, Action.PUBLISH, directory)
+    if text is None or now_ms >= text.validate_at_ms:
+        return Step(record, Action.ADVANCE, directory)
+    if text.visible:
+        return Step(record, wake_at_ms=text.validate_at_ms)
+    return Step(record, Action.CHECK, directory)
+
+
+def _by_http(record: HostCertificate, issuers: Issuers, now_ms: int) -> Step:
+    directory = issuers.directory_url
     if not issuers.nodes:
         remedy = f"label a node that has a public address with {INGRESS_LABEL}=true"
         return Step(_problem(record, "no ingress node is connected to answer the CA's challenge", remedy))
@@ -184,9 +238,24 @@ def _from_acme(record: HostCertificate, wanted: Wanted, issuers: Issuers, now_ms
     return Step(_problem(record, what, remedy), wake_at_ms=deadline_ms if now_ms < deadline_ms else None)
 
 
-def _acme_refusal(host: str, issuers: Issuers) -> tuple[str, str] | None:
+def _http_refusal(host: str) -> tuple[str, str] | None:
     if host.startswith("*."):
-        return "an HTTP-01 challenge cannot prove a wildcard name", "list the names, or use a secret"
+        return "a wildcard name needs a DNS-01 challenge", "list its domain in acme.dns_domains, or use a secret"
+    return None
+
+
+def _dns_refusal(secret: str, issuers: Issuers) -> tuple[str, str] | None:
+    if not issuers.upgraded:
+        return "a coordinator is too old for DNS-01 challenges", "finish the upgrade"
+    if secret not in issuers.dns_secrets:  # not named: the setting may hold a token by mistake
+        return (
+            "the secret that acme.dns_domains names for this domain does not exist",
+            f"create it in the namespace {NAMESPACE}, with the key provider and the DNS provider's credentials",
+        )
+    return None
+
+
+def _acme_refusal(issuers: Issuers) -> tuple[str, str] | None:
     if not issuers.directory_url:
         return (
             "ACME is not configured",

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
 from cloudless.coordinator.network.ingress.issuance.decisions import Step
+from cloudless.coordinator.network.ingress.issuance.renewal_info import issue_time
 from cloudless.core.access.certificate import ACME, HostCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.shares import room
@@ -91,5 +92,4 @@ def _attempts(record: HostCertificate, directory_url: str) -> Iterator[int]:
     if (backoff := record.backoff) is not None and backoff.directory_url == directory_url:
         yield from [backoff.failed_at_ms] * min(backoff.failures, _RETRIES_MAX)  # only the last time is stored
     if (stored := record.stored) is not None and stored.source == directory_url:
-        # The inverse of `renewal_time`, since a CA backdates `not_before_ms`.
-        yield stored.expires_at_ms - 3 * (stored.expires_at_ms - stored.renew_at_ms)
+        yield issue_time(stored)
