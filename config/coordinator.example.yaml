@@ -218,6 +218,14 @@ oidc:
   redirect_uris: []
   # Lifetime of the API token that a login yields.
   token_ttl: 12h
+  # CI jobs that may log in, such as shop=issuer=github repository=example/shop role=operator@shop.
+  ci_rules: {}
+  # Audience of CI jobs' ID tokens: the host name at which they reach this fabric.
+  ci_audience: ""
+  # CA certificates of self-hosted CI systems (PEM); empty: those of the system.
+  ci_ca_file: ""
+  # Lifetime of a CI job's API token.
+  ci_token_ttl: 1h
 
 repair:
   # How long a holder may be absent before chunks that would not survive another loss are copied.
@@ -252,6 +260,14 @@ acme:
   eab_key_file: ""
   # Delay after a name's first failure; it doubles up to an hour. Less can exceed a public CA's limits.
   retry: 2m
+  # Domains that use DNS-01, as DOMAIN=SECRET; the secret in cloudless-ingress has the provider's credentials.
+  dns_domains: {}
+  # Resolvers that see the DNS as the CA does, as IP[:PORT]; empty: the system's.
+  dns_resolvers: []
+  # Longest wait for a TXT record to appear on its name servers; the CA is then asked anyway.
+  dns_timeout: 20m
+  # Further wait after the record has appeared, for anycast servers and caches.
+  dns_delay: 1m
 
 notifications:
   # How long a problem lasts before it is sent, and stays away before its all-clear; a warning lasts 5 times as long.

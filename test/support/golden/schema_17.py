@@ -9,6 +9,7 @@ from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.access.secrets import master_keys
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.network.certificates.state import PutHostCertificate
 from cloudless.coordinator.network.core.port_reports import ReportNodePorts
 from cloudless.coordinator.storage.repair.state import RequestMaintenance
 from cloudless.coordinator.volumes.persistent.state import PutVolume
@@ -18,6 +19,7 @@ from cloudless.coordinator.workflows.runs.commands import ChangeRuns, RunChange,
 from cloudless.coordinator.workloads.autoscalers.state import PutAutoscaler
 from cloudless.core import model as m
 from cloudless.core import spec as s
+from cloudless.core.access.certificate import AcmeOrder, ChallengeRecord, HostCertificate, StoredCertificate
 from cloudless.core.access.master_key import CoordinatorReport, ExternalKey
 from cloudless.core.policy import IngressHostCondition, PolicyEffect, PolicyRule, PolicySpec
 from cloudless.core.replacing import replace
@@ -101,3 +103,9 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     on_gpu = m.PlacementDecision("a", gpus=(m.GpuAllocation("llm", gpu, shared=True),))
     planned = (c.PlannedReplica("llm-aaaaa", 1, on_gpu),)
     yield system, c.ApplyPlan("shop", "llm", replicas=planned, policies_revision=23)
+
+    stored = StoredCertificate("acme", "https://ca.example/dir", "01", 1, 90, 50, issued_at_ms=2)
+    order = AcmeOrder(stored.source, "https://ca.example/order", dns_value="proof")
+    challenge = ChallengeRecord("_acme-challenge.example.org", "proof", "dns", 60, True, 1, 70)
+    wildcard = HostCertificate("*.example.org", "shop", "web", "acme", stored, order, dns_records=(challenge,))
+    yield "system/certificates", PutHostCertificate(wildcard)
