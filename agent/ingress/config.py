@@ -185,8 +185,8 @@ def _frontends(routing: Routing, setup: Setup, *, body_limits: bool, resets: boo
             "log global",
             f"log-format '{_LOG_FORMAT}'",
             "option http-ignore-probes",
+            *forwarding.peer(setup.version),
             *frontends.raw_targets(setup.version),
-            *(forwarding.RESTORE_PEER if setup.version < (2, 6) else ()),
             *frontends.rules(
                 scheme,
                 routing.routes,

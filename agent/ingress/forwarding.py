@@ -11,17 +11,21 @@ from typing import Final
 from cloudless.agent.ingress.syntax import network_acl, substituted
 
 HOST: Final = r"^([[:alnum:]_-][[:alnum:]._-]{0,253}|\[[[:xdigit:]:.]{2,45}\])(:[0-9]{0,5})?$"
-# In HAProxy 2.4, set-src changes the connection, so the next request on it would seem to come from the last client.
-RESTORE_PEER: Final = ("tcp-request session set-var(sess.peer) src", "http-request set-src var(sess.peer)")
 _IS_IPV6: Final = "{ var(txn.client) -m sub : }"
 _HOPS_MAX: Final = 5
 _CLAIMED: Final = "{ var(txn.peer) -m found }"
 
 
+def peer(version: tuple[int, int, int]) -> Iterator[str]:
+    yield "tcp-request session set-var(sess.peer) src,lower"  # converted to text once, because that is costly
+    if version < (2, 6):  # set-src changes the connection, whose next request would seem to come from the last client
+        yield "http-request set-src var(sess.peer)"
+
+
 def keep_claims() -> Iterator[str]:
     """Saves the headers that `as_edge` removes, for `believe`."""
     present = " || ".join(f"{{ req.fhdr(x-forwarded-{name}) -m found }}" for name in ("for", "proto"))
-    yield f"http-request set-var(txn.peer) src,lower if {present}"
+    yield f"http-request set-var(txn.peer) var(sess.peer) if {present}"
     for name in ("for", "proto", "host", "port", "prefix"):
         yield f"http-request set-var(txn.claimed_{name}) req.fhdr(x-forwarded-{name}) if {_CLAIMED}"
     for line in (-2, -3):  # some proxies add a line instead of extending the list
@@ -31,7 +35,7 @@ def keep_claims() -> Iterator[str]:
 
 def as_edge(scheme: str, port: int) -> Iterator[str]:
     """A client's own forwarding headers are removed, also in their CGI spelling."""
-    yield "http-request set-var(txn.client) src,lower"  # converted to text once, because that is costly
+    yield "http-request set-var(txn.client) var(sess.peer)"
     yield f"http-request set-var(txn.scheme) str({scheme})"
     yield "http-request del-header x-forwarded -m beg"
     yield "http-request del-header x_forwarded -m beg"

@@ -39,11 +39,8 @@ def rules(
     """The lines of a frontend. `port`: its public port. `detour`: HTTP/2 requests other than gRPC enter a second
     time, through the backend for the handover. `proxies`: the networks that the node trusts."""
     grpc = "{ req.hdr(content-type) -m beg application/grpc }"
-    if detour:
-        yield f"http-request set-var(txn.handover) bool(true) if {{ fc_http_major 2 }} !{grpc}"
     # After a reload, the old process forwards later requests on its connections to the new process.
-    yield "http-request set-var(txn.handover) bool(true) if { stopping }"
-    yield "http-request allow if { var(txn.handover) -m found }"
+    yield "http-request allow if { stopping }" + (f" || {{ fc_http_major 2 }} !{grpc}" if detour else "")
     yield from _no_tunnels()
     yield from _host()
     if challenges and scheme == "http":
@@ -55,9 +52,10 @@ def rules(
     if proxies:
         yield from forwarding.believe(proxies)
     yield from paths.rules(Selection(routes))
-    yield f"use_backend handover-{scheme}-h2 if {{ var(txn.handover) -m found }} {grpc}"
-    yield f"use_backend handover-{scheme} if {{ var(txn.handover) -m found }}"
-    yield "use_backend %[var(txn.route)]"
+    yield "use_backend %[var(txn.route)] if { var(txn.route) -m found }"
+    left_early = "!{ var(txn.scheme) -m found }"
+    yield f"use_backend handover-{scheme}-h2 if {left_early} {grpc}"
+    yield f"use_backend handover-{scheme} if {left_early}"
     yield f"default_backend {UNROUTED}"
 
 

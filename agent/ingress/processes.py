@@ -73,10 +73,15 @@ def check(haproxy: Program, directory: Path) -> str:
     return _run([haproxy.path, "-c", "-f", MAIN_FILE], directory, log=2)
 
 
+def tuning(haproxy: Program) -> list[str]:
+    """A few large buffers fill a thread's cache of free memory. Without the shared cache, each request calls malloc."""
+    return ["-dMglobal"] if haproxy.version >= (2, 6) else []
+
+
 def launch(haproxy: Program, directory: Path, *, replaces: Generation | None, log: int) -> str:
     """Starts a generation, and returns the failure, if any. A failure does not affect the running generation. `log`:
     the descriptor of the access log. Blocks."""
-    argv = [haproxy.path, "-D", "-f", str(directory / MAIN_FILE), "-p", "pid"]
+    argv = [haproxy.path, "-D", "-f", str(directory / MAIN_FILE), "-p", "pid", *tuning(haproxy)]
     if replaces is not None:
         argv += ["-x", str(replaces.directory / ADMIN_SOCKET)]
     if others := running(directory.parent):

@@ -9,6 +9,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -99,6 +100,7 @@ def generated(directory: Path, python: str, routes: list[IngressRoute], target: 
     here = directory / str(port)
     subprocess.run([python, "-c", _GENERATE, here, str(port), target], input=table, cwd=directory, check=True)
     argv = [*ON_PROXY_CORE, processes.program("haproxy").path, "-f", config.MAIN_FILE]
+    argv += processes.tuning(processes.program("haproxy")) if python == sys.executable else []
     environment = {**os.environ, config.DIRECTORY_VARIABLE: str(here), config.LOG_VARIABLE: "1"}
     with subprocess.Popen(argv, cwd=here, env=environment, stdout=subprocess.DEVNULL) as proxy:
         try:
