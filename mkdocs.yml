@@ -59,6 +59,7 @@ nav:
       - Connect them:
           - Reach a service: services.md
           - Publish with a host name and HTTPS: ingress.md
+          - Headers, redirects and limits: ingress-middlewares.md
           - Proxy labels and annotations: proxy-labels.md
           - Put a login in front: site-login.md
           - Certificates: certificates.md
