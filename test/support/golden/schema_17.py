@@ -11,6 +11,7 @@ from cloudless.coordinator.access.secrets import master_keys
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.network.certificates.state import PutHostCertificate
 from cloudless.coordinator.network.core.port_reports import ReportNodePorts
+from cloudless.coordinator.network.ingress.state import PutIngress
 from cloudless.coordinator.storage.repair.state import RequestMaintenance
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.snapshots.commands import BeginVolumeSnapshot, PutVolumeSnapshot
@@ -29,6 +30,7 @@ from cloudless.resources.quota.model import QuotaSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, SnapshotPolicy
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
+from cloudless.testing.golden.ingress_options import WITH_OPTIONS
 from cloudless.testing.golden.workflow_runs import GRAPH, PARTS
 
 GIB: Final = 2**30
@@ -109,3 +111,5 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     challenge = ChallengeRecord("_acme-challenge.example.org", "proof", "dns", 60, True, 1, 70)
     wildcard = HostCertificate("*.example.org", "shop", "web", "acme", stored, order, dns_records=(challenge,))
     yield "system/certificates", PutHostCertificate(wildcard)
+
+    yield admin, PutIngress(s.Metadata("options", "shop"), WITH_OPTIONS)
