@@ -3,34 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Set
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from dataclasses import replace
 
+from cloudless.agent.ingress.routes import Route, Routing
 from cloudless.agent.storage.ingress_link import HEADER, NO_DOMAIN
-from cloudless.api.v1 import ingress_table_pb2 as pb
-from cloudless.resources.ingress.bucket_rules import validate_bucket
-from cloudless.resources.ingress.buckets import S3, IngressBucket
-
-if TYPE_CHECKING:
-    from cloudless.agent.ingress.routes import Route, Routing
-
-
-@dataclass(frozen=True, slots=True)
-class BucketBackend:
-    name: str
-    mode: str
-    domain: str = NO_DOMAIN
-    address: str = ""  # of the gateway; empty: there is none
-    token: str = field(default="", repr=False)
-
-
-def backend_of(entry: pb.IngressRoute) -> BucketBackend | None:
-    """Raises ValueError."""
-    if not entry.HasField("bucket"):
-        return None
-    for violation in validate_bucket(IngressBucket(entry.bucket.name, entry.bucket.mode), "bucket"):
-        raise ValueError(violation.message)
-    return BucketBackend(entry.bucket.name, entry.bucket.mode or S3)
+from cloudless.resources.ingress.buckets import S3
 
 
 def connected(routing: Routing, *, address: str, token: str) -> Routing:

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
-from cloudless.agent.ingress import buckets
 from cloudless.agent.ingress.auth.checks import Check, Checker, Checks
+from cloudless.agent.ingress.bucket_backend import BucketBackend, backend_of
 from cloudless.agent.ingress.passwords import Users, users_of, within_budget
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.api.v1.convert import from_proto
@@ -75,7 +75,7 @@ class Route:
     check: Check | None = None
     near_login: bool = False  # see `Checks.is_near_login`
     console: bool = False
-    bucket: buckets.BucketBackend | None = None
+    bucket: BucketBackend | None = None
 
     @property
     def backend(self) -> str:
@@ -241,7 +241,7 @@ def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users
     return replace(
         _with_middlewares(base, entry),
         service=entry.service,
-        bucket=buckets.backend_of(entry),
+        bucket=backend_of(entry),
         port=entry.port,
         h2c=entry.protocol == model.H2C,
         strip_prefix=entry.strip_prefix,

@@ -103,7 +103,7 @@ def _routes(
             path=route.path,
             path_type=route.path_type,
             service=route.service,
-            bucket=route.bucket and to_proto(route.bucket, options_pb.IngressBucket),
+            bucket=to_proto(route.bucket, options_pb.IngressBucket) if route.bucket else None,
             port=route.port,
             protocol=route.protocol,
             strip_prefix=route.strip_prefix,

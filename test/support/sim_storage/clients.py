@@ -17,7 +17,7 @@ from cloudless.coordinator.storage.repair.planning import RECODE_BYTES_MIN
 from cloudless.errors import CloudlessError
 from cloudless.repository.cipher import CHUNK_BYTES, ChunkCipher
 from cloudless.testing.checkers.linearizability import Operation
-from cloudless.testing.sim_storage.fabric import ACCESS, REPLICATION_FACTOR, Fabric
+from cloudless.testing.sim_storage.fabric import ACCESS, ANONYMOUS, REPLICATION_FACTOR, Fabric
 from cloudless.testing.sim_storage.nodes import SimNode
 from cloudless.testing.sim_storage.oracle import Oracle
 
@@ -135,7 +135,8 @@ class Clients:
     async def _lookup(self, node: SimNode, key: str) -> pb.GetObjectResponse | None:
         called_s, found = self._world.loop.time(), None
         try:
-            request = pb.GetObjectRequest(access=ACCESS, key=key, with_extents=True)
+            access = ANONYMOUS if len(self._oracle.history(key)) % 2 else ACCESS  # both must be linearizable
+            request = pb.GetObjectRequest(access=access, key=key, with_extents=True)
             found = await node.call("ObjectService/GetObject", request)
         except CloudlessError as error:
             if error.reason != "NoSuchKey":

@@ -9,6 +9,7 @@ from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.core.model import DeviceInfo, Feature, JoinToken, NodeState
+from cloudless.core.storage.bucket_access import ANONYMOUS_KEY
 from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.resources.bucket.model import COLD, BucketSpec, with_defaults
 from cloudless.testing import buckets
@@ -18,6 +19,7 @@ from cloudless.testing.sim_storage.world import World
 
 REPLICATION_FACTOR: Final = 3
 ACCESS: Final = BucketAccess(access_key_id=buckets.KEY_ID, bucket="photos")
+ANONYMOUS: Final = BucketAccess(access_key_id=ANONYMOUS_KEY, bucket="photos")
 _DEVICE: Final = DeviceInfo(features=(Feature(STORAGE_FEATURE, True), Feature(HOLDER_FEATURE, True)))
 
 
@@ -38,7 +40,9 @@ class Fabric:
         world, profile = self.world, self.world.profile
         for coordinator in self.coordinators:
             coordinator.start()
-        spec = BucketSpec(storage_class=COLD if profile.cold else "", versioning="enabled" * profile.versioning)
+        spec = BucketSpec(
+            storage_class=COLD if profile.cold else "", versioning="enabled" * profile.versioning, public_access="read"
+        )
         await world.write(
             commands.CreateToken(JoinToken(id="join", node_pattern="*", max_uses=99, expires_at_ms=2**60))
         )

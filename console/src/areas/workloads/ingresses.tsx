@@ -141,9 +141,12 @@ const ROUTES: Column<Route>[] = [
   { header: "URL", cell: (route) => <RouteLink route={route} />, wrap: true },
   {
     header: "Service",
-    cell: ({ namespace, service, port, bucket }) => bucket ? `bucket ${bucket}` : (
-      <Link href={path`/services/${namespace}/${service}`}>{port ? `${service}:${port}` : service}</Link>
-    ),
+    cell: ({ namespace, service, port, bucket }) =>
+      bucket ? (
+        `bucket ${bucket}`
+      ) : (
+        <Link href={path`/services/${namespace}/${service}`}>{port ? `${service}:${port}` : service}</Link>
+      ),
     width: 150,
   },
 ];
