@@ -15,6 +15,7 @@ from cloudless.ctl.cli.words import with_separator
 from cloudless.ctl.commands.compose.executing import ProgramCommand
 from cloudless.manifest import schema
 from cloudless.resources.app.model import AppSpec
+from cloudless.resources.bucket.model import BucketSpec
 from cloudless.resources.workflow.model import WorkflowSpec
 
 ROOT = Path(__file__).parents[3]
@@ -137,6 +138,9 @@ def test_every_field_of_the_manifest_exists():
         for document, name in claims
         if name != "spec.nodeName"  # a path of the downward API
         and not _is_file(name)
-        and not any(exists(name.removeprefix("spec.").split("."), cls) for cls in (WorkloadSpec, WorkflowSpec, AppSpec))
+        and not any(
+            exists(name.removeprefix("spec.").split("."), cls)
+            for cls in (WorkloadSpec, WorkflowSpec, AppSpec, BucketSpec)
+        )
     ]
     assert not wrong
