@@ -85,7 +85,7 @@ EXPECTED = {
     "node": """
         ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
-        ReachVolumeCopy
+        ReachVolumeCopy StartSiteLogin FinishSiteLogin CheckSiteSession EndSiteSession ReachConsole
         OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs SaveLastLines
         ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads

@@ -231,7 +231,7 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
             allowed = {"node"}
         if method.endswith(("/CopyRelease", "/CopyUsageHistory")):
             allowed = {"coordinator"}
-        if method.endswith("/AppendLogs"):
+        if ".SiteService/" in method:
             allowed = {"node"}
         if method.endswith("/ListCoordinators"):
             allowed = {"node", "user"}
