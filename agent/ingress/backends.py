@@ -43,6 +43,8 @@ def lines(
     if route.passthrough:
         yield from (*passthrough.BACKEND, *_address_checks(route), *_servers(route, endpoints))
         return
+    if route.users is not None:  # all namespaces share the limit on failures, so no ingress may choose this address
+        yield "http-request set-var(txn.source) src,ipmask(32,64)"
     if route.trusted_proxies:
         yield from forwarding.believe((*proxies, *route.trusted_proxies))
     yield from auth.on_entry(route.check, near_login=route.near_login)
@@ -151,7 +153,7 @@ def _authentication(users: Users, realm: str) -> Iterator[str]:
     yield f"{ask} unless {{ req.fhdr_cnt(authorization) eq 1 }} {{ req.fhdr(authorization) -m len le {_CREDENTIALS_BYTES_MAX} }}"  # noqa: E501
     yield f"http-request set-var(txn.credentials) req.fhdr(authorization),concat({name}),sha2(256)"
     yield "http-request set-var(txn.known) bool(true) if { var(txn.credentials),in_table(accepted) }"
-    yield "http-request track-sc1 src,ipmask(32,64) table failures unless known"
+    yield "http-request track-sc1 var(txn.source) table failures unless known"
     yield f"http-request deny deny_status 429 if !known {{ sc1_gpc0_rate ge {FAILURES_MAX} }}"
     if users.crypt:
         yield f"http-request set-var(txn.known) bool(true) if !known {{ http_auth({name}) }}"

@@ -37,7 +37,7 @@ def as_sent_map(selection: Selection) -> str:
 def _as_sent(routes: Sequence[Route]) -> Iterator[tuple[Route, str]]:
     """When each route of a host gets the path as it was sent; never, if it is left out."""
     guarded = [route for route in routes if route.is_guarded]
-    if any(map(_tests_path, guarded)):  # a regular expression may tell apart what the normal form does not
+    if any(route.tests_path for route in guarded):  # a regex may tell apart what the normal form does not
         return
     has_guarded_part = not all(map(_takes_every_path, guarded))
     for route in routes:
@@ -50,12 +50,8 @@ def _as_sent(routes: Sequence[Route]) -> Iterator[tuple[Route, str]]:
             yield route, _INSIDE
 
 
-def _tests_path(route: Route) -> bool:
-    return any(test.type == "path" for test in route.when)
-
-
 def _takes_every_path(route: Route) -> bool:
-    return route.path == "/" and route.path_type != EXACT and not _tests_path(route)
+    return route.path == "/" and route.path_type != EXACT and not route.tests_path
 
 
 def rules(selection: Selection) -> Iterator[str]:

@@ -98,6 +98,10 @@ class Route:
     def rewrites(self) -> bool:
         return bool(self.strip_prefix) or any(step.rewrite for step in self.middlewares)
 
+    @property
+    def tests_path(self) -> bool:
+        return any(test.type == "path" for test in self.when)
+
     def takes_scheme(self, scheme: str) -> bool:
         return all((scheme in test.values) != test.negate for test in self.when if test.type == "scheme")
 

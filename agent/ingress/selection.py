@@ -91,7 +91,7 @@ def site_rules(rule: str) -> Iterator[str]:
 
 def _entries(routes: Sequence[Route]) -> Iterator[tuple[Route, tuple[str, ...], str]]:
     """The keys and backends of the routes of one host."""
-    guarded = [route.path for route in routes if route.is_guarded]
+    guarded = [route for route in routes if route.is_guarded]
     for route in routes:
         path = unquote_to_bytes(route.path).hex().upper()
         segments = (f"{path}.", f"{path}2F")
@@ -99,7 +99,9 @@ def _entries(routes: Sequence[Route]) -> Iterator[tuple[Route, tuple[str, ...], 
             yield route, segments[:1], route.backend
         elif route.path_type == PREFIX and route.path != "/":
             yield route, segments, route.backend
-        elif _may_strip_its_path(route) and any(each.startswith(f"{route.path}/") for each in guarded):
+        elif _may_strip_its_path(route) and any(
+            _may_be_below(each, route.path) for each in guarded if each is not route
+        ):
             yield route, segments, route.backend
             yield route, (path,), UNROUTED  # without /app, the replica could not tell /appadmin from /app/admin
         else:
@@ -108,6 +110,10 @@ def _entries(routes: Sequence[Route]) -> Iterator[tuple[Route, tuple[str, ...], 
 
 def _may_strip_its_path(route: Route) -> bool:
     return route.path == route.strip_prefix.rstrip("/") or any(step.rewrite for step in route.middlewares)
+
+
+def _may_be_below(route: Route, path: str) -> bool:
+    return not path.endswith("/") and (route.tests_path or route.path.startswith(f"{path}/"))
 
 
 def _named(route: Route) -> Iterator[tuple[str, IngressCondition]]:

@@ -100,6 +100,13 @@ async def test_no_reading_of_a_forwarded_path_is_protected(mirror: LocalIngress)
             site("prefix", rule={"path": "/admin"}, allowFrom=ELSEWHERE),
             site("regex"),
             site("regex", rule={"when": [{"type": "path", "regex": "^/admin(/.*)?$"}]}, allowFrom=ELSEWHERE),
+            site("both", strip, rule={"path": "/app", "pathType": "StringPrefix"}),
+            site(
+                "both",
+                strip,
+                rule={"when": [{"type": "path", "regex": "^/app/admin"}], "priority": 1},
+                allowFrom=ELSEWHERE,
+            ),
             site("hole", rule={"path": "/app"}),
             site("hole", allowFrom=ELSEWHERE),
             site("strip", strip, rule={"path": "/app", "pathType": "StringPrefix"}),
@@ -112,8 +119,8 @@ async def test_no_reading_of_a_forwarded_path_is_protected(mirror: LocalIngress)
     for _ in range(repetitions(2000)):
         parts = [*rng.choices(segments, k=rng.randrange(3)), rng.choice(("admin", "%61dmin", "admin/%0a/"))]
         tail = "".join(rng.choice(separators) + part for part in parts)
-        for host, start in (("prefix", "/"), ("regex", "/"), ("hole", "/app"), ("strip", "/app")):
+        for host, start in (("prefix", "/"), ("regex", "/"), ("hole", "/app"), ("strip", "/app"), ("both", "/app")):
             if (seen := await received(mirror, host, start + tail)) is not None:
                 served.add(host)
                 assert not any(re.match("/admin(/|$)", each) for each in readings(seen)), (host, start + tail, seen)
-    assert len(served) == 4
+    assert len(served) == 5

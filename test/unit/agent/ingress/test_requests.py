@@ -218,6 +218,16 @@ async def test_basic_authentication_fails_closed(ingress: LocalIngress) -> None:
     assert (await ask(ingress.port, "x.test", "/", basic("bcrypt", "secret"))).status == 200
 
 
+async def test_an_ingress_cannot_choose_the_address_whose_wrong_passwords_count(ingress: LocalIngress) -> None:
+    trusting = route("x.test", user_list="all", trusted_proxies=["127.0.0.1"])
+    await ingress.apply(trusting, user_lists=[users("all", HASHES)])
+    for number in range(250):
+        answer = await ask(ingress.port, "x.test", "/", basic("sha1", "guess"), f"X-Forwarded-For: 192.0.2.{number}")
+        if answer.status != 401:
+            break
+    assert answer.status == 429
+
+
 async def test_the_size_of_a_body_is_limited_also_without_a_length(
     ingress: LocalIngress, client: aiohttp.ClientSession
 ) -> None:
