@@ -6,7 +6,6 @@ import asyncio
 import json
 import signal
 import subprocess
-import sysconfig
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -126,7 +125,7 @@ def fabric_and_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tup
     require_haproxy()
     directory = tmp_path_factory.mktemp("ingress")
     source = Path(echo_server.__file__).read_text()
-    packages = f"import sys; sys.path.append({sysconfig.get_path('purelib')!r}); import {LAZY_MODULES}\n"
+    packages = f"import sys; sys.path.append({str(Path(aiohttp.__file__).parents[1])!r}); import {LAZY_MODULES}\n"
     (program := directory / "program.py").write_text(source.replace("import asyncio\n", f"{packages}import asyncio\n"))
     python_image.build_python_image(directory / "echo.tar", IMAGE, program=program)
     with (
