@@ -200,7 +200,7 @@ class Agent:
         router, calls = runtimes.router, self._calls
         grants = AssignmentVerifier(credentials.history_pem, credentials.spiffe_id)
         journal = Journal(config.data_dir / "journal", fabric=fabric_of(credentials.first_bundle_pem), grants=grants)
-        prober = NetworkProber(router)
+        prober = NetworkProber(router, connecting=network.sleep.note_check)
         lease_tracker = LeaseTracker(clock, boottime=boottime_ms, boot_id=boot_id())
         kept = RetainedLogs(
             config.data_dir / retention.FOLDER,
@@ -264,7 +264,8 @@ class Agent:
 
         async def reclaim(enough: Callable[[], bool]) -> int:
             unused_for_ms = config.registries.keep_unused_ms
-            return len(await router.prune_images(supervisor.images(), unused_for_ms=unused_for_ms, enough=enough))
+            needed = supervisor.images() | network.sleep.images()
+            return len(await router.prune_images(needed, unused_for_ms=unused_for_ms, enough=enough))
 
         pressure = PressureWatch(
             config.pressure,
@@ -396,6 +397,7 @@ class Agent:
             usage_samples=usage_samples,
             in_flight=self._ingress.in_flight,
             overlay=network.overlay,
+            sleep=network.sleep,
             volumes=VolumeCopies(open_volume, supervisor.volumes.exclusively, runtimes.host_access),
             admit_round=rounds.admit,
             access_log=self._ingress.access_log,
@@ -459,6 +461,7 @@ class Agent:
             connect, link_services, addresses=addresses, jitter=jitter, on_established=discovery.finder.established
         )
         network.membership.on_endpoints_changed(session.endpoints_changed)
+        network.sleep.ask, network.sleep.assignment = session.wake, supervisor.assignment
 
         runtimes.accounts.fabric = service_accounts.TokenSource(
             issue=lambda replica_id: calls.connection().replica_token(replica_id),
@@ -512,6 +515,7 @@ class Agent:
             steps.run(supervisor),
             discovery.run(session),
             handout.run(),
+            network.sleep.run(),
             session.run(),
             renewer.run(),
             trust.run(renewer, addresses=addresses, connected=lambda: session.connected, jitter=jitter),
@@ -544,6 +548,7 @@ class Agent:
             jobs.append(
                 network.proxy.run(
                     home=supervisor.namespace,
+                    gate=network.sleep.gate,
                     meshed=lambda: network.overlay is not None and network.overlay.available,
                     relay=lambda: calls.connection().reach_replica(),
                 )

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.agent.device.system import System
+from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.service import Overlay, Paths
@@ -57,6 +58,7 @@ class NodeNetwork:
         )
         self.services = _services(config, node_id=node_id, fabric=fabric, ipv6=ipv6)
         self.proxy = _proxy(config, node_id=node_id, fabric=fabric, services=self.services)
+        self.sleep = self.services.sleep if self.services is not None else NodeSleep(node_id, self.catalogue)
         self.overlay: Overlay | None = None
         if self.services is not None:
             self.services.resolver.descriptors = descriptors

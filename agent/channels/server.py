@@ -35,6 +35,7 @@ from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.overlay.service import Overlay
 from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
 from cloudless.aio.streams import MessageStream
@@ -99,6 +100,7 @@ class ChannelServer:
     usage_samples: UsageSamples | None = None
     in_flight: InFlight | None = None
     overlay: Overlay | None = None
+    sleep: NodeSleep | None = None
     volumes: VolumeCopies | None = None
     admit_round: volume_rounds.Admit | None = None
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
@@ -128,12 +130,18 @@ class ChannelServer:
         try:
             with tracing.span(_tracer, f"channel.{kind}"), metrics.CHANNELS.labels(kind).track_inprogress():
                 await stream.send(pb.ChannelRequest(channel_id=order.channel_id))
-                end = await self._run(kind, order, stream)
+                with self._keeping_awake(kind, order):
+                    end = await self._run(kind, order, stream)
                 await stream.send(pb.ChannelRequest(end=end))
         except Unavailable as error:
             log.info("channel.broken", kind=kind, cause=str(error))
         finally:
             await stream.close()
+
+    def _keeping_awake(self, kind: str, order: pb.OpenChannel) -> contextlib.AbstractContextManager[None]:
+        if self.sleep is None or kind not in ("exec", "port", "copy"):
+            return contextlib.nullcontext()
+        return self.sleep.in_use(getattr(order, kind).replica_id)
 
     async def _run(self, kind: str, order: pb.OpenChannel, stream: Stream) -> pb.ChannelEnd:
         """Runs the channel's operation. A failure becomes the returned ChannelEnd; a broken stream is raised."""
@@ -161,6 +169,8 @@ class ChannelServer:
                     await cp.copy(self.runtime, order.copy, container, stream)
                 case "volume_round" if self.admit_round is not None:
                     await volume_rounds.serve(self.admit_round, order.volume_round, stream)
+                case "idle" if self.sleep is not None:
+                    await send(stream, pb.ChannelRequest(idle_ms=await self.sleep.idle_ms(order.idle)))
                 case "usage":
                     await self._usage(order.usage, stream)
                 case "usage_samples" if self.usage_samples is not None:
@@ -191,7 +201,8 @@ class ChannelServer:
                     await until_disconnected(self._resolve(order.resolve_image, stream), stream)
                 case "prune_images":
                     for image in await self.runtime.prune_images(
-                        self.replicas.images(), unused_for_ms=max(0, order.prune_images.unused_for_ms)
+                        self.replicas.images().union(self.sleep.images() if self.sleep else ()),
+                        unused_for_ms=max(0, order.prune_images.unused_for_ms),
                     ):
                         await _send_image(stream, image)
                 case "serve_blob":

@@ -93,6 +93,14 @@ class ServiceRouter:
             raise denied_by_policy(service.namespace, f"service {service.namespace}/{service.name}", port)
         return Targets(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
 
+    def sleeping(self, namespace: str, host: str) -> tuple[str, str] | None:
+        """The key of the service at `host`, if its connections must wait and `namespace` may use it."""
+        found, _ = self._named(namespace, host.lower().rstrip("."))
+        for each in found.services if found else ():
+            if each.holds_connections and {EVERYBODY, namespace} & {each.namespace, *each.allow_from}:
+                return each.key
+        return None
+
     def outside(self, namespace: str, host: str) -> str:
         """The name to look up for a host that `find` does not know: the host itself, or its external name."""
         plain = host.lower().rstrip(".")

@@ -24,6 +24,12 @@ _CREDENTIALS_BYTES_MAX: Final = 1024
 # closes an idle connection during its reuse, which is rare on a busy route.
 _BUSY_PER_S: Final = 1000
 TUNNEL_TIMEOUT_MS: Final = 3_600_000
+# With the retries, a request waits for as long as the node holds its connection.
+_WAKING: Final = (
+    "timeout connect 15s",
+    'http-error status 503 content-type text/plain hdr retry-after 30 string "The application did not start, or too '
+    'many requests wait for it. Its operator can see the cause with: cloudlessctl doctor\\n"',
+)
 
 
 def slots_for(endpoints: Endpoints) -> int:
@@ -111,6 +117,8 @@ def _protocol(route: Route) -> str:
 def _servers(route: Route, endpoints: Endpoints) -> Iterator[str]:
     if route.sticky_cookie is not None:
         yield from _sticky_cookie(route.sticky_cookie, f"{route.namespace}/{route.service}:{route.port}")
+    if endpoints.wakes:
+        yield from _WAKING[:1] if route.passthrough else _WAKING
     if endpoints.sticky:
         yield "balance source"
         yield "hash-type consistent"

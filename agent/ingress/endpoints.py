@@ -24,6 +24,7 @@ class Endpoints:
     weights: Mapping[str, int] = field(default_factory=dict)
     sticky: bool = False
     problem: str = ""
+    wakes: bool = False  # the service may sleep
 
 
 def endpoints_of(
@@ -58,4 +59,7 @@ def of_port(
     most = max([_WEIGHT_MAX, *turns.values()])
     weights = {f"{host}:{number}": max(1, count * _WEIGHT_MAX // most) for (host, number), count in turns.items()}
     problem = next((problem for _, problem in judged if problem), "")
-    return Endpoints(weights, service.session_affinity is SessionAffinity.CLIENT_IP, problem)
+    if service.holds_connections and service.virtual_ip and not problem:
+        weights = {f"{service.virtual_ip}:{service.ports[at].port}": 1}  # where the node holds connections
+    sticky = service.session_affinity is SessionAffinity.CLIENT_IP
+    return Endpoints(weights, sticky, problem, wakes=service.sleep is not None)

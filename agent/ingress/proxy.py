@@ -36,6 +36,7 @@ log = structlog.get_logger(__name__)
 PROCESSES_MAX: Final = 32  # the current process, plus replaced processes that still have connections
 _NOTE_FILE: Final = "note.json"  # holds a generation's ports, and the digest of its files without endpoints
 _NOTE_VERSION: Final = 1
+_WAKES: Final = " wakes"  # among the sticky backends, marks the other option that only a reload changes
 _CONNECTIONS_MAX: Final = 20_000
 _SPARE_FILES: Final = 500
 _BACKENDS_ASKED_MAX: Final = 50  # queried one by one; above this, all at once
@@ -142,7 +143,7 @@ class Proxy:
                 self._steered.pop(name, None)
                 commands, enough = servers.commands(name, present[name], each.weights)
                 orders += commands
-                if enough and each.sticky == (name in self._sticky):
+                if enough and (each.sticky, each.wakes) == (name in self._sticky, name + _WAKES in self._sticky):
                     done[name] = each
                 else:
                     fits = False
@@ -241,6 +242,7 @@ class Proxy:
         directory = root / str(int(earlier[0].name) + 1 if earlier else 1)
         ports = {scheme: each.port for scheme, each in setup.listeners.items()}
         sticky = [route.backend for route in routing.routes if route.id in endpoints and endpoints[route.id].sticky]
+        sticky += [each.backend + _WAKES for each in routing.routes if endpoints.get(each.id, Endpoints()).wakes]
         note = json.dumps({"version": _NOTE_VERSION, "digest": digest, "ports": ports, "sticky": sticky})
 
         def start() -> str:

@@ -1,4 +1,4 @@
-"""Deletes stale connection-tracking entries (ctnetlink).
+"""Reads connection-tracking entries, and deletes stale ones (ctnetlink).
 
 The kernel keeps the NAT decision for a flow's first packet for as long as the client keeps sending. A UDP flow never
 ends, so its datagrams would keep going to an address that is unused or belongs to another replica by then. An
@@ -10,6 +10,7 @@ An IPv6 address that embeds a fabric address is reported as that fabric address.
 from __future__ import annotations
 
 import errno
+import re
 import socket
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -30,6 +31,8 @@ _TUPLE_ORIG, _TUPLE_REPLY, _TUPLE_IP, _TUPLE_PROTO = 1, 2, 1, 2
 _IP_SRC, _IP_DST, _IP6_SRC, _IP6_DST = 1, 2, 3, 4
 _PROTO_NUM, _PROTO_SRC_PORT, _PROTO_DST_PORT = 1, 2, 3
 _STATUS, _STATUS_MASK = 3, 26
+_PROTOINFO, _PROTOINFO_TCP, _TCP_STATE, _ID = 4, 1, 1, 12
+_TCP_OPEN: Final = range(2, 6)  # from SYN_RECV to CLOSE_WAIT, in which one side may still send
 _SEEN_REPLY: Final = struct.pack("!I", 2)
 _NESTED: Final = 0x8000
 
@@ -44,6 +47,30 @@ class Flow:
 
     def has(self, address: Address) -> bool:
         return address in (self.answered_from, self.sent_to[0], self.sent_from)
+
+
+@dataclass(frozen=True, slots=True)
+class Connection:
+    """A TCP connection or UDP flow to a server's `port`. A flow is open for as long as it is tracked."""
+
+    id: bytes
+    client: str
+    port: int
+    is_open: bool
+
+
+def served_by(servers: Iterable[IPv4Address], ipv6: Embedding | None = None) -> dict[Address, list[Connection]]:
+    """The open and recently closed connections to each of these addresses. Blocks. Raises OSError."""
+    found: dict[Address, list[Connection]] = {each: [] for each in servers}
+    mentioned = re.compile(b"|".join(re.escape(each.packed) for each in found))
+    with netfilter.open_socket() as kernel:
+        for entry in _entries(kernel, ipv6, having=mentioned.search) if found else ():
+            _, server, _ = _direction(entry.get(_TUPLE_REPLY, b""), ipv6)
+            if server and server[0] in found and (client := _direction(entry[_TUPLE_ORIG], ipv6)[1]):
+                state = attributes(attributes(entry.get(_PROTOINFO, b"")).get(_PROTOINFO_TCP, b"")).get(_TCP_STATE)
+                identity, is_open = entry.get(_ID, b"") + client[1].to_bytes(2), not state or state[0] in _TCP_OPEN
+                found[server[0]].append(Connection(identity, str(client[0]), server[1], is_open))
+    return found
 
 
 def unanswered(network: IPv4Network, ipv6: Embedding | None = None) -> dict[bytes, tuple[str, int]]:
@@ -77,8 +104,8 @@ def forget_datagrams(
     optimization: only flows with this fabric address are examined. Blocks while the kernel dumps its table. Raises
     OSError if connection tracking is unavailable."""
     with netfilter.open_socket() as kernel:
-        stale = []
-        for found in _entries(kernel, ipv6, having=b"" if of is None else of.packed):
+        stale, packed = [], b"" if of is None else of.packed
+        for found in _entries(kernel, ipv6, having=lambda payload: packed in payload):
             flow = _datagrams(found, ipv6)
             if flow is not None and unwanted(flow):
                 stale.append(found[_TUPLE_ORIG])
@@ -99,11 +126,11 @@ def is_own(address: Address) -> bool:
 
 
 def _entries(
-    kernel: socket.socket, ipv6: Embedding | None, wanted: bytes = b"", *, having: bytes = b""
+    kernel: socket.socket, ipv6: Embedding | None, wanted: bytes = b"", *, having: Callable[[bytes], object] = bool
 ) -> Iterator[dict[int, bytes]]:
     for family in (socket.AF_INET,) if ipv6 is None else (socket.AF_INET, socket.AF_INET6):
         for payload in request(kernel, _GET, F_DUMP, header(family) + wanted):
-            if having in payload:
+            if having(payload):
                 yield attributes(payload[4:])
 
 

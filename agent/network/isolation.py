@@ -274,6 +274,10 @@ class Isolation:
             self._by_address.pop(str(resident.address), None)
             self._by_name.pop(str(resident.address), None)
 
+    def id_at(self, address: str) -> str:
+        """The id of the resident at this address; empty if there is none."""
+        return self._by_address.get(address, "")
+
     def resident_at(self, address: str) -> AttachedReplica | None:
         return self._residents.get(self._by_address.get(address, ""))
 

@@ -69,6 +69,11 @@ def table_name(bridge: str) -> str:
     return f"{ports.table_name(bridge)}_services"
 
 
+def hold_table_name(bridge: str) -> str:
+    """The table of `sleep.holder`."""
+    return f"{ports.table_name(bridge)}_sleep"
+
+
 def ruleset(
     bridge: str,
     network: IPv4Network,
@@ -218,7 +223,7 @@ def _rule(family: Family, key: Key, backends: Backends) -> str:
 
 def remove_table(bridge: str) -> None:
     """Idempotent."""
-    remove_tables(table_name(bridge))
+    remove_tables(table_name(bridge), hold_table_name(bridge))
 
 
 def why_not() -> str:

@@ -62,6 +62,9 @@ class NodePorts:
         self.name_servers = reservations.name_servers() if shares else frozenset()
         return frozenset(self._held)
 
+    def __contains__(self, entrance: object) -> bool:
+        return entrance in self._held
+
     def retry(self) -> bool:
         """Checks the host again. True if a port became free, or the addresses or name servers changed."""
         before = dict(self._refused), self._absent, self.name_servers

@@ -32,6 +32,7 @@ from cloudless.agent.network.isolation import Isolation, elsewhere
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.node_ports import NodePorts
 from cloudless.agent.network.outlier_detection import OutlierDetector
+from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.state.status import StatusReports
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion
@@ -69,6 +70,7 @@ class ServiceNetwork:
         self.isolation = Isolation(
             bridge, ipv6, restrictions=known.restrictions, apps=known.apps, redirects=known.redirects
         )
+        self.sleep = NodeSleep(node_id, known, self.isolation)
         self._ipv6 = ipv6
         self._families = families(ipv6)
         self._bridge = bridge
@@ -135,7 +137,7 @@ class ServiceNetwork:
 
     def current(self) -> Mapping[tuple[str, str], CatalogueService]:
         """This node's current view of the services. `seen` follows once the kernel is updated."""
-        return self._local_view(self._reports)
+        return {key: self.sleep.as_routed(each) for key, each in self._local_view(self._reports).items()}
 
     async def withdrawn(self, replica_id: str) -> None:
         """Waits, with a timeout, until no node routes new connections to this local replica. Returns immediately if it
@@ -211,12 +213,13 @@ class ServiceNetwork:
                 self._isolate(seen)
                 await self.isolation.write()
                 try:
-                    if self.catalogue.network and await self._write(self._backends(seen.values())):
+                    if self.catalogue.network and await self._route(seen):
                         PROGRAMMED_SECONDS.observe(time.monotonic() - began_s)
                     self.entrances.report()
                     await self._outliers.reroute_pending()
                 finally:
                     self._update_dns(seen)  # last, so that DNS returns only addresses that are already routed
+                    self.sleep.gate.update(seen)
                 backoff.reset()
             except (CloudlessError, OSError, ValueError) as error:  # ValueError: possibly data from a newer coordinator
                 self._written_as = None
@@ -226,6 +229,13 @@ class ServiceNetwork:
                 changed.set()
             finally:
                 self._programming = False
+
+    async def _route(self, seen: Mapping[tuple[str, str], CatalogueService]) -> bool:
+        """Holds connections before their backends go. Returns whether a backend changed."""
+        backends = self._backends(seen.values())
+        self.sleep.gate.close(seen)
+        await self.sleep.hold(seen, self.entrances, whole=self._written_as is None)
+        return await self._write(backends)
 
     def _local_view(self, reports: StatusReports | None) -> dict[tuple[str, str], CatalogueService]:
         return {key: self._as_seen(each, reports) for key, each in self.catalogue.services.items()}

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from cloudless.agent.core.locality import distance_from
 from cloudless.agent.core.proxy_routing import ServiceRouter
 from cloudless.agent.network.catalogue import CatalogueCache
+from cloudless.agent.network.sleep.gate import Gate
 from cloudless.agent.proxy.dialer import Address, Dialer, Relay
 from cloudless.agent.proxy.server import ServiceProxy
 from cloudless.agent.state.descriptors import Descriptors
@@ -51,13 +52,15 @@ class NodeProxy:
         """The variables by which a replica finds the proxy."""
         return self._server.environment(replica_id)
 
-    async def run(self, *, home: Callable[[str], str], meshed: Callable[[], bool], relay: Relay) -> None:
-        """For `home`, see `ServiceProxy.serve`; for the other arguments, see `Dialer`. Runs until cancelled."""
+    async def run(
+        self, *, home: Callable[[str], str], meshed: Callable[[], bool], relay: Relay, gate: Gate | None = None
+    ) -> None:
+        """For `home` and `gate`, see `ServiceProxy.serve`; for the others, see `Dialer`. Runs until cancelled."""
         dialer = Dialer(self._node_id, meshed=meshed, is_inside=self._is_inside, relay=relay)
         async with asyncio.TaskGroup() as group:
             if self._keeps:
                 group.create_task(self.catalogue.keep())
-            group.create_task(self._server.serve(home=home, reach=self._reach, dialer=dialer))
+            group.create_task(self._server.serve(home=home, reach=self._reach, dialer=dialer, gate=gate))
 
     def _distance(self, node_id: str) -> int:
         return distance_from(self._node_id, self.catalogue.nodes)(node_id)

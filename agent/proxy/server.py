@@ -14,6 +14,7 @@ import structlog
 from prometheus_client import Counter, Gauge
 
 from cloudless.agent.core.proxy_routing import ServiceRouter
+from cloudless.agent.network.sleep.gate import Gate
 from cloudless.agent.proxy import protocol
 from cloudless.agent.proxy.credentials import ProxyCredentials
 from cloudless.agent.proxy.dialer import Connection, Dialer
@@ -67,10 +68,13 @@ class ServiceProxy:
         place = f"{replica_id}:{self._credentials.password(replica_id)}@{ADDRESS}:{self._credentials.port}"
         return {HTTP_PROXY: f"http://{place}", SOCKS_PROXY: f"socks5h://{place}"}
 
-    async def serve(self, *, home: Callable[[str], str], reach: ServiceRouter, dialer: Dialer) -> None:
-        """`home`: the namespace of a replica of this node; empty for others. Runs until cancelled."""
+    async def serve(
+        self, *, home: Callable[[str], str], reach: ServiceRouter, dialer: Dialer, gate: Gate | None = None
+    ) -> None:
+        """`home`: the namespace of a replica of this node; empty for others. `gate` makes connections to sleeping
+        services wait. Runs until cancelled."""
         assert self._listening is not None
-        self._home, self._reach, self._dialer = home, reach, dialer
+        self._home, self._reach, self._dialer, self._gate = home, reach, dialer, gate
         server = await asyncio.start_server(self._connection, sock=self._listening, limit=protocol.HEAD_BYTES_MAX)
         try:
             await asyncio.Event().wait()
@@ -146,6 +150,19 @@ class ServiceProxy:
                 reason="TooManyConnections",
             )
         namespace = self._home(request.caller)
+        if self._gate is not None and self._gate.services and (key := self._reach.sleeping(namespace, request.host)):
+            await self._gate.wait(key, request.port, lambda _: self._is_settled(namespace, request))
+        return await self._connect(namespace, request)
+
+    async def _is_settled(self, namespace: str, request: protocol.Request) -> bool:
+        """Whether a waking service accepts the connection, or waiting would not help."""
+        try:
+            await (await self._connect(namespace, request)).close()
+        except CloudlessError as error:
+            return error.reason in ("PortMissing", "NetworkPolicyDenied")
+        return True
+
+    async def _connect(self, namespace: str, request: protocol.Request) -> Connection:
         ways = self._reach.find(namespace, request.host, request.port)
         if ways is None:
             return await self._dialer.outside(self._reach.outside(namespace, request.host), request.port)

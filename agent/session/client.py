@@ -24,6 +24,7 @@ from cloudless.agent.session.heartbeats import LEADERLESS
 from cloudless.agent.session.stream import Link, LinkServices, Stream
 from cloudless.aio.backoff import exponential_delay
 from cloudless.api.v1 import session_pb2 as pb
+from cloudless.api.v1.sleep_pb2 import WakeRequest
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -128,6 +129,10 @@ class Session:
     def egress_denied(self, denial: pb.EgressDenial) -> None:
         """Reports an egress denial. Dropped if no coordinator is connected."""
         self._note(pb.ConnectRequest(egress_denial=denial))
+
+    def wake(self, request: WakeRequest) -> None:
+        """Asks for a wake-up. Dropped if no coordinator is connected."""
+        self._note(pb.ConnectRequest(wake=request))
 
     def _note(self, message: pb.ConnectRequest) -> None:
         if self._live is not None:

@@ -75,7 +75,9 @@ def _words(error: OSError, place: str) -> str:
 class NetworkProber:
     """Checks containers over the network, and through the runtime's exec. A `Prober`."""
 
-    def __init__(self, runtime: Runtime) -> None:
+    def __init__(self, runtime: Runtime, *, connecting: Callable[[str, int], None] = lambda *_: None) -> None:
+        """`connecting` gets the replica's id and the port before each check over the network."""
+        self._connecting = connecting
         self._runtime = runtime
         self._starts = asyncio.Semaphore(_STARTS_AT_ONCE)
         self._tls: ssl.SSLContext | None = None
@@ -98,7 +100,7 @@ class NetworkProber:
                     is_readiness = isinstance(check, RunProbe) and check.kind is ProbeKind.READINESS
                     start_ms = _START_TIMEOUT_MS if is_readiness and container.health_check is not None else 0
                     return await self._exec(replica_id, container.name, command, limit, limit_ms, start_ms=start_ms)
-                return await self._check(container, check)
+                return await self._check(replica_id, container, check)
         except TimeoutError:
             place = _place(container, check)
             return False, f"no response{f' from {place}' if place else ''} within {limit_ms} ms"
@@ -111,7 +113,7 @@ class NetworkProber:
         except (ValueError, OverflowError) as error:  # OverflowError: a port out of range
             return False, str(error) or type(error).__name__
 
-    async def _check(self, container: Container, check: Check) -> tuple[bool, str]:
+    async def _check(self, replica_id: str, container: Container, check: Check) -> tuple[bool, str]:
         probe = check.probe
         wanted = probe.http or probe.tcp or probe.grpc
         if wanted is None:
@@ -121,6 +123,7 @@ class NetworkProber:
             return False, f"the container has no port named {wanted.port}"
         if not check.address:
             return False, "the replica has no address"
+        self._connecting(replica_id, port)
         if probe.http is not None:
             return await self._http(probe.http, check.address, port)
         if probe.grpc is not None:

@@ -22,15 +22,24 @@ def newest_run(workload: Any) -> Any | None:
     return next((run for run in reversed(workload.runs) if run.phase != types_pb2.RUN_PHASE_SKIPPED), None)
 
 
+def is_sleeping(workload: Any) -> bool:
+    return bool(workload.status.phase == types_pb2.WORKLOAD_PHASE_SLEEPING)
+
+
+def is_stopped(workload: Any) -> bool:
+    """Whether it is stopped for a reason that no connection lifts."""
+    return any(reason != "sleep" for reason in workload.stopped_by)
+
+
 def is_available(workload: Any) -> bool:
     """Whether exactly the desired replicas exist, all ready and of the current generation. A job is available when its
-    run has succeeded, and a cron always.
+    run has succeeded, and a cron or a sleeping workload always.
 
     This relies on the coordinator's phase: the counts mix generations, so they could take a ready old replica for a
     new one.
     """
     if workload.deleting or workload.stopped_by:
-        return False
+        return is_sleeping(workload)
     if workload.spec.type == spec_pb2.WORKLOAD_TYPE_CRON:
         return True
     surplus = not has_runs(workload) and workload.status.ready > workload.status.desired

@@ -13,6 +13,7 @@ from typing import Annotated
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since, members_since
+from cloudless.core.sleep import WorkloadSleep
 from cloudless.core.spec import Metadata, Protocol, ResourceAmounts, TaintEffect, WorkloadSpec
 
 
@@ -53,6 +54,7 @@ class WorkloadPhase(StrEnum):
     FAILED = "Failed"
     TERMINATING = "Terminating"
     STOPPED = "Stopped"
+    SLEEPING = "Sleeping"
 
 
 class RolloutPhase(StrEnum):
@@ -504,6 +506,7 @@ class WorkloadRecord:
     last_run: int = 0
     stopped_by: Annotated[tuple[str, ...], Since(17)] = ()  # the reasons for which it is stopped, sorted
     stop_grace_ms: Annotated[int, Since(17)] = 0  # for the replicas of its latest stop; 0: that of their spec
+    sleep: Annotated[WorkloadSleep | None, Since(17)] = None  # None: it never sleeps
 
 
 @quick_frozen

@@ -15,6 +15,7 @@ from cloudless.core.fields import quantity
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
+from cloudless.core.sleep import ServiceSleep, SleepPhase
 from cloudless.core.spec import ContainerPort, Metadata, Protocol
 
 DOMAIN: Final = "svc.cloudless"  # a service is NAME.NAMESPACE.svc.cloudless
@@ -205,6 +206,11 @@ class CatalogueService:
     compose_project: str = ""  # as the name of an app
     compose_service: str = ""
     in_app: ServiceInApp | None = None
+    sleep: ServiceSleep | None = None  # None: its workloads never sleep
+
+    @property
+    def holds_connections(self) -> bool:
+        return self.sleep is not None and self.sleep.phase is not SleepPhase.AWAKE
 
     @property
     def key(self) -> tuple[str, str]:

@@ -129,7 +129,7 @@ REPLACED: Final[Mapping[str, str]] = {
     "AppUpdatePolicy.settle": "the new images must run for 1m",
     "AppUpdatePolicy.keep": "3 snapshots are kept",
     # Autoscalers
-    "AutoscalerSpec.minReplicas": "at least 1 replica runs: without one there is no use to scale up on",
+    "AutoscalerSpec.sleepAfter": "the workload sleeps only with minReplicas: 0, and then after 15m",
     "AutoscalerSpec.metrics": "the target is 80 percent of the CPU request",
     "AutoscalerMetric.container": "all containers count",
     "ScalingRules.policies": "the default rates apply; select: Disabled stops the scaling",

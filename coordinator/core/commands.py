@@ -29,6 +29,7 @@ from cloudless.core.model import (
 from cloudless.core.policy import Admission
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
+from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import Metadata, WorkloadSpec
 
 EXISTS: Final = -1  # the expected revision that accepts any existing resource
@@ -183,6 +184,18 @@ class StopWorkloads(Command):
     names: tuple[str, ...] = ()
     reason: str = ""
     grace_ms: int = 0
+
+
+@quick_frozen
+class ChangeSleep(Command):
+    """See `workloads.sleep.state`."""
+
+    namespace: str = ""
+    names: tuple[str, ...] = ()
+    phase: SleepPhase | None = None
+    decided_at_index: int = 0
+    cause: str = ""
+    obstacle: str = ""
 
 
 @quick_frozen

@@ -41,6 +41,7 @@ from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession, SessionStream
 from cloudless.coordinator.sessions.status_recorder import ID_LENGTH_MAX, removed
+from cloudless.coordinator.sessions.wake_requests import WakeRequests
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node, NodeUsage
 from cloudless.errors import (
@@ -171,6 +172,7 @@ class SessionHub:
         )
         self._tasks: list[asyncio.Task[None]] = []
         self._calls = TaskSet()
+        self._wake_requests = WakeRequests(store)
         self._closing = False
 
     async def start(self) -> None:
@@ -200,6 +202,7 @@ class SessionHub:
         for call in self._calls:
             call.cancel()
         await asyncio.gather(*self._tasks, *self._calls, return_exceptions=True)
+        await self._wake_requests.close()
         self._tasks = []
 
     async def serve(
@@ -252,6 +255,7 @@ class SessionHub:
             catalogue=self._catalogue,
             maps=self._maps,
             call=lambda other: self._call_back(other, node_id),
+            wake=self._wake_requests.take,
             address=address,
             is_other=is_other,
             storage_role=self._storage_role,

@@ -22,6 +22,7 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import fill, from_proto
+from cloudless.api.v1.sleep_pb2 import WakeRequest
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.health.heartbeat_interval import node_interval_ms
@@ -82,6 +83,7 @@ class AgentSession:
         catalogue: Catalogue | None = None,
         maps: NetworkMaps | None = None,
         call: Callable[[str], None] = lambda node_id: None,
+        wake: Callable[[str, WakeRequest], None] = lambda node_id, request: None,
         address: str = "",
         is_other: Callable[[Node], bool] = lambda node: False,
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
@@ -147,6 +149,7 @@ class AgentSession:
         self._current = asyncio.Event()  # the local state is at least as new as any that the node has seen
         self._maps = maps
         self._call = call  # asks another node to start an overlay session with this node
+        self._wake = wake
         self._endpoints: session_pb2.NodeEndpoints | None = None  # None: the node is not in the overlay network
         self._map_version: int | None = None  # the last version sent; None: none yet
         self._network_due = False
@@ -266,6 +269,8 @@ class AgentSession:
                 self._on_endpoints(message.endpoints)
             elif kind == "call_back":
                 self._call(message.call_back.node_id)
+            elif kind == "wake":
+                self._wake(self.node_id, message.wake)
             elif kind == "egress_denial":
                 self._recorder.take_denial(message.egress_denial)
             elif kind == "ingress" and self._ingress is not None:

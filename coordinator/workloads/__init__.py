@@ -8,6 +8,7 @@ autoscalers  the Autoscaler kind, and the leader's loop that carries out `core.a
 budgets      the DisruptionBudget kind; `core.disruption_budgets` enforces it in drains and moves
 config_maps  the ConfigMap kind; `core.config_maps` selects those that go into an assignment
 last_lines   the end of each failed container's output, which outlives its node
+sleep        scale to zero: stops workloads that have no traffic
 
 Workloads and replicas are built into the state, so their other parts are in the coordinator's shared packages:
 `rpc.services` has the RPCs, `controllers.workloads` the reconcile loop, and `fsm.apply` the apply functions.
@@ -27,14 +28,16 @@ if TYPE_CHECKING:
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.controllers.workloads import workload_loop
     from cloudless.coordinator.workloads.autoscalers.controller import AutoscalerLoop
+    from cloudless.coordinator.workloads.sleep.controller import SleepLoop
+    from cloudless.coordinator.workloads.sleep.fabric import ConnectedFabric
 
     rng, scheduler = random.Random(), backend.config.scheduler  # noqa: S311
     reconciler = workload_loop(backend.store, usages=backend.hub.usages, scheduler=scheduler, rng=rng)
-    return [reconciler, AutoscalerLoop(backend)]
+    return [reconciler, AutoscalerLoop(backend), SleepLoop(backend.store, ConnectedFabric(backend))]
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("autoscalers", "budgets", "config_maps", "last_lines"),
+    state=("autoscalers", "budgets", "config_maps", "last_lines", "sleep"),
     api=("autoscalers", "budgets", "config_maps", "last_lines"),
     loops=_loops,
 )

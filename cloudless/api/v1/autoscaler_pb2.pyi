@@ -43,20 +43,22 @@ class ScalingRules(_message.Message):
     def __init__(self, stabilization_seconds: _Optional[int] = ..., policies: _Optional[_Iterable[_Union[ScalingPolicy, _Mapping]]] = ..., select: _Optional[str] = ...) -> None: ...
 
 class AutoscalerSpec(_message.Message):
-    __slots__ = ("workload", "min_replicas", "max_replicas", "metrics", "scale_up", "scale_down")
+    __slots__ = ("workload", "min_replicas", "max_replicas", "metrics", "scale_up", "scale_down", "sleep_after_ms")
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     MIN_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     MAX_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     METRICS_FIELD_NUMBER: _ClassVar[int]
     SCALE_UP_FIELD_NUMBER: _ClassVar[int]
     SCALE_DOWN_FIELD_NUMBER: _ClassVar[int]
+    SLEEP_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     workload: str
     min_replicas: int
     max_replicas: int
     metrics: _containers.RepeatedCompositeFieldContainer[AutoscalerMetric]
     scale_up: ScalingRules
     scale_down: ScalingRules
-    def __init__(self, workload: _Optional[str] = ..., min_replicas: _Optional[int] = ..., max_replicas: _Optional[int] = ..., metrics: _Optional[_Iterable[_Union[AutoscalerMetric, _Mapping]]] = ..., scale_up: _Optional[_Union[ScalingRules, _Mapping]] = ..., scale_down: _Optional[_Union[ScalingRules, _Mapping]] = ...) -> None: ...
+    sleep_after_ms: int
+    def __init__(self, workload: _Optional[str] = ..., min_replicas: _Optional[int] = ..., max_replicas: _Optional[int] = ..., metrics: _Optional[_Iterable[_Union[AutoscalerMetric, _Mapping]]] = ..., scale_up: _Optional[_Union[ScalingRules, _Mapping]] = ..., scale_down: _Optional[_Union[ScalingRules, _Mapping]] = ..., sleep_after_ms: _Optional[int] = ...) -> None: ...
 
 class Autoscaler(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status")

@@ -1,3 +1,4 @@
+from cloudless.api.v1 import sleep_pb2 as _sleep_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -251,7 +252,7 @@ class ReportNodePorts(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., host: _Optional[str] = ..., ports: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class CatalogueService(_message.Message):
-    __slots__ = ("namespace", "name", "virtual_ip", "ports", "session_affinity", "endpoints", "allow_from", "weights", "prefer_close", "entrances", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name", "bound_node_ports", "app", "compose_project", "compose_service", "in_app")
+    __slots__ = ("namespace", "name", "virtual_ip", "ports", "session_affinity", "endpoints", "allow_from", "weights", "prefer_close", "entrances", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name", "bound_node_ports", "app", "compose_project", "compose_service", "in_app", "sleep")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     VIRTUAL_IP_FIELD_NUMBER: _ClassVar[int]
@@ -272,6 +273,7 @@ class CatalogueService(_message.Message):
     COMPOSE_PROJECT_FIELD_NUMBER: _ClassVar[int]
     COMPOSE_SERVICE_FIELD_NUMBER: _ClassVar[int]
     IN_APP_FIELD_NUMBER: _ClassVar[int]
+    SLEEP_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     virtual_ip: str
@@ -292,7 +294,8 @@ class CatalogueService(_message.Message):
     compose_project: str
     compose_service: str
     in_app: ServiceInApp
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ..., app: _Optional[str] = ..., compose_project: _Optional[str] = ..., compose_service: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ...) -> None: ...
+    sleep: _sleep_pb2.ServiceSleep
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ..., app: _Optional[str] = ..., compose_project: _Optional[str] = ..., compose_service: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ..., sleep: _Optional[_Union[_sleep_pb2.ServiceSleep, _Mapping]] = ...) -> None: ...
 
 class CatalogueReplica(_message.Message):
     __slots__ = ("id", "namespace", "address", "labels", "ports", "app", "compose_service", "static_addresses")

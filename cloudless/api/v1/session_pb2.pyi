@@ -1,6 +1,7 @@
 from cloudless.api.v1 import ingress_table_pb2 as _ingress_table_pb2
 from cloudless.api.v1 import recovery_copy_pb2 as _recovery_copy_pb2
 from cloudless.api.v1 import service_pb2 as _service_pb2
+from cloudless.api.v1 import sleep_pb2 as _sleep_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
 from cloudless.api.v1 import usage_pb2 as _usage_pb2
@@ -28,7 +29,7 @@ IMPORT_ACTION_FINISH: ImportAction
 IMPORT_ACTION_CANCEL: ImportAction
 
 class ConnectRequest(_message.Message):
-    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "node_ports")
+    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "node_ports", "wake")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
@@ -40,6 +41,7 @@ class ConnectRequest(_message.Message):
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     INGRESS_FIELD_NUMBER: _ClassVar[int]
     NODE_PORTS_FIELD_NUMBER: _ClassVar[int]
+    WAKE_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     heartbeat: Heartbeat
     report: ReplicaReport
@@ -51,7 +53,8 @@ class ConnectRequest(_message.Message):
     volumes: VolumeReport
     ingress: _ingress_table_pb2.IngressReport
     node_ports: _service_pb2.NodePortReport
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressReport, _Mapping]] = ..., node_ports: _Optional[_Union[_service_pb2.NodePortReport, _Mapping]] = ...) -> None: ...
+    wake: _sleep_pb2.WakeRequest
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressReport, _Mapping]] = ..., node_ports: _Optional[_Union[_service_pb2.NodePortReport, _Mapping]] = ..., wake: _Optional[_Union[_sleep_pb2.WakeRequest, _Mapping]] = ...) -> None: ...
 
 class EgressDenial(_message.Message):
     __slots__ = ("replica_id", "to", "others")
@@ -511,7 +514,7 @@ class Assignment(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., gpus: _Optional[_Iterable[_Union[_types_pb2.GpuAllocation, _Mapping]]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
-    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call")
+    __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "idle", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -524,6 +527,7 @@ class OpenChannel(_message.Message):
     PORT_FIELD_NUMBER: _ClassVar[int]
     COPY_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    IDLE_FIELD_NUMBER: _ClassVar[int]
     USAGE_SAMPLES_FIELD_NUMBER: _ClassVar[int]
     VOLUME_ROUND_FIELD_NUMBER: _ClassVar[int]
     MEET_FIELD_NUMBER: _ClassVar[int]
@@ -546,6 +550,7 @@ class OpenChannel(_message.Message):
     port: PortOpen
     copy: CopyOpen
     usage: UsageOpen
+    idle: _sleep_pb2.IdleOpen
     usage_samples: _usage_pb2.UsageSamplesOpen
     volume_round: VolumeRoundOpen
     meet: MeetOpen
@@ -556,7 +561,7 @@ class OpenChannel(_message.Message):
     release: ReleaseOpen
     recovery_copy: _recovery_copy_pb2.RecoveryCopyOpen
     chunk_call: ChunkCallOpen
-    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ..., chunk_call: _Optional[_Union[ChunkCallOpen, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., logs: _Optional[_Union[LogsOpen, _Mapping]] = ..., exec: _Optional[_Union[ExecOpen, _Mapping]] = ..., import_image: _Optional[_Union[ImportOpen, _Mapping]] = ..., list_images: _Optional[_Union[ListImagesOpen, _Mapping]] = ..., pull_image: _Optional[_Union[PullImageOpen, _Mapping]] = ..., prune_images: _Optional[_Union[PruneImagesOpen, _Mapping]] = ..., serve_blob: _Optional[_Union[ServeBlobOpen, _Mapping]] = ..., resolve_image: _Optional[_Union[ResolveImageOpen, _Mapping]] = ..., port: _Optional[_Union[PortOpen, _Mapping]] = ..., copy: _Optional[_Union[CopyOpen, _Mapping]] = ..., usage: _Optional[_Union[UsageOpen, _Mapping]] = ..., idle: _Optional[_Union[_sleep_pb2.IdleOpen, _Mapping]] = ..., usage_samples: _Optional[_Union[_usage_pb2.UsageSamplesOpen, _Mapping]] = ..., volume_round: _Optional[_Union[VolumeRoundOpen, _Mapping]] = ..., meet: _Optional[_Union[MeetOpen, _Mapping]] = ..., path: _Optional[_Union[PathOpen, _Mapping]] = ..., ping: _Optional[_Union[PingOpen, _Mapping]] = ..., diagnose: _Optional[_Union[DiagnoseOpen, _Mapping]] = ..., access_log: _Optional[_Union[AccessLogOpen, _Mapping]] = ..., release: _Optional[_Union[ReleaseOpen, _Mapping]] = ..., recovery_copy: _Optional[_Union[_recovery_copy_pb2.RecoveryCopyOpen, _Mapping]] = ..., chunk_call: _Optional[_Union[ChunkCallOpen, _Mapping]] = ...) -> None: ...
 
 class ChunkCallOpen(_message.Message):
     __slots__ = ()
@@ -909,7 +914,7 @@ class TerminalSize(_message.Message):
     def __init__(self, columns: _Optional[int] = ..., rows: _Optional[int] = ...) -> None: ...
 
 class ChannelRequest(_message.Message):
-    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "usage", "usage_sample", "requests", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
+    __slots__ = ("channel_id", "stdout", "stderr", "log", "end", "ready", "image", "pulling", "data", "data_end", "copied", "idle_ms", "usage", "usage_sample", "requests", "received_bytes", "path", "pong", "finding", "wanted", "recovery_listing")
     CHANNEL_ID_FIELD_NUMBER: _ClassVar[int]
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
@@ -921,6 +926,7 @@ class ChannelRequest(_message.Message):
     DATA_FIELD_NUMBER: _ClassVar[int]
     DATA_END_FIELD_NUMBER: _ClassVar[int]
     COPIED_FIELD_NUMBER: _ClassVar[int]
+    IDLE_MS_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     USAGE_SAMPLE_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
@@ -941,6 +947,7 @@ class ChannelRequest(_message.Message):
     data: bytes
     data_end: bool
     copied: CopyReport
+    idle_ms: int
     usage: ContainerUsage
     usage_sample: _usage_pb2.UsageSample
     requests: RequestsInFlight
@@ -950,7 +957,7 @@ class ChannelRequest(_message.Message):
     finding: NetworkFinding
     wanted: BundleRange
     recovery_listing: _recovery_copy_pb2.RecoveryListing
-    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., requests: _Optional[_Union[RequestsInFlight, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., idle_ms: _Optional[int] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., requests: _Optional[_Union[RequestsInFlight, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
 
 class ChannelResponse(_message.Message):
     __slots__ = ("stdin", "stdin_closed", "resize", "data", "data_end", "signal", "received_bytes")

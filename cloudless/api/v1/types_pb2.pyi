@@ -50,6 +50,7 @@ class WorkloadPhase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     WORKLOAD_PHASE_FAILED: _ClassVar[WorkloadPhase]
     WORKLOAD_PHASE_TERMINATING: _ClassVar[WorkloadPhase]
     WORKLOAD_PHASE_STOPPED: _ClassVar[WorkloadPhase]
+    WORKLOAD_PHASE_SLEEPING: _ClassVar[WorkloadPhase]
 
 class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -130,6 +131,7 @@ WORKLOAD_PHASE_DEGRADED: WorkloadPhase
 WORKLOAD_PHASE_FAILED: WorkloadPhase
 WORKLOAD_PHASE_TERMINATING: WorkloadPhase
 WORKLOAD_PHASE_STOPPED: WorkloadPhase
+WORKLOAD_PHASE_SLEEPING: WorkloadPhase
 ROLE_UNSPECIFIED: Role
 ROLE_VIEWER: Role
 ROLE_OPERATOR: Role

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.core.sleep import AFTER_REMEDY, SLEEP_AFTER, parse_after_ms
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 
@@ -23,3 +24,6 @@ def annotation_violations(metadata: Metadata) -> Iterator[Violation]:
     if stated is not None and stated not in _WORDS:
         what = f"{stated[:80]!r} is neither true nor false"
         yield Violation(f"metadata.annotations.{REBALANCE}", what, 'use "true" or "false", in quotes')
+    after = metadata.annotations.get(SLEEP_AFTER)
+    if after is not None and not parse_after_ms(after):
+        yield Violation(f"metadata.annotations.{SLEEP_AFTER}", f"{after[:80]!r} is not a valid time", AFTER_REMEDY)

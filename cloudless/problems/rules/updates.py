@@ -35,7 +35,7 @@ def _of_app(app: Any, now_ms: int) -> Iterator[tuple[Severity, str, str, str]]:
         return
     # A later revision is the user's answer to a failure.
     is_recent = age_ms < _FAILURE_SHOWN_MS and all(each.created_at_ms <= last.phase_since_ms for each in app.history)
-    if last.phase == pb.APP_UPDATE_PHASE_FAILED and is_recent and app.status.phase != "Running":
+    if last.phase == pb.APP_UPDATE_PHASE_FAILED and is_recent and app.status.phase not in ("Running", "Sleeping"):
         yield Severity.ERROR, "UpdateFailed", last.message, describe
     elif last.phase != pb.APP_UPDATE_PHASE_SUCCEEDED and not last.undoes and is_recent:
         yield Severity.WARNING, "UpdateFailed", last.message, describe

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Self
 
+from cloudless.core.sleep import AFTER_MS_DEFAULT
 from cloudless.resources import registered
 from cloudless.resources.autoscaler.model import (
     AutoscalerMetric,
@@ -12,7 +14,8 @@ from cloudless.resources.autoscaler.model import (
     ScalingRules,
     validate_autoscaler,
 )
-from cloudless.resources.document import Document
+from cloudless.resources.document import Document, Reader
+from cloudless.yamlfile.loader import Mapping, Scalar
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,10 +53,22 @@ class AutoscalerManifest(Document):
         },
         AutoscalerSpec: {
             "workload": "Name of the workload to scale.",
-            "min_replicas": "Fewest replicas; 1 when left out.",
+            "min_replicas": "Fewest replicas; 1 when left out. With 0, the workload sleeps while it has no traffic.",
+            "sleep_after_ms": "Time without traffic after which the workload sleeps; 15m with minReplicas: 0.",
             "max_replicas": "Most replicas.",
             "metrics": "Targets; 80 percent of the CPU request when left out.",
             "scale_up": "Rate of adding replicas.",
             "scale_down": "Rate of removing replicas.",
         },
     }
+
+    @classmethod
+    def decode(cls, reader: Reader) -> Self:
+        """A stored `min_replicas` of 0 means that it was left out, so a written 0 is stored as `sleep_after_ms`."""
+        metadata, spec, written = reader.metadata(), reader.spec(AutoscalerSpec), reader.root.items.get("spec")
+        least = written.items.get("minReplicas") if isinstance(written, Mapping) else None
+        if isinstance(least, Scalar) and least.text == "0" and not spec.sleep_after_ms:
+            spec = replace(spec, sleep_after_ms=AFTER_MS_DEFAULT)
+        document = cls(reader.file, reader.root.line, metadata, spec)
+        reader.report_violations(document.violations())
+        return document

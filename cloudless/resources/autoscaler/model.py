@@ -10,6 +10,7 @@ from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import REPLICAS_MAX, validate_metadata, validate_name
 from cloudless.core.since import Since
+from cloudless.core.sleep import AFTER_MS_MAX, AFTER_MS_MIN, AFTER_REMEDY
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import QuantityError, format_bytes, format_cpu, parse_bytes, parse_cpu
 from cloudless.core.violations import Violation, bounded
@@ -66,6 +67,7 @@ class AutoscalerSpec:
     metrics: tuple[AutoscalerMetric, ...] = ()
     scale_up: ScalingRules | None = None
     scale_down: ScalingRules | None = None
+    sleep_after_ms: Annotated[int, Since(17)] = quantity("duration", key="sleepAfter")  # 0: it never sleeps
 
 
 @quick_frozen
@@ -121,6 +123,10 @@ def validate_autoscaler(metadata: Metadata, spec: AutoscalerSpec) -> Iterator[Vi
     yield from validate_metadata(metadata)
     yield from validate_name(spec.workload, "spec.workload")
     yield from bounded(spec.min_replicas, "spec.minReplicas", lowest=0, highest=REPLICAS_MAX)
+    if spec.sleep_after_ms and spec.min_replicas:
+        yield Violation("spec.sleepAfter", "a sleeping workload has no replicas", "set minReplicas to 0")
+    elif spec.sleep_after_ms and not AFTER_MS_MIN <= spec.sleep_after_ms <= AFTER_MS_MAX:
+        yield Violation("spec.sleepAfter", "the time is out of range", AFTER_REMEDY)
     least = max(1, spec.min_replicas)
     if not least <= spec.max_replicas <= REPLICAS_MAX:
         what = f"{spec.max_replicas} is out of range" if spec.max_replicas else "maxReplicas is required"

@@ -42,7 +42,7 @@ def app_status(state: State, app: App, resources: Members) -> AppStatus:
 def _is_ready(record: WorkloadRecord, status: WorkloadStatus) -> bool:
     """A cron is ready while a run is active too."""
     is_between_runs = record.spec.type is WorkloadType.CRON and status.phase is WorkloadPhase.PROGRESSING
-    return is_between_runs or status.phase is WorkloadPhase.AVAILABLE
+    return is_between_runs or status.phase in (WorkloadPhase.AVAILABLE, WorkloadPhase.SLEEPING)
 
 
 def _summary(workloads: Sequence[tuple[WorkloadRecord, WorkloadStatus]]) -> tuple[str, str]:
@@ -54,6 +54,8 @@ def _summary(workloads: Sequence[tuple[WorkloadRecord, WorkloadStatus]]) -> tupl
     if waiting:
         name, status = (failing or waiting)[0]
         return "Degraded" if failing else "Progressing", f"{name}: {status.message or str(status.phase).lower()}"
+    if any(status.phase is WorkloadPhase.SLEEPING for _, status in active) and not any(s.running for _, s in active):
+        return "Sleeping", note
     if not workloads or any(status.running or record.spec.type is WorkloadType.CRON for record, status in active):
         return "Running", note
     has_ended = all(status.completed or record.spec.type is WorkloadType.JOB for record, status in workloads)

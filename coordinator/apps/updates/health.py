@@ -9,6 +9,7 @@ from cloudless.coordinator.core.failing import CRASH_LOOP, describe_failure
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.fencing import may_run
 from cloudless.coordinator.workloads.core.views import workload_status
+from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
 from cloudless.core.model import Replica, ReplicaPhase, RunPhase, WorkloadPhase, WorkloadRecord
 from cloudless.core.spec import DependencyCondition, WorkloadType
@@ -43,6 +44,8 @@ def still_running(state: State, records: Iterable[WorkloadRecord]) -> str:
 
 def condition_of(state: State, record: WorkloadRecord, peers: Iterable[WorkloadRecord]) -> str:
     """Empty if it is unhealthy. A cron's runs are not judged, so it counts as stopped."""
+    if is_asleep(record):  # it was available when it went to sleep, and the update wakes it
+        return COMPLETED if any(each.finished for each in replicas_of(state, [record])) else RUNNING
     if record.stopped_by or record.spec.type is WorkloadType.CRON:
         return STOPPED
     if finding_of(state, record, "") is not None:
@@ -86,7 +89,7 @@ def findings(
         record = records.get(each.name)
         if record is None and each.condition != RUNNING:
             continue  # a job may delete itself when it has finished
-        if record is None or record.stopped_by:
+        if record is None or (record.stopped_by and not is_asleep(record)):
             found.append(Finding(each.name, "was stopped" if record else "was deleted", final=True, own=False))
         elif (finding := finding_of(state, record, each.condition)) is not None:
             found.append(finding)

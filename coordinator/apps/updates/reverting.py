@@ -18,6 +18,7 @@ from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.volumes.snapshots import starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, TransferStep
 from cloudless.coordinator.workloads.core.stops import USER
+from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.model import Severity
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.app.updates import AppUpdateVolume
@@ -127,7 +128,7 @@ def _keep(draft: Draft, held: AppUpdateVolume, volume: PersistentVolume) -> str:
 
 
 def recover(draft: Draft, leading_since_ms: int) -> None:
-    active = {name for name, each in draft.records.items() if not each.stopped_by}
+    active = {name for name, each in draft.records.items() if is_asleep(each) or not each.stopped_by}
     healthy_before = (health.RUNNING, health.COMPLETED)
     watched = [each for each in draft.update.workloads if each.condition in healthy_before and each.name in active]
     healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)

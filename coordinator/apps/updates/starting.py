@@ -11,6 +11,7 @@ from cloudless.coordinator.apps.updates.draft import FAILED_KEPT, TEXT_MAX, Draf
 from cloudless.coordinator.volumes.core.snapshots import is_usable
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
+from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import pinnable_tags
@@ -83,7 +84,7 @@ def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
     require_no_update(draft.app)
     changing = members(draft)
     # Nothing would show whether the new image of a stopped workload works.
-    in_use = {tag for each in changing if not each.stopped_by for tag in digests_of(each)}
+    in_use = {tag for each in changing if is_asleep(each) or not each.stopped_by for tag in digests_of(each)}
     images = tuple(each for each in draft.stored.available if each.reference in in_use)
     if not images:
         what = f"the workloads that use {_named(draft.stored.available)} are stopped"

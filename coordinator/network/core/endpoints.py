@@ -15,6 +15,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.topology import value_of
 from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.core.image_port import IMAGE_PORT, image_port
+from cloudless.coordinator.workloads.core.waking import sleep_of_service
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.ordinals import ORDINAL_LABELS, ordinal_labels, replica_name
 from cloudless.core.replacing import replace
@@ -195,6 +196,7 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
         ports = tuple(replace(port, node_port=0) for port in ports)
     bound = tuple(port.node_port if port.node_address else 0 for port in ports)
     project = service.metadata.labels.get(COMPOSE_PROJECT, "")
+    selection = selection or Selection(state)
     return CatalogueService(
         namespace=service.metadata.namespace,
         name=service.metadata.name,
@@ -216,6 +218,7 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
         compose_project=project and dns_label(project),
         compose_service=service.metadata.labels.get(COMPOSE_SERVICE, ""),
         in_app=service.spec.in_app,
+        sleep=sleep_of_service(state, selection.workloads_of(service)),
     )
 
 

@@ -17,11 +17,13 @@ from cloudless.coordinator.network.ingress.policies import decide_hosts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
+from cloudless.coordinator.workloads.core.waking import phase_of
 from cloudless.core import allowance
 from cloudless.core.access.certificate import READY, CertificateStatus
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServiceEndpoint
+from cloudless.core.sleep import SleepPhase
 from cloudless.resources.ingress.hosts import hosts_of, tls_of
 from cloudless.resources.ingress.matching import Route, port_index, routes_of
 from cloudless.resources.ingress.model import (
@@ -126,7 +128,9 @@ class Statuses:
             self._endpoints[key] = endpoints_of(self.state, service, self._selection)
         if not any(endpoint.ports[index] for endpoint in self._endpoints[key]):
             workloads = [self.state.workloads.get(each) for each in self._selection.workloads_of(service)]
-            if workloads and all(each is not None and each.stopped_by for each in workloads):
+            if workloads and all(
+                each and (each.stopped_by or phase_of(each) is SleepPhase.WAKING) for each in workloads
+            ):
                 return None
             what = "has no ready replica" + (" with that port" if self._endpoints[key] else "")
             return IngressProblem("NoReadyReplica", f"service {name} {what}", describe)

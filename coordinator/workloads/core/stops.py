@@ -2,6 +2,8 @@
 
 A stop is a reason in `WorkloadRecord.stopped_by`, so no change of the spec undoes it. A workload runs again when each
 of its reasons is lifted. A start creates no generation, except to run a finished job again.
+
+Sleep is the weakest reason: any other stop replaces it, and any start lifts it.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from cloudless.coordinator.workloads.core.records import rollouts, runs
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core.model import RolloutPhase, RolloutProgress, WorkloadRecord
 from cloudless.core.replacing import replace
+from cloudless.core.sleep import DORMANT, SLEEP, SleepPhase
 from cloudless.core.spec import WorkloadType
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -30,11 +33,11 @@ def stop_workloads(t: Transition, namespace: str, names: Collection[str], *, rea
     """Adds `reason` (a DNS label) to each workload. May be repeated. `grace_ms` above 0 replaces the specs' grace
     period for this stop. Raises NotFound, FailedPrecondition and InvalidArgument."""
     for record in _records(t, namespace, names, reason):
-        reasons = tuple(sorted({*record.stopped_by, reason}))
+        reasons = tuple(sorted({*record.stopped_by} - {SLEEP} | {reason}))
         if len(reasons) > REASONS_MAX:
             what = f"workload {namespace}/{record.metadata.name} is stopped for {REASONS_MAX} reasons already"
             raise FailedPrecondition(what, reason="TooManyStops", remedy=f"use one of {', '.join(record.stopped_by)}")
-        after = replace(record, stopped_by=reasons, stop_grace_ms=max(0, grace_ms))
+        after = replace(record, stopped_by=reasons, stop_grace_ms=max(0, grace_ms), sleep=None)
         if after != record:
             t.put_workload(replace(after, updated_at_ms=t.now_ms))
         if reasons != record.stopped_by:
@@ -50,23 +53,32 @@ def start_workloads(
     rerun: bool = False,
     restart: bool = False,
     grace_ms: int = 0,
+    cause: str = "",
 ) -> None:
     """Lifts `reason` from each workload. One that has a dependency among `names` waits for its dependencies again.
 
     `rerun` also runs exited replicas and finished jobs again. `restart` does that and replaces the running replicas,
-    with `grace_ms` as in `stop_workloads`. Raises what `stop_workloads` raises.
+    with `grace_ms` as in `stop_workloads`. `cause` explains a wake-up. Raises what `stop_workloads` raises.
     """
     for before in _records(t, namespace, names, reason):
-        record = replace(before, stopped_by=tuple(each for each in before.stopped_by if each != reason))
+        record = replace(before, stopped_by=tuple(each for each in before.stopped_by if each not in (reason, SLEEP)))
         ended = _end_replicas(t, record, exited=rerun or restart, running=restart)
         if restart:
             record = replace(record, stop_grace_ms=max(0, grace_ms))
         if record.spec.type is WorkloadType.JOB and (restart or (rerun and _has_finished(record))):
             record = next_generation(t, record, record.spec, image_digests=digests_of(record))
-        if not ended and record == before:
+        is_unchanged = not ended and record == before
+        if record.sleep is not None and record.sleep.phase in DORMANT:
+            record = replace(record, sleep=replace(record.sleep, phase=SleepPhase.WAKING, epoch=t.index))
+            t.note_workload(record)
+        if is_unchanged:
             continue
         if not record.stopped_by:
             record = _resumed(t, record, waits=any(each.workload in names for each in record.spec.depends_on))
+            if reason == SLEEP and not restart and not rerun:  # no user's change, so the revision stays
+                t.emit_workload("workload.woken", record.metadata, cause or "on request")
+                t.note_workload(record)
+                continue
             t.emit_workload("workload.started", record.metadata, f"started by {reason}", reason=reason)
         t.put_workload(replace(record, updated_at_ms=t.now_ms))
 

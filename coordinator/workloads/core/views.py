@@ -20,6 +20,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadStatus,
 )
+from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import ResourceAmounts, WorkloadType
 
 _RUNS = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
@@ -93,6 +94,8 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     troubled = [] if record.deleting else failing.failing(state, replicas)
     rollout, why = _rollout(record), failing.describe_failure(troubled[0]) if troubled else _message(state, replicas)
     overall = _phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated)
+    if overall is WorkloadPhase.AVAILABLE and not why and record.sleep is not None and record.sleep.obstacle:
+        why = f"stays awake: {record.sleep.obstacle}"
     if overall is WorkloadPhase.FAILED:
         troubled, why = [], _message(state, replicas)
     return WorkloadStatus(
@@ -111,7 +114,11 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
 
 
 def _stopped_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
-    """A workload is Progressing until its last replica has ended."""
+    """Unless it sleeps, a workload is Progressing until its last replica has ended."""
+    if record.sleep is not None and record.sleep.phase is SleepPhase.ASLEEP:
+        if record.sleep.generation != record.generation:
+            return WorkloadStatus(WorkloadPhase.PROGRESSING, message="wakes for its new version")
+        return WorkloadStatus(WorkloadPhase.SLEEPING)
     by = ", ".join(record.stopped_by)
     if has_stopped(state, record):
         return WorkloadStatus(WorkloadPhase.STOPPED, message=f"stopped by {by}")

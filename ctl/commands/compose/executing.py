@@ -17,6 +17,7 @@ from cloudless.ctl.cli.typer_internals import Context
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.commands.compose.stopping import runs
 from cloudless.ctl.commands.exec import User, execute
+from cloudless.ctl.resources.workload.waking import wake
 from cloudless.errors import FailedPrecondition
 
 ServiceName = Annotated[str, typer.Argument(metavar="SERVICE")]
@@ -72,6 +73,7 @@ def exec_(
     """
     project = Project.of(app)
     service = project.service(name)
+    wake(app, service.workload)
     replicas = project.replicas(service)
     replica = next((each for each in (replicas[index - 1 : index] if index else replicas) if runs(service, each)), None)
     if replica is None:

@@ -14,6 +14,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import Index, Services
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output import formats
+from cloudless.ctl.resources.workload.waking import wake
 from cloudless.errors import FailedPrecondition
 
 
@@ -93,6 +94,7 @@ def cp(
     name, path = there_from or there_to or ("", "")
     project = Project.of(app)
     service = project.service(name)
+    wake(app, service.workload)
     replicas = project.replicas(service)[index - 1 : index] if index else project.replicas(service)
     running = [
         each.id

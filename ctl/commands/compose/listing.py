@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import types_pb2
+from cloudless.client._workload_status import is_sleeping
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -28,7 +29,7 @@ from cloudless.ctl.resources.workload.deployed import DeployedResources
 
 Format = Annotated[Literal["table", "json"], typer.Option("--format", "-o", help="Output format.")]
 _PORTS_SHOWN: Final = 6
-_STATES: Final = ("created", "running", "restarting", "removing", "exited", "paused", "dead")
+_STATES: Final = ("created", "running", "restarting", "removing", "exited", "paused", "dead", "sleeping")
 
 
 @command("ps")
@@ -94,12 +95,12 @@ def ls(
         name, status = workload.metadata.labels[COMPOSE_PROJECT], workload.status
         has_ended = workload.stopped_by or status.failed or verdicts.is_complete(workload) or not status.desired
         state = "running" if status.running or status.ready else "exited" if has_ended else "created"
-        states.setdefault(name, Counter())[state] += 1
+        states.setdefault(name, Counter())["sleeping" if is_sleeping(workload) else state] += 1
         origins.setdefault(name, workload.metadata.annotations.get(COMPOSE_DIRECTORY, ""))
     rows = [
         (name, ", ".join(f"{state}({n})" for state, n in sorted(counts.items())) or "down", origins[name])
         for name, counts in sorted(states.items())
-        if every or counts["running"] or counts["created"]
+        if every or counts["running"] or counts["created"] or counts["sleeping"]
     ]
     if quiet:
         app.print_lines(name for name, _, _ in rows)
@@ -128,7 +129,9 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
         state = _state(replica, container)
         is_probed = state == "running" and spec.HasField("readiness_probe")
         status = replica_status(replica, away)
-        if state == "exited":
+        if is_sleeping(service.workload) and not (replica.finished and replica.node_id):
+            state, status = "sleeping", "Sleeping"
+        elif state == "exited":
             status, published = f"Exited ({container.exit_code})" if replica.node_id else "Stopped", []
         yield {
             "ID": replica.id,

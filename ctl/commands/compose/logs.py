@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.client._workload_status import is_sleeping, is_stopped
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import ago_ms, usage
 from cloudless.ctl.cli.tree import command
@@ -59,7 +60,7 @@ def logs(
     reader.since_ms, reader.index = ago_ms(since, "--since", now_ms=app.clock.now_ms()), index
     if not reader.services:
         app.note(f"note: no such service of the project {project.name!r} is deployed in namespace {app.namespace}")
-    follow = follow and not all(each.workload.stopped_by for each in reader.services)
+    follow = follow and not all(is_stopped(each.workload) for each in reader.services)
     return reader.follow(tail=lambda _: lines) if follow else reader.show(tail=lines)
 
 
@@ -152,8 +153,8 @@ class ServiceLogs:
             own = [each for each in replicas if each.workload == service.key[1]]
             if (
                 workload is None
-                or workload.stopped_by
-                or (verdicts.is_available(workload) and not workload.status.desired)
+                or is_stopped(workload)
+                or (verdicts.is_available(workload) and not workload.status.desired and not is_sleeping(workload))
             ):
                 if all(each.finished for each in own):
                     found[service.name] = 0

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import spec_pb2
+from cloudless.client._workload_status import is_sleeping, is_stopped
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output.formats import field_word
@@ -47,7 +48,9 @@ class Watch:
         for name in sorted(self.names):
             if (workload := by_name.get(name)) is None:
                 raise NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
-            if workload.stopped_by:
+            if is_sleeping(workload):
+                continue
+            if is_stopped(workload):
                 what = f"the service {service_of(workload)} is stopped by {', '.join(workload.stopped_by)}"
                 raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that stop is lifted")
             own = [each for each in replicas if each.workload == name and not each.stopping]
@@ -131,7 +134,11 @@ def _obstacle(workload: Any, waiting: Sequence[Any], workloads: Mapping[str, Any
             return cls(f"{cannot}: {_state(replica)}", reason="NotStarted", remedy=remedy)
     for need in workload.spec.depends_on:
         other = workloads.get(need.workload)
-        if other is not None and not need.optional and (other.status.failed or other.status.reason or other.stopped_by):
+        if (
+            other is not None
+            and not need.optional
+            and (other.status.failed or other.status.reason or is_stopped(other))
+        ):
             return FailedPrecondition(
                 f"{cannot}, because it depends on {service_of(other)}: {other.status.message}",
                 reason="DependencyFailed" if other.status.failed and waiting else "NotStarted",

@@ -24,6 +24,10 @@ def _targets(autoscaler: Any) -> str:
     return ", ".join(map(describe_use, metrics_of(autoscaler.spec), chain(autoscaler.status.current, repeat(UNKNOWN))))
 
 
+def _least(spec: Any) -> int:
+    return 0 if spec.sleep_after_ms else spec.min_replicas or 1
+
+
 def _replicas(autoscaler: Any) -> str:
     return str(autoscaler.status.replicas) if autoscaler.status.replicas else ""
 
@@ -41,7 +45,7 @@ def _describe(app: App, autoscaler: Any) -> Iterator[str]:
     metadata, spec, status, now_ms = autoscaler.metadata, autoscaler.spec, autoscaler.status, app.clock.now_ms()
     yield from metadata_lines(autoscaler)
     yield pair("Workload", spec.workload)
-    yield pair("Replicas", f"{_replicas(autoscaler) or '?'}, from {spec.min_replicas or 1} to {spec.max_replicas}")
+    yield pair("Replicas", f"{_replicas(autoscaler) or '?'}, from {_least(spec)} to {spec.max_replicas}")
     yield pair("Targets", _targets(autoscaler))
     yield pair("Scale up", _rules(spec.scale_up))
     yield pair("Scale down", _rules(spec.scale_down))
@@ -58,7 +62,7 @@ AUTOSCALER: Final = standard(
         NAME_COLUMN,
         Column("WORKLOAD", lambda autoscaler, _: autoscaler.spec.workload),
         Column("TARGETS", lambda autoscaler, _: _targets(autoscaler)),
-        Column("MIN", lambda autoscaler, _: str(autoscaler.spec.min_replicas or 1)),
+        Column("MIN", lambda autoscaler, _: str(_least(autoscaler.spec))),
         Column("MAX", lambda autoscaler, _: str(autoscaler.spec.max_replicas)),
         Column("REPLICAS", lambda autoscaler, _: _replicas(autoscaler)),
         AGE_COLUMN,

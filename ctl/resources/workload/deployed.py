@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._workload_status import is_stopped
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_SERVICE
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -89,8 +90,8 @@ class DeployedResources:
         for workload in self.listed("Workload", old, COMPOSE_SERVICE) if old else ():
             key, status = (workload.metadata.namespace, workload.metadata.name), workload.status
             has_exited = changes.get(key) == "unchanged" and (status.completed or status.failed)
-            if key in changes and (workload.stopped_by or has_exited):
-                state = "is stopped" if workload.stopped_by else f"has exited with status {status.exit_code}"
+            if key in changes and (is_stopped(workload) or has_exited):
+                state = "is stopped" if is_stopped(workload) else f"has exited with status {status.exit_code}"
                 state = "has failed" if has_exited and status.failed and not status.exit_code else state
                 self.note(f"note: workload/{key[1]} {state}; to start it, run `cloudlessctl compose start`")
 

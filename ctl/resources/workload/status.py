@@ -9,6 +9,7 @@ from cloudless.client._workload_status import failure as failure
 from cloudless.client._workload_status import has_runs as has_runs
 from cloudless.client._workload_status import is_available as is_available
 from cloudless.client._workload_status import is_complete as is_complete
+from cloudless.client._workload_status import is_stopped
 from cloudless.client._workload_status import newest_run as newest_run
 from cloudless.ctl.output.formats import field_word
 from cloudless.problems.model import Facts, Problem
@@ -42,7 +43,7 @@ def status(workload: Any) -> str:
     """The phase in a word or a few, adapted for jobs and crons."""
     phase = field_word(workload.status, "phase")
     kind = field_word(workload.spec, "type")
-    if workload.stopped_by and not workload.deleting:
+    if is_stopped(workload) and not workload.deleting:
         return "Stopped" if phase == "Stopped" else "Stopping"
     if kind not in RUN_TYPES:
         if phase == "Failed" and workload.status.exit_code:

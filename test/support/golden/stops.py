@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.coordinator.core.commands import Command, PutWorkload, StartWorkloads, StopWorkloads
+from cloudless.coordinator.core.commands import ChangeSleep, Command, PutWorkload, StartWorkloads, StopWorkloads
+from cloudless.coordinator.workloads.autoscalers.state import PutAutoscaler
+from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import Container, Dependency, Metadata, WorkloadSpec
+from cloudless.resources.autoscaler.model import AutoscalerSpec
 
 
 def commands() -> Iterator[tuple[str, Command]]:
@@ -19,3 +22,10 @@ def commands() -> Iterator[tuple[str, Command]]:
     yield "system/apps", StopWorkloads("shop", ("db",), "update", grace_ms=1)
     yield alice, StartWorkloads("shop", ("db", "web"), "user", rerun=True)
     yield alice, StartWorkloads("shop", ("web",), "user", restart=True, grace_ms=2_000)
+    loop = "system/sleep"
+    yield loop, ChangeSleep("shop", ("web",), SleepPhase.AWAKE, 7, obstacle="its app is being updated")
+    yield loop, ChangeSleep("shop", ("web",), SleepPhase.CLOSING, 8)
+    yield loop, ChangeSleep("shop", ("web",), SleepPhase.ASLEEP, 8)  # rejected: outdated
+    yield loop, ChangeSleep("shop", ("web",), SleepPhase.ASLEEP, 9, "no traffic for 15m")
+    yield "node/pi", ChangeSleep("shop", ("web",), SleepPhase.WAKING, cause="a connection")
+    yield alice, PutAutoscaler(Metadata("web", "shop"), AutoscalerSpec("web", max_replicas=2, sleep_after_ms=60_000))

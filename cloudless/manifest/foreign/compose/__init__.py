@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.core.image_port import IMAGE_PORT
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
-from cloudless.manifest.foreign.compose import app_names, fields, sharing, static_addresses
+from cloudless.manifest.foreign.compose import app_names, fields, sharing, sleeping, static_addresses
 from cloudless.manifest.foreign.compose.binds import note_local_paths
 from cloudless.manifest.foreign.compose.build import built
 from cloudless.manifest.foreign.compose.configs import granted
@@ -105,7 +105,9 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     enabled = dict(_enabled(defined, project))
     used = {"default", *(name for each in enabled.values() for name in _networks(each))}
     networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, of_app=bool(project.app))
-    declare_updates(project, root.inner("x-cloudless"))
+    own = root.inner("x-cloudless")
+    declare_updates(project, own)
+    sleep_after = sleeping.sleep_after(own)
     root.close()
     services: dict[str, _Service] = {}
     short = short_names(list(enabled))
@@ -120,6 +122,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     _check_aliases(project, services)
     for service in services.values():
         _workload(project, service)
+        sleeping.annotate(service.workload, sleeping.sleep_after(service.source.inner("x-cloudless")) or sleep_after)
     hosts = {service.label: service for service in services.values() if not service.attachment.guest_of}
     for service in services.values():
         if service.attachment.guest_of:

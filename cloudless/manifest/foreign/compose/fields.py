@@ -31,6 +31,7 @@ OWN_SERVICE: Final = Table(
     {
         "data": honoured("mount paths whose local directory is imported once"),
         "settings": honoured("mount paths whose local directory is mirrored at each apply"),
+        "sleepAfter": honoured("replaces the project's; `never` keeps the service awake"),
     },
 )
 OWN_VOLUME: Final = Table(
@@ -41,7 +42,13 @@ OWN_VOLUME: Final = Table(
         **dict.fromkeys(("standby", "failover"), honoured("as in a Volume manifest")),
     },
 )
-OWN_PROJECT: Final = Table("x-cloudless", {"updates": honoured("the app's update settings, as in an App manifest")})
+OWN_PROJECT: Final = Table(
+    "x-cloudless",
+    {
+        "updates": honoured("the app's update settings, as in an App manifest"),
+        "sleepAfter": honoured("the time without traffic after which the services sleep, such as 15m"),
+    },
+)
 OWN_NETWORK: Final = Table(
     "network x-cloudless", {"namespaces": honoured("other namespaces whose apps may join, if they list this one")}
 )

@@ -120,8 +120,6 @@ def autoscaler(source: Reader, target: Writer, _configs: ObjectIndex, _namespace
         scaled.refuse(
             "kind", f"the kind {kind[:60] or '(none)'} cannot be scaled", f"use one of {', '.join(_SCALABLE)}"
         )
-    if spec.peek("minReplicas") == "0":
-        spec.refuse("minReplicas", "without replicas there is no CPU or memory use to scale up on", "use 1 or more")
     for key in ("minReplicas", "maxReplicas"):
         put_number(target, f"spec.{key}", spec, key)
     metrics = [row for each in spec.items("metrics") if (row := _metric(each)) is not None]

@@ -40,7 +40,7 @@ def why_inactive(state: State, autoscaler: Autoscaler) -> str:
     if other := next((each for each in autoscalers_of(state, key) if each != autoscaler.metadata.name), ""):
         return f"inactive while autoscaler {other} also targets workload {name}; delete one of them"
     if record.stopped_by:
-        return f"inactive while workload {name} is stopped"
+        return f"inactive while workload {name} {'sleeps' if record.sleep else 'is stopped'}"
     return "" if record.spec.replicas else f"inactive while workload {name} is scaled to 0"
 
 

@@ -24,7 +24,7 @@ from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas,
 from cloudless.coordinator.workloads.core.scheduler.affinity_columns import DomainCounts
 from cloudless.coordinator.workloads.core.scheduler.gpu_pools import GpuPools
 from cloudless.coordinator.workloads.core.scheduler.host_grants import CONSENT, grant_filters
-from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
+from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences, wake_preferences
 from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict, Verdicts, judge, judge_capacity
 from cloudless.coordinator.workloads.core.scheduler.relations import relations_of
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
@@ -122,7 +122,7 @@ class Planner:
         self._moving_verdicts = [(v, terms) for v, terms in required_terms if any(t.term.own for t in terms)]
         self._soft = [each for each in self._terms if not each.term.required]
         self._moving_points = any(each.term.own for each in self._soft)
-        self._preferences = [*node_preferences(record.spec), *self._volumes.preferences]
+        self._preferences = [*node_preferences(record.spec), *wake_preferences(record), *self._volumes.preferences]
         self._preference_weight = score.preference_weight(len(self._soft) + len(self._preferences))
         self._set_scores(around.own, around.failed_on)
         self._used: dict[int, ResourceAmounts] = {}  # reservations of the nodes that got a replica, by row

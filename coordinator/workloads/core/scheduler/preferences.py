@@ -6,8 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from cloudless.coordinator.workloads.core.scheduler import node_affinity, score
+from cloudless.coordinator.workloads.core.scheduler import attributes, node_affinity, score
 from cloudless.coordinator.workloads.core.scheduler.affinity import FULL_WEIGHT
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import NodeAffinity, WorkloadSpec
 
 
@@ -21,6 +23,12 @@ class Preference:
 
 def node_preferences(spec: WorkloadSpec) -> list[Preference]:
     return [_preferred(term) for term in spec.placement.node_affinity if not term.required]
+
+
+def wake_preferences(record: WorkloadRecord) -> list[Preference]:
+    """A waking workload returns to the nodes that kept its images."""
+    nodes = record.sleep.nodes if record.sleep is not None and record.sleep.phase is SleepPhase.WAKING else ()
+    return [Preference(attributes.DOMAIN + "node", lambda node_id: score.points(node_id not in nodes))] if nodes else []
 
 
 def _preferred(term: NodeAffinity) -> Preference:

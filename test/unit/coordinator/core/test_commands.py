@@ -39,7 +39,7 @@ def test_tags_are_permanent():
         "begin_volume_snapshot": 161, "fail_volume_snapshot": 162, "record_volume_task": 163, "retry_volume_fill": 164,
         "prune_volume_repository": 165, "start_volume_transfer": 166, "advance_volume_transfer": 167,
         "keep_volume_copy": 168,
-        "amend_generation": 220, "stop_workloads": 250, "start_workloads": 251,
+        "amend_generation": 220, "stop_workloads": 250, "start_workloads": 251, "change_sleep": 420,
         "request_app_sync": 246, "record_app_git": 247, "advance_app_update": 245,
         "put_release": 210, "advance_upgrade": 211, "report_coordinator_release": 212,
         "set_recovery_key": 213,

@@ -22,7 +22,7 @@ HAS_DEFAULT = re.compile(r"by default|left out|[Tt]he default|\(default\)")
 
 # The empty value means what it says: no delay, no port, no entries. A field that is not listed must be reported.
 AS_WRITTEN = """
-    ServiceSpec.allowFrom SnapshotPolicy.schedule ServiceAccountSpec.role BucketSpec.versioning
+    ServiceSpec.allowFrom AutoscalerSpec.minReplicas SnapshotPolicy.schedule ServiceAccountSpec.role BucketSpec.versioning
     AppUpdatePolicy.schedule IngressRule.priority
     WorkloadSpec.replicas WorkloadSpec.priority ContainerPort.hostPort Probe.initialDelay Ulimit.soft Ulimit.hard
     RestartPolicy.maxRetries Rollout.maxUnavailable Rollout.minAvailable Rollout.minReady Rollout.minReadySeconds
@@ -138,7 +138,7 @@ spec:
 @pytest.mark.parametrize(
     ("text", "key", "outcome"),
     [
-        (native("Autoscaler", "{workload: a, minReplicas: 0, maxReplicas: 3}"), "minReplicas", "at least 1"),
+        (native("Autoscaler", "{workload: a, sleepAfter: 0s, maxReplicas: 3}"), "sleepAfter", "only with"),
         (native("Bucket", "{quota: 0}"), "quota", "no limit"),
         (native("Workflow", "{steps: [{name: a, approval: {approvers: []}}]}"), "approvers", "any operator"),
         (native("Workload", "{containers: [{name: a, image: a, resources: {limits: {cpu: 0}}}]}"), "cpu", "no limit"),

@@ -1,0 +1,152 @@
+"""Connects scale to zero to the rest of the agent, and answers the leader's questions."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections import Counter
+from collections.abc import Callable, Container, Iterator, Mapping
+from dataclasses import replace
+from ipaddress import IPv4Network
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from cloudless.agent.network.sleep.gate import Gate, Key
+from cloudless.api.v1.sleep_pb2 import IdleOpen, WakeRequest
+from cloudless.core.model import Assignment
+from cloudless.core.service import CatalogueService
+from cloudless.core.sleep import SleepPhase
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.agent.core.backends import Entrance
+    from cloudless.agent.network.catalogue import CatalogueCache
+    from cloudless.agent.network.isolation import Isolation
+    from cloudless.agent.network.sleep.activity import Activity
+    from cloudless.agent.network.sleep.holder import Holder
+
+log = structlog.get_logger(__name__)
+
+_POLL_S: Final = 5.0  # the kernel tracks a closed connection for at least 10 s
+_FORGET_S: Final = 900.0  # without a question, the replica is gone or no longer sleeps
+
+
+class NodeSleep:
+    """Event loop only. Set `ask` and `assignment` before `run`. `isolation` is None without replica networks."""
+
+    def __init__(self, node_id: str, catalogue: CatalogueCache | None, isolation: Isolation | None = None) -> None:
+        self.ask: Callable[[WakeRequest], None] = lambda _: None
+        self.assignment: Callable[[str], Assignment | None] = lambda _: None
+        self.gate = Gate(self._ask)
+        self._node_id, self._catalogue, self._isolation = node_id, catalogue, isolation
+        self._holder: Holder | None = None
+        self._failure = ""  # why the kernel does not hold connections
+        self._watched: dict[str, Activity] = {}  # by replica id
+        self._sessions: Counter[str] = Counter()  # likewise
+        self._watching = asyncio.Event()
+        self._polling = asyncio.Lock()
+        if catalogue is not None and isolation is None:
+            catalogue.followers.append(lambda: self.gate.update(catalogue.services))
+
+    def _ask(self, request: WakeRequest) -> None:
+        self.ask(request)
+
+    def as_routed(self, service: CatalogueService) -> CatalogueService:
+        """A waking service counts as awake on a node that has seen it accept connections."""
+        if self._holder is None or service.sleep is None or self._holder.opened.get(service.key) != service.sleep.epoch:
+            return service
+        return replace(service, sleep=replace(service.sleep, phase=SleepPhase.AWAKE))
+
+    def images(self) -> frozenset[str]:
+        """The images of the workloads that went to sleep on this node."""
+        sleeps = (each.sleep for each in self._catalogue.services.values()) if self._catalogue else ()
+        return frozenset(image for each in sleeps if each and self._node_id in each.nodes for image in each.images)
+
+    def note_check(self, replica_id: str, port: int) -> None:
+        """Call before a health check connects."""
+        if replica_id in self._watched:
+            self._watched[replica_id].checks[port] += 1
+
+    @contextlib.contextmanager
+    def in_use(self, replica_id: str) -> Iterator[None]:
+        """Counts a user's exec, copy or port forward as traffic."""
+        self._sessions[replica_id] += 1
+        try:
+            yield
+        finally:
+            self._sessions -= Counter([replica_id])
+            if replica_id in self._watched:
+                self._watched[replica_id].active_at_s = time.monotonic()
+
+    async def hold(self, services: Mapping[Key, CatalogueService], opened: Container[Entrance], *, whole: bool) -> None:
+        """See `Holder.write`. A failure keeps workloads awake, and must not affect other services."""
+        from cloudless.agent.network import families, load_balancer
+
+        assert self._catalogue is not None
+        assert self._isolation is not None
+        try:
+            if self._holder is None and any(each.sleep for each in services.values()):
+                from cloudless.agent.network.sleep.holder import Holder
+
+                self._holder = Holder(self.gate, self._catalogue, self._isolation, self.assignment)
+            if self._holder is not None:
+                await self._holder.write(services, opened, whole=whole)
+                self._failure = ""
+        except (CloudlessError, OSError) as error:
+            if str(error) != self._failure:
+                log.warning("services.cannot_hold", cause=str(error))
+            self._failure = str(error)
+        if self._failure or (whole and self._holder is None):  # a table without a queue would drop connections
+            await asyncio.to_thread(families.remove_tables, load_balancer.hold_table_name(self._isolation.bridge))
+
+    async def idle_ms(self, question: IdleOpen) -> int:
+        """Raises FailedPrecondition (CannotHold), DeadlineExceeded and OSError."""
+        from cloudless.agent.network.sleep.activity import Activity
+
+        if self._failure:
+            what = f"node {self._node_id} cannot hold connections: {self._failure}"
+            raise FailedPrecondition(what, reason="CannotHold")
+        if self._catalogue is not None:
+            await self.gate.closed(question)
+        if not question.replica_ids:
+            return 0
+        now_s = time.monotonic()
+        asked = [self._watched.setdefault(each, Activity(now_s, now_s)) for each in question.replica_ids]
+        for activity in asked:
+            activity.asked_at_s, activity.own = now_s, frozenset(question.own_addresses)
+        self._watching.set()
+        await self._poll()
+        if any(self._sessions[each] or self.assignment(each) is None for each in question.replica_ids):
+            return 0
+        return max(0, round((now_s - max(each.active_at_s for each in asked)) * 1000))
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        try:
+            while True:
+                await self._watching.wait()
+                await asyncio.sleep(_POLL_S)
+                since_s, watched = time.monotonic() - _FORGET_S, self._watched.items()
+                self._watched = {i: each for i, each in watched if each.asked_at_s > since_s and self.assignment(i)}
+                if not self._watched:
+                    self._watching.clear()
+                with contextlib.suppress(OSError):  # the next question reports it
+                    await self._poll()
+        finally:
+            if self._holder is not None:
+                await self._holder.close()
+
+    async def _poll(self) -> None:
+        if self._isolation is None or self._catalogue is None or not self._watched:
+            return
+        from cloudless.agent.network import addresses, conntrack
+
+        async with self._polling:
+            residents, here = self._isolation.residents, self._catalogue.nodes.get(self._node_id)
+            watched = {residents[i].address: each for i, each in self._watched.items() if i in residents}
+            found = await asyncio.to_thread(conntrack.served_by, watched, self._isolation.families[-1].embedding)
+            own = frozenset(str(addresses.gateway(IPv4Network(each)).ip) for each in (here.subnets if here else ()))
+            for address, activity in watched.items():
+                activity.observe(found[address], node_addresses=own, now_s=time.monotonic())
