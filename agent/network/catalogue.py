@@ -91,8 +91,10 @@ class CatalogueCache:
                 self._urgent.set()
 
     def _vital(self) -> object:
-        """What a restart must not undo: the policies, and the apps and static addresses of this node's replicas."""
-        return dict(self.policies), {each.id: each.app for each in self._own() if each.app}, self.redirects()
+        """What a restart must not undo: the policies, the services whose connections wait, and the apps and static
+        addresses of this node's replicas."""
+        held = {key for key, each in self.services.items() if each.holds_connections}
+        return dict(self.policies), held, {each.id: each.app for each in self._own() if each.app}, self.redirects()
 
     def _own(self) -> tuple[CatalogueReplica, ...]:
         return self.nodes[self._node_id].members if self._node_id in self.nodes else ()

@@ -176,3 +176,28 @@ def test_an_update_that_succeeds_can_be_undone_with_its_data(shop: Shop) -> None
 
 
 test_an_update_that_succeeds_can_be_undone_with_its_data.__test__ = IS_SOAK
+
+
+@pytest.mark.soak
+def test_a_sleeping_app_keeps_its_images_and_is_updated_and_rolled_back(shop: Shop) -> None:
+    fabric, project = shop.fabric, json.loads(shop.file.read_text())
+    shop.publish(CREATE)
+    project["x-cloudless"]["sleepAfter"] = "5s"
+    shop.file.write_text(json.dumps(project))
+    shop.compose("up", "-d", "--wait")
+
+    def until_asleep() -> None:
+        fabric.wait_for(
+            lambda: all(each.get("finished") for each in fabric.get("replicas")), what="sleep", timeout_s=180
+        )
+
+    until_asleep()
+    fabric.ctl("image", "prune")
+    assert "postgres" in fabric.ctl("image", "list", "--node", "n1").stdout
+    assert "succeeded" in fabric.ctl("app", "update", "shop").stdout
+    before = shop.facts()
+    assert before[0] == str(shop.version)
+    until_asleep()
+    shop.publish(DAMAGE, status=1)
+    assert "the old images and the old data" in fabric.ctl("app", "update", "shop", check=False).stderr
+    assert shop.facts() == before

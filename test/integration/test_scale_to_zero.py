@@ -1,4 +1,4 @@
-"""A sleeping app of a web server and PostgreSQL, on three coordinators. Clients enter at `edge`, and it runs on `home`."""
+"""A sleeping app of a web server and PostgreSQL, on three coordinators. Clients enter at `edge`; it runs on `home`."""
 
 from __future__ import annotations
 
@@ -14,12 +14,14 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
 import yaml
 
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
@@ -169,7 +171,7 @@ def test_a_sleeping_app_is_healthy_and_answers_the_first_request_with_the_client
     site.until_asleep()
     assert site.fabric.get("apps")[0]["status"]["phase"] == "Sleeping"
     assert site.compose("ps").count("Sleeping") == site.fabric.ctl("get", "workloads").stdout.count("Sleeping") == 2
-    assert not re.search(r"(workload|ingress|service)\W+(default.)?shop", site.fabric.ctl("doctor", check=False).stdout)
+    assert not re.search("shop-web|shop-db", site.fabric.ctl("doctor", check=False).stdout)
     assert site.ask(PUBLISHED, node="home") == (200, f"1 {site.net.address('home').rpartition('.')[0]}.254")
 
 
@@ -213,6 +215,10 @@ def test_the_commands_of_the_guide(site: Site) -> None:
         first, *words = shlex.split(line, comments=True)
         if words == ["ps"]:
             site.until_asleep()
+        if words[:1] == ["exec"]:  # needs a real stdin; on a stalled machine, the app may sleep again first
+            run = partial(LocalFabric.ctl, site.fabric, first, "-f", str(site.file), *words, stdin="")
+            site.fabric.wait_for(run, what="the command", retry=(CloudlessError,), timeout_s=180)
+            continue
         printed[(words or [first])[0]] = site.compose(*words) if words else site.fabric.ctl(first).stdout
     assert "Sleeping" in printed["ps"]
     assert "workload.woken" in printed["events"]
@@ -231,6 +237,23 @@ def test_a_network_policy_applies_to_held_connections(wiki: Site) -> None:
 
 
 @pytest.mark.soak
+def test_a_policy_that_admits_only_replicas_does_not_delay_one_on_another_node(wiki: Site) -> None:
+    wiki.until_asleep()
+    spec = {"podSelector": {}, "ingress": [{"from": [{"podSelector": {}}]}]}
+    wiki.apply(resource("NetworkPolicy", "inside", **spec) | {"apiVersion": "networking.k8s.io/v1"})
+    try:
+        wiki.fabric.ctl("exec", "workload/client", "--", "nc", "-w", "60", "shop-db", "5432", "-e", "true")
+    finally:
+        wiki.fabric.ctl("delete", "networkpolicy", "inside")
+
+
+@pytest.mark.soak
+def test_exec_wakes_a_workload_and_keeps_it_awake(wiki: Site) -> None:
+    wiki.until_asleep("wiki")
+    assert wiki.fabric.ctl("exec", "workload/wiki", "--", "sh", "-c", "sleep 8; echo done").stdout == "done\n"
+
+
+@pytest.mark.soak
 def test_another_namespace_wakes_nothing(wiki: Site) -> None:
     wiki.apply(on_edge("client", "sleep 9999"), namespace="other")
     wiki.until_asleep("wiki")
@@ -241,7 +264,7 @@ def test_another_namespace_wakes_nothing(wiki: Site) -> None:
 @pytest.mark.soak
 def test_a_process_wakes_a_service_through_its_proxy(wiki: Site) -> None:
     wiki.until_asleep("wiki")
-    main = {"name": "main", "process": "/bin/sh", "args": ["-c", 'curl -fsS -x "$CLOUDLESS_HTTP_PROXY" http://wiki']}
+    main = {"name": "main", "process": ["/bin/sh", "-c", 'curl -fsS -x "$CLOUDLESS_PROXY" http://wiki']}
     wiki.apply(resource("Workload", "fetch", type="job", containers=[main]))
     assert wiki.fabric.ctl("logs", "workload/fetch").stdout.strip() == "wiki"
 
@@ -249,7 +272,7 @@ def test_a_process_wakes_a_service_through_its_proxy(wiki: Site) -> None:
 @pytest.mark.soak
 def test_requests_wait_for_an_agent_that_was_killed(wiki: Site) -> None:
     wiki.until_asleep("wiki")
-    wiki.fabric.kill("edge")
+    wiki.fabric.kill("agent-edge")
     with ThreadPoolExecutor() as pool:
         answers = pool.map(wiki.ask, [INGRESS, WIKI], ["wiki.test"] * 2)
         wiki.fabric.start_agent(EDGE)

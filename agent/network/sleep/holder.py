@@ -29,7 +29,7 @@ from cloudless.core.spec import Protocol
 from cloudless.errors import ResourceExhausted
 
 _REFUSED: Final = 0x0C100000  # a packet mark
-_PROBE_TIMEOUT_S: Final = 0.5
+_PROBE_TIMEOUT_S: Final = 15.0
 _PROBED_MAX: Final = 16
 _LINGER_S: Final = 2.0  # for the service's other ports
 
@@ -164,7 +164,7 @@ class Holder:
         of_member = self._is_member(attempt, port.key)
         try:
             line = -port.number if port.on_node else port.number
-            is_open = await self._gate.wait(port.key, line, partial(_accepts, port), of_member=of_member)
+            is_open = await self._gate.wait(port.key, line, partial(self._accepts, port), of_member=of_member)
         except ResourceExhausted:
             is_open = False
         packet_id = self._packets.pop(attempt)
@@ -193,14 +193,19 @@ class Holder:
                 self.opened[key] = sleep.epoch
                 self._catalogue.announce()
 
-
-async def _accepts(port: _Port, service: CatalogueService) -> bool:
-    ready = [(each.address, number) for each, number in port.targets(service) if number and not each.not_ready]
-    return all(await asyncio.gather(*(_listens(*each) for each in ready[:_PROBED_MAX])))
+    async def _accepts(self, port: _Port, service: CatalogueService) -> bool:
+        """Skips the replicas of other nodes whose policy would refuse this node's probe."""
+        probed = [
+            (each.address, number)
+            for each, number in port.targets(service)
+            if number and not each.not_ready
+            if self._isolation.id_at(each.address) or self._catalogue.admits_process(each, number)
+        ]
+        return all(await asyncio.gather(*(_listens(*each) for each in probed[:_PROBED_MAX])))
 
 
 async def _listens(address: str, port: int) -> bool:
-    """Silence counts as listening: a policy may drop this node's probe, and a client repeats a lost SYN."""
+    """Silence counts as listening: the load balancer deals with endpoints that do not answer."""
     try:
         async with asyncio.timeout(_PROBE_TIMEOUT_S):
             _, writer = await asyncio.open_connection(address, port)

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 _POLL_S: Final = 5.0  # the kernel tracks a closed connection for at least 10 s
+_PAUSE_FACTOR: Final = 50  # of a poll's CPU time, which grows with the host's connections
 _FORGET_S: Final = 900.0  # without a question, the replica is gone or no longer sleeps
 
 
@@ -124,16 +125,19 @@ class NodeSleep:
 
     async def run(self) -> None:
         """Runs until cancelled."""
+        pause_s = _POLL_S
         try:
             while True:
                 await self._watching.wait()
-                await asyncio.sleep(_POLL_S)
+                await asyncio.sleep(pause_s)
                 since_s, watched = time.monotonic() - _FORGET_S, self._watched.items()
                 self._watched = {i: each for i, each in watched if each.asked_at_s > since_s and self.assignment(i)}
                 if not self._watched:
                     self._watching.clear()
+                began_s = time.process_time()
                 with contextlib.suppress(OSError):  # the next question reports it
                     await self._poll()
+                pause_s = max(_POLL_S, _PAUSE_FACTOR * (time.process_time() - began_s))
         finally:
             if self._holder is not None:
                 await self._holder.close()

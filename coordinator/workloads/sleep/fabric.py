@@ -12,6 +12,7 @@ from cloudless.coordinator.core.commands import StopWorkloads
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
+from cloudless.coordinator.workloads.autoscalers.demand import steps_of
 from cloudless.coordinator.workloads.sleep.groups import Group
 from cloudless.core.sleep import SLEEP
 from cloudless.errors import DeadlineExceeded
@@ -39,4 +40,5 @@ class ConnectedFabric:
         await refuse_erasure(self.backend, StopWorkloads(group.namespace, group.names, SLEEP))
 
     def steps(self, group: Group) -> int | None:
-        return None
+        counts = [count for each in group.autoscalers if (count := steps_of(self.backend, each)) is not None]
+        return sum(counts) if counts else None

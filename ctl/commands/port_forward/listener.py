@@ -68,7 +68,7 @@ class Target:
         self._app = app
         self._word = word
         self._lock = threading.Lock()
-        found, self.single = lookup.of(app, word, verb="port-forward")
+        found, self.single = lookup.awake(app, word, verb="port-forward")
         self._replica: Any = found[0] if self.single else lookup.one(app, word, verb="port-forward")
         self.name = str(self._replica.id) if self.single else f"{word} ({self._replica.id})"
 

@@ -12,6 +12,7 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources import Query, kinds
 from cloudless.ctl.resources.replica.calls import get_workload, list_replicas
 from cloudless.ctl.resources.replica.resource import REPLICA
+from cloudless.ctl.resources.workload.waking import wake
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 
 
@@ -49,10 +50,29 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
     return _some(_of_workload(app, name), f"workload/{name} has no replicas"), False
 
 
+def awake(app: App, word: str, *, verb: str) -> tuple[list[Any], bool]:
+    """Like `of`, and wakes a sleeping workload."""
+    try:
+        found, single = of(app, word, verb=verb)
+        if single or not all(each.stopping for each in found) or not _wake(app, word):
+            return found, single
+    except NotFound:
+        if not _wake(app, word):
+            raise
+    return of(app, word, verb=verb)
+
+
+def _wake(app: App, word: str) -> bool:
+    kind, _, name = word.rpartition("/")
+    if kind and (resource := resources.find(kind)).kind.name == "Service":
+        name = resource.get(app, name).spec.workload
+    return bool(name) and _is_workload(app, name) and wake(app, get_workload(app, app.namespace, name))
+
+
 def one(app: App, word: str, *, verb: str) -> Any:
     """The replica to work in: the named one, else the first ready one of a workload. For an id prefix, it prints the
-    full id. Raises FailedPrecondition."""
-    found, single = of(app, word, verb=verb)
+    full id. Wakes a sleeping workload. Raises FailedPrecondition."""
+    found, single = awake(app, word, verb=verb)
     if single:
         numbered = found[0].HasField("ordinal") and ordinal_name(found[0].workload, found[0].ordinal)
         if word.rpartition("/")[2] not in (found[0].id, found[0].workload, numbered):

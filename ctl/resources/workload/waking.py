@@ -10,8 +10,8 @@ from cloudless.core.sleep import SLEEP, WAKE_TIMEOUT_S
 from cloudless.ctl.app import App
 
 
-def wake(app: App, workload: Any) -> None:
-    """Does nothing unless it sleeps. Raises as `wait.available`."""
+def wake(app: App, workload: Any) -> bool:
+    """Returns whether it slept. Raises as `wait.available`."""
     if is_sleeping(workload):
         from cloudless.ctl.resources.workload import wait
 
@@ -20,3 +20,4 @@ def wake(app: App, workload: Any) -> None:
         request = control_pb2.StartWorkloadsRequest(namespace=namespace, names=[name], reason=SLEEP)
         app.client.call("Workload", "StartWorkloads", request, write=True)
         wait.available(app, [(namespace, name)], timeout_ms=round(WAKE_TIMEOUT_S * 1000), done=lambda _: None)
+    return is_sleeping(workload)

@@ -1,5 +1,5 @@
-"""A web server for containers. Each request inserts a row through one permanent connection to PostgreSQL at `db`, and is
-answered with the row's number and the client's address. It exits if the database is not up."""
+"""A web server for containers. Each request inserts a row through one permanent connection to PostgreSQL at `db`, and
+is answered with the row's number and the client's address. It exits if the database is not up."""
 
 import encodings.idna  # noqa: F401 (the image has only the imported modules)
 import os

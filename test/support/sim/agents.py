@@ -219,6 +219,7 @@ class SimAgent(Host):
         )
         if network is not None:
             network.membership.on_endpoints_changed(session.endpoints_changed)
+            network.sleep.ask = session.wake
             self.spawn(network.membership.run())
             self.spawn(network.catalogue.keep())
         if isinstance(world.volumes, TransferChecks):

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.network.catalogue import CatalogueCache
+from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.runtime_api import Sandbox, SandboxView
@@ -54,6 +55,7 @@ class NodeNetwork:
         )
         self.membership.port = 7000
         self.catalogue = CatalogueCache(directory / "catalogue", fabric=TRUST_DOMAIN)
+        self.sleep = NodeSleep(node_id, self.catalogue)
 
     def load(self) -> None:
         """Loads the state that the agent saved before it terminated."""

@@ -22,7 +22,8 @@ HAS_DEFAULT = re.compile(r"by default|left out|[Tt]he default|\(default\)")
 
 # The empty value means what it says: no delay, no port, no entries. A field that is not listed must be reported.
 AS_WRITTEN = """
-    ServiceSpec.allowFrom AutoscalerSpec.minReplicas SnapshotPolicy.schedule ServiceAccountSpec.role BucketSpec.versioning
+    ServiceSpec.allowFrom AutoscalerSpec.minReplicas
+    SnapshotPolicy.schedule ServiceAccountSpec.role BucketSpec.versioning
     AppUpdatePolicy.schedule IngressRule.priority
     WorkloadSpec.replicas WorkloadSpec.priority ContainerPort.hostPort Probe.initialDelay Ulimit.soft Ulimit.hard
     RestartPolicy.maxRetries Rollout.maxUnavailable Rollout.minAvailable Rollout.minReady Rollout.minReadySeconds
