@@ -53,6 +53,7 @@ nav:
           - Use secrets: secrets.md
           - Update, roll back and drain: rollouts.md
           - Scale automatically: autoscaling.md
+          - Scale to zero: scale-to-zero.md
           - Use GPUs: gpus.md
           - Debug a replica: debugging.md
           - Keep and search logs: logs.md

@@ -37,7 +37,7 @@ def checker_endpoints(
             each = Endpoints({f"{address}:{checker.port}": 1 for address in public.get(checker.server_name, ())})
             cause = f"{checker.server_name} has no public IPv4 address outside this node's networks; {NAME_A_SERVICE}"
         problem = "" if each.weights else f"every request gets 503, because its checker is unavailable: {cause}"
-        found[checker.backend] = replace(each, sticky=False, problem=problem)
+        found[checker.backend] = replace(each, sticky=False, wakes=False, problem=problem)
     return found
 
 

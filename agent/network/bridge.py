@@ -270,9 +270,12 @@ class ReplicaNetworks:
         self._ports.chunk_port = self._subnets.chunk_port
 
     async def _take_subnets(self) -> None:
+        before = self._ports.table()
         self._note_subnets()
+        if self._ports.table() != before:  # replacing a table drops the SYNs that wait for a sleeping service
+            self._table.outdate()
         await self._run(self._make_bridge)
-        await self._table.write()
+        await self._table.write(changed=False)
 
     async def _follow_subnets(self) -> None:
         unwatch = self._subnets.watch(self._subnets_changed.set)

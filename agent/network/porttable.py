@@ -57,6 +57,10 @@ class PortTable:
                 )
             )
 
+    def outdate(self) -> None:
+        """Makes the next `write` replace the table."""
+        self._stale = True
+
     def lost(self) -> None:
         """Records that the kernel's table was removed."""
         self._stale, self._served = True, frozenset()

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from bench_idle import SETTLE_S, status_mib
 
+from cloudless.api.v1.control_pb2 import GetWorkloadRequest
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
@@ -36,7 +37,7 @@ def deploy(fabric: LocalFabric, file: Path, number: int, after: str, *, start_s:
         "healthcheck": {"test": "wget -qO- 127.0.0.1:8080", "interval": "100ms", "retries": 100},
     }
     file.write_text(json.dumps({"name": f"a{number}", "services": {"web": web}, "x-cloudless": {"sleepAfter": after}}))
-    fabric.ctl("compose", "-f", str(file), "up", "-d", "--wait")
+    fabric.ctl("compose", "-f", str(file), "up", "-d")
 
 
 def until_empty(fabric: LocalFabric) -> None:
@@ -58,14 +59,19 @@ def node_mib(fabric: LocalFabric, root: Path) -> float:
     """The agent, containerd and any shims."""
     until_empty(fabric)
     time.sleep(SETTLE_S)
-    return sum(status_mib(pid, "VmRSS") for pid in {fabric.pid("agent-n1"), *processes(str(root / "containerd"))})
+    sizes = [status_mib(pid, "VmRSS") for pid in (fabric.pid("agent-n1"), *processes(str(root / "containerd")))]
+    print("MiB of the agent and of containerd's processes:", *(f"{each:.1f}" for each in sizes))
+    return sum(sizes)
 
 
 def scale_ms(fabric: LocalFabric) -> float:
     fabric.ctl("scale", "workload/a0-web", "--replicas", "0")
     until_empty(fabric)
     began_s = time.monotonic()
-    fabric.ctl("scale", "workload/a0-web", "--replicas", "1", "--wait")
+    fabric.ctl("scale", "workload/a0-web", "--replicas", "1")  # --wait would also wait for it to stay ready
+    request = GetWorkloadRequest(namespace="default", name="a0-web")
+    while not fabric.call("Workload", "GetWorkload", request).workload.status.ready:
+        time.sleep(0.01)
     took_s = time.monotonic() - began_s
     fabric.ctl("scale", "workload/a0-web", "--replicas", "0")
     return took_s * 1000
@@ -82,7 +88,7 @@ def first_answer_ms(fabric: LocalFabric, address: str) -> float:
 def measure(report: Report, fabric: LocalFabric, root: Path, address: str) -> None:
     file = root / "compose.yaml"
     deploy(fabric, file, 0, "never")
-    assert processes(MARK)
+    fabric.wait_for(lambda: processes(MARK), what="a server")
     scale_ms(fabric)
     before_mib = node_mib(fabric, root)
     for number in range(1, APPS + 1):

@@ -192,7 +192,7 @@ def test_a_sleeping_app_keeps_its_images_and_is_updated_and_rolled_back(shop: Sh
         )
 
     until_asleep()
-    fabric.ctl("image", "prune")
+    fabric.ctl("image", "prune", "--unused-for", "0s")
     assert "postgres" in fabric.ctl("image", "list", "--node", "n1").stdout
     assert "succeeded" in fabric.ctl("app", "update", "shop").stdout
     before = shop.facts()

@@ -17,7 +17,7 @@ from cloudless.ctl.cli.typer_internals import Context
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.commands.compose.stopping import runs
 from cloudless.ctl.commands.exec import User, execute
-from cloudless.ctl.resources.workload.waking import wake
+from cloudless.ctl.resources.replica.waking import wake
 from cloudless.errors import FailedPrecondition
 
 ServiceName = Annotated[str, typer.Argument(metavar="SERVICE")]

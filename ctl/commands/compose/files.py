@@ -14,7 +14,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import Index, Services
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output import formats
-from cloudless.ctl.resources.workload.waking import wake
+from cloudless.ctl.resources.replica.waking import wake
 from cloudless.errors import FailedPrecondition
 
 

@@ -12,7 +12,7 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources import Query, kinds
 from cloudless.ctl.resources.replica.calls import get_workload, list_replicas
 from cloudless.ctl.resources.replica.resource import REPLICA
-from cloudless.ctl.resources.workload.waking import wake
+from cloudless.ctl.resources.replica.waking import wake
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 
 

@@ -122,7 +122,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     _check_aliases(project, services)
     for service in services.values():
         _workload(project, service)
-        sleeping.annotate(service.workload, sleeping.sleep_after(service.source.inner("x-cloudless")) or sleep_after)
+        sleeping.annotate(service.workload, sleeping.sleep_after(service.source.detached("x-cloudless")) or sleep_after)
     hosts = {service.label: service for service in services.values() if not service.attachment.guest_of}
     for service in services.values():
         if service.attachment.guest_of:

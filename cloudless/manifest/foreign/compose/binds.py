@@ -53,6 +53,7 @@ def note_local_paths(source: Reader, project: Project) -> None:
             project.written |= set() if mount.read_only else {path}
             project.from_home |= {path} if mount.source.startswith("~") else set()
     own = source.inner("x-cloudless")
+    own.take("sleepAfter")  # see `sleeping`
     for holds in (Holds.DATA, Holds.SETTINGS):
         for target, at in strings(own, holds.value).items():
             if (path := paths.get(clean(target))) is None:

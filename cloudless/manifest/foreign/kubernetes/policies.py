@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.manifest.foreign.kubernetes_values import integer
 from cloudless.core.syntax import quantity
 from cloudless.core.syntax.label_matching import selects
 from cloudless.manifest.foreign.kubernetes.objects import NAMESPACE_NAME_LABEL, ObjectIndex
@@ -120,8 +121,8 @@ def autoscaler(source: Reader, target: Writer, _configs: ObjectIndex, _namespace
         scaled.refuse(
             "kind", f"the kind {kind[:60] or '(none)'} cannot be scaled", f"use one of {', '.join(_SCALABLE)}"
         )
-    for key in ("minReplicas", "maxReplicas"):
-        put_number(target, f"spec.{key}", spec, key)
+    target.number("spec.minReplicas", integer(spec, "minReplicas"), spec.place("minReplicas"))
+    put_number(target, "spec.maxReplicas", spec, "maxReplicas")
     metrics = [row for each in spec.items("metrics") if (row := _metric(each)) is not None]
     if "targetCPUUtilizationPercentage" in spec:
         cpu = Writer(spec.place("targetCPUUtilizationPercentage"))

@@ -27,17 +27,17 @@ WEB, NODE, MEMBER, CLIENT = ("shop", "web"), "10.0.0.1", "10.0.0.2", "192.0.2.7"
     ],
 )
 def test_the_outcome_and_length_of_a_wait_and_whether_it_wakes(phase, of_member, expected):
-    async def main():
+    async def main(_):
         asked, now_s = [], asyncio.get_running_loop().time
         began_s = now_s()
         is_open = await gate_in(phase, asked).wait(WEB, 80, accepts, of_member=of_member)
         return is_open, int(now_s() - began_s + 0.01), bool(asked)
 
-    assert simloop.run(main()) == expected
+    assert simloop.run(main) == expected
 
 
 def test_waiting_connections_are_bounded_and_share_one_request():
-    async def main():
+    async def main(_):
         closed = gate_in(SleepPhase.ASLEEP, asked := [])
         waits = asyncio.gather(*(closed.wait(WEB, 80, accepts) for _ in range(gate.PER_SERVICE_MAX)))
         await asyncio.sleep(0.1)
@@ -46,7 +46,7 @@ def test_waiting_connections_are_bounded_and_share_one_request():
         closed.update({})
         assert (any(await waits), len(asked), closed.waiting) == (False, 1, {})
 
-    simloop.run(main())
+    simloop.run(main)
 
 
 def gate_in(phase, asked):
