@@ -15,10 +15,12 @@ from pathlib import Path
 from bench_idle import SETTLE_S, status_mib
 
 from cloudless.api.v1.control_pb2 import GetWorkloadRequest
+from cloudless.api.v1.control_pb2_grpc import WorkloadServiceStub
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 
@@ -67,12 +69,15 @@ def node_mib(fabric: LocalFabric, root: Path) -> float:
 def scale_ms(fabric: LocalFabric) -> float:
     fabric.ctl("scale", "workload/a0-web", "--replicas", "0")
     until_empty(fabric)
-    began_s = time.monotonic()
-    fabric.ctl("scale", "workload/a0-web", "--replicas", "1")  # --wait would also wait for it to stay ready
     request = GetWorkloadRequest(namespace="default", name="a0-web")
-    while not fabric.call("Workload", "GetWorkload", request).workload.status.ready:
-        time.sleep(0.01)
-    took_s = time.monotonic() - began_s
+    with open_sync_channel(fabric.address(), fabric._credentials()) as channel:
+        get = WorkloadServiceStub(channel).GetWorkload
+        assert not get(request).workload.status.ready
+        began_s = time.monotonic()
+        fabric.ctl("scale", "workload/a0-web", "--replicas", "1")  # --wait would also wait for it to stay ready
+        while not get(request).workload.status.ready:
+            time.sleep(0.01)
+        took_s = time.monotonic() - began_s
     fabric.ctl("scale", "workload/a0-web", "--replicas", "0")
     return took_s * 1000
 

@@ -14,8 +14,8 @@ from cloudless.coordinator.core.state import State, Touched, WorkloadKey, touche
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.topology import value_of
 from cloudless.coordinator.network.core.address_owners import has_address
-from cloudless.core.image_port import IMAGE_PORT, image_port
 from cloudless.coordinator.workloads.core.waking import sleep_of_service
+from cloudless.core.image_port import IMAGE_PORT, image_port
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.ordinals import ORDINAL_LABELS, ordinal_labels, replica_name
 from cloudless.core.replacing import replace

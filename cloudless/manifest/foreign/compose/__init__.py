@@ -122,7 +122,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     _check_aliases(project, services)
     for service in services.values():
         _workload(project, service)
-        sleeping.annotate(service.workload, sleeping.sleep_after(service.source.detached("x-cloudless")) or sleep_after)
+        sleeping.annotate(service.workload, project.sleep_after[service.name] or sleep_after)
     hosts = {service.label: service for service in services.values() if not service.attachment.guest_of}
     for service in services.values():
         if service.attachment.guest_of:
@@ -164,7 +164,9 @@ def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
     is_empty = bool(defined.names())
     for name in defined.names():
         source = defined.inner(name, fields.SERVICE)
-        note_local_paths(source, project)
+        extension = source.inner("x-cloudless")
+        note_local_paths(source, extension, project)
+        project.sleep_after[name] = sleeping.sleep_after(extension)
         own = set(strings(source, "profiles"))
         profiles |= own
         if not _SERVICE_NAME.fullmatch(name):

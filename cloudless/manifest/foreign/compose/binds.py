@@ -44,7 +44,7 @@ def local_path(mount: Mount, project: Project) -> Path | None:
     return path if is_within or not mount.source.startswith("/") else None
 
 
-def note_local_paths(source: Reader, project: Project) -> None:
+def note_local_paths(source: Reader, own: Reader, project: Project) -> None:
     """Call for every service, enabled or not, before any is converted."""
     paths = {}
     for mount in mounts_of(Reader(Translation(""), source.node, "")).values():
@@ -52,8 +52,6 @@ def note_local_paths(source: Reader, project: Project) -> None:
             paths[mount.target] = path
             project.written |= set() if mount.read_only else {path}
             project.from_home |= {path} if mount.source.startswith("~") else set()
-    own = source.inner("x-cloudless")
-    own.take("sleepAfter")  # see `sleeping`
     for holds in (Holds.DATA, Holds.SETTINGS):
         for target, at in strings(own, holds.value).items():
             if (path := paths.get(clean(target))) is None:

@@ -40,6 +40,7 @@ class Project:
     written: set[Path] = field(default_factory=set)  # local paths that some service mounts writable
     stated: dict[Path, str] = field(default_factory=dict)  # local paths that x-cloudless calls data or settings
     from_home: set[Path] = field(default_factory=set)  # local paths that are written with ~
+    sleep_after: dict[str, tuple[str, At] | None] = field(default_factory=dict)  # each service's own setting
     builds: list[ImageBuild] = field(default_factory=list)
     uploads: list[VolumeUpload] = field(default_factory=list)  # without their namespace
     files: dict[Path, bytes] = field(default_factory=dict, repr=False)  # the Compose files and env files it has read

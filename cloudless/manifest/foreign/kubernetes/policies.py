@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.manifest.foreign.kubernetes_values import integer
 from cloudless.core.syntax import quantity
 from cloudless.core.syntax.label_matching import selects
 from cloudless.manifest.foreign.kubernetes.objects import NAMESPACE_NAME_LABEL, ObjectIndex
