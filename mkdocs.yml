@@ -63,6 +63,7 @@ nav:
           - Headers, redirects and limits: ingress-middlewares.md
           - Proxy labels and annotations: proxy-labels.md
           - Put a login in front: site-login.md
+          - Reach it privately with WireGuard: private-access.md
           - Certificates: certificates.md
       - Store data:
           - Keep data in volumes: volumes.md

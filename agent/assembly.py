@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from cloudless.agent import malloc_tuning
+from cloudless.agent.access_role import AccessRole
 from cloudless.agent.channels import volume_rounds
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
@@ -98,6 +99,7 @@ class Agent:
         self._storage = StorageLauncher(config, boot_id=boot_id())
         self._device.storage_features = self._storage.features
         self._ingress = IngressRole(config, self._calls.connection, self._storage.for_ingress)
+        self._access = AccessRole(config, self._ingress)
         self._descriptors = self._storage.descriptors = Descriptors()
         self._stand_in = StandIn(config, self._descriptors)
         self._restarting = False
@@ -452,6 +454,7 @@ class Agent:
             learn_storage_role=self._storage.want,
             learn_log_archive=log_archive.learn,
             ingress=self._ingress,
+            access=self._access,
             call_port=discovery.call_port,
             signed_lease=lambda: supervisor.signed_lease,
             recovery_copy_index=handout.newest_index,
@@ -506,6 +509,8 @@ class Agent:
             residents = network.services.isolation.residents if network.services is not None else {}
             return State(dict(self._descriptors.kept), residents, network.paths(), addresses())
 
+        fabric = fabric_of(credentials.first_bundle_pem)
+        self._access.open(fabric=fabric)
         network_jobs = [network.membership.run()]  # these stop last
         if network.overlay is not None:
             network_jobs.append(_for_ever(network.overlay.run()))
@@ -536,9 +541,8 @@ class Agent:
             limits.run(),
             upgrades.run(adopted=supervisor.ready.is_set, connected=lambda: session.connected),
             self._storage.run(storage_facts, features_changed=storage_changed),
-            self._ingress.run(
-                network, node_id=credentials.spiffe_id.name, fabric=fabric_of(credentials.first_bundle_pem)
-            ),
+            self._ingress.run(network, node_id=credentials.spiffe_id.name, fabric=fabric),
+            self._access.run(network.services, node_id=credentials.spiffe_id.name, fabric=fabric),
             StorageWatch(supervisor, router).run(),
             follow_config(supervisor.running, router),
         ]
@@ -564,7 +568,7 @@ class Agent:
         finally:
             log.info("agent.stopping")
             await cancel_all([following])
-            if self._restarting and (supervisor.running() or self._ingress.running):
+            if self._restarting and (supervisor.running() or self._ingress.running or self._access.running):
                 await self._stand_in.prepare()
             await session.goodbye("the agent is shutting down")
             await channels.close()

@@ -12,6 +12,7 @@ from cloudless.api.v1.session_pb2 import AccessLogOpen
 from cloudless.config import AgentConfig
 
 if TYPE_CHECKING:
+    from cloudless.agent.access.devices import Devices
     from cloudless.agent.ingress.auth.sockets import Coordinator
     from cloudless.agent.ingress.node import IngressNode
     from cloudless.agent.node_network import NodeNetwork
@@ -29,6 +30,8 @@ class IngressRole:
         self._coordinator = coordinator
         self._s3_gateway = s3_gateway
         self._config = config
+        self.on_change: Callable[[], None] = lambda: None  # called when `device_ports` may have changed
+        self._devices: Devices | None = None
         self._directory = config.data_dir / INGRESS_DIRECTORY
         self._node: IngressNode | None = None
         self._table: IngressTable | None = None
@@ -50,6 +53,27 @@ class IngressRole:
             self._node.take(table)
         elif table.enabled or self.running:
             self._wanted.set()
+
+    def admit(self, devices: Devices | None) -> None:
+        """Sets the private devices; None unless this node is a gateway."""
+        self._devices = devices
+        if self._node is not None:
+            self._node.admit(devices)
+
+    def device_ports(self) -> dict[int, tuple[str, int]] | None:
+        """As `access.rules.Fabric.proxy`; None while the proxy starts. Another program may have the ports of a proxy
+        that does not run, and a proxy that does not know the devices would not confine them."""
+        if self._node is None or self._report is None:
+            return None if self.running else {}
+        proxy = self._node.proxy
+        if proxy.generation is None or not all(route.device_network for route in proxy.serving.routes):
+            return {}
+        return {
+            port: ("" if listener.hosts[0] == "0.0.0.0" else listener.hosts[0], listener.port)  # noqa: S104
+            for scheme, listener in proxy.listeners.items()
+            for port in (443 if scheme == "https" else 80, listener.public_port)
+            if ":" not in listener.hosts[0]
+        }
 
     async def next_report(self, last: IngressReport | None) -> IngressReport:
         """Waits for a report other than `last`, and returns the latest."""
@@ -88,6 +112,7 @@ class IngressRole:
                 node_id, fabric, catalogue, services, meshed, coordinator=self._coordinator, s3_gateway=self._s3_gateway
             )
             self._node = IngressNode(self._config.ingress, self._directory, around, self._publish)
+            self._node.admit(self._devices)
             if self._table is not None:
                 self._node.take(self._table)
             self._wanted.clear()
@@ -100,3 +125,4 @@ class IngressRole:
         self._report = report
         reported, self._reported = self._reported, asyncio.Event()
         reported.set()
+        self.on_change()

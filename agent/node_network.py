@@ -6,7 +6,9 @@ The proxy serves replicas that have no network namespace. Each part is enabled o
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -15,11 +17,13 @@ from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.service import Overlay, Paths
+from cloudless.agent.paths import ACCESS_TABLE_FILE
 from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.state.journal import fabric_of
 from cloudless.aio.waiting import wait_for_event
 from cloudless.config import AgentConfig
 from cloudless.core.overlay.embedded import IPV6_MTU_MIN, Embedding
+from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
 
 if TYPE_CHECKING:
@@ -46,6 +50,7 @@ class NodeNetwork:
         self._descriptors = descriptors
         self._serving = asyncio.Event()
         node_id, fabric = credentials.spiffe_id.name, fabric_of(credentials.first_bundle_pem)
+        self._fabric = fabric
         mesh = config.mesh
         self.subnets = Subnets(config.runtime.subnet, mtu=mesh.mtu if mesh.listen else 0, ipv6=ipv6)
         self.membership = Membership(
@@ -96,6 +101,17 @@ class NodeNetwork:
         if self.services is not None:
             self.services.open(self.subnets.own)
             self.subnets.watch(self._listen_on_subnets)
+            self._answer_devices(self.services)
+
+    def _answer_devices(self, services: ServiceNetwork) -> None:
+        """A gateway's devices have no other DNS server, so the stand-in answers them too."""
+        path = self._config.data_dir / ACCESS_TABLE_FILE
+        if path.exists():
+            from cloudless.agent.access import devices, names
+
+            if (table := devices.load(path, fabric=self._fabric)) is not None:
+                with contextlib.suppress(CloudlessError):  # the gateway retries, and reports it
+                    names.serve(services.resolver, devices.admitted(table, now_ms=time.time_ns() // 10**6))
 
     async def preload(self) -> None:
         """Imports the overlay's code, so that no packet waits for that."""
@@ -145,6 +161,7 @@ class NodeNetwork:
                 coordinators=coordinators,
                 descriptors=self._descriptors,
             )
+            self.overlay.access_port = self._config.access.port
 
     @property
     def catalogue(self) -> CatalogueCache | None:

@@ -6,6 +6,8 @@ from pathlib import Path
 from typing import Final
 
 INGRESS_DIRECTORY: Final = "ingress"  # in the data directory of an ingress node
+ACCESS_TABLE_FILE: Final = "access-table"  # in the data directory of a gateway
+ACCESS_KEY_FILE: Final = "access-key"
 
 
 def nearest_existing(path: Path) -> Path:

@@ -13,16 +13,18 @@ running.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import shutil
 import sys
 from collections.abc import Sequence
 
+from cloudless.agent.access import tunnel
 from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.ingress import proxy
 from cloudless.agent.logs import follower, retention
 from cloudless.agent.network.bridge import ReplicaNetworks
-from cloudless.agent.paths import INGRESS_DIRECTORY
+from cloudless.agent.paths import ACCESS_KEY_FILE, ACCESS_TABLE_FILE, INGRESS_DIRECTORY
 from cloudless.agent.recovery.store import RecoveryStore
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import cgroups
@@ -64,6 +66,10 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
         fifos.close()
     await asyncio.to_thread(remove_runtime_state, runtime.containerd_namespace)
     if os.geteuid() == 0:  # only root can have created networks
+        with contextlib.suppress(OSError):  # a kernel without nftables has had no gateway
+            await asyncio.to_thread(tunnel.remove, runtime.bridge)
+        for name in (ACCESS_TABLE_FILE, ACCESS_KEY_FILE):
+            (config.data_dir / name).unlink(missing_ok=True)
         networks = ReplicaNetworks(bridge=runtime.bridge, subnet=runtime.subnet, directory=folders.network)
         try:
             await networks.remove_all()

@@ -212,3 +212,9 @@ ingress:
   program: haproxy
   # The access log is rotated at this size, and one rotated file is kept.
   access_log: 16Mi
+
+access:
+  # UDP port on which private devices connect.
+  port: 51820
+  # HOST or HOST:PORT at which devices reach access.port; empty: the router's mapping, or the node's address.
+  advertise: ""

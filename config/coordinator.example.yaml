@@ -150,6 +150,8 @@ network:
   own_subnets: []
   # IPv4 network of the services' virtual IPs; a change affects only new services.
   services: 10.192.0.0/16
+  # IPv4 network of private devices; after a change, revoke and add each device.
+  devices: 10.193.0.0/20
   # Maximum bytes per second that this coordinator relays between nodes without a direct path; 0: no relaying.
   relay: 4Mi
 

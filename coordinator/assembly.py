@@ -46,6 +46,7 @@ from cloudless.coordinator.discovery.own_address import OwnAddress
 from cloudless.coordinator.engine.members import one_of_several
 from cloudless.coordinator.engine_factory import EngineInputs, PreparedEngine
 from cloudless.coordinator.metrics import collector, endpoint
+from cloudless.coordinator.network.devices.feed import GatewayFeed
 from cloudless.coordinator.network.ingress.feed import Feed
 from cloudless.coordinator.network.relay import RelayPort
 from cloudless.coordinator.recovery.copies.shipper import RecoveryShipper
@@ -176,6 +177,7 @@ class Coordinator:
             signer=Signer(identity.certificate),
             services_network=config.network.services,
             storage_role=lambda node_id: storage_rules.role(store.snapshot.state, node_id),
+            access=GatewayFeed(store, config.network.devices),
             ingress=Feed(store, clock, lambda: Envelope.of(self.keyring)),
             on_session=caller.connected,
             admit=fenced.admit,

@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Sequence
 
 from cloudless.agent.device.system import System
+from cloudless.agent.network.addresses import access_link
 
 _CELLULAR = ("wwan", "rmnet", "ccmni", "ppp", "wwp")
 _ZERO = "00000000"
@@ -39,8 +40,8 @@ def default_interface(system: System) -> str:
 
 def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
     """The device's addresses that others may reach. Excludes loopback, link-local addresses, and the addresses of
-    `bridge`, which only replicas use. IPv4 comes first, starting with the addresses on the default router's network."""
-    inside = _networks(system, bridge)
+    `bridge` and of a gateway's tunnel. IPv4 comes first, starting with those on the default router's network."""
+    inside = (*_networks(system, bridge), *_networks(system, access_link(bridge)))
     found: list[ipaddress.IPv4Address | ipaddress.IPv6Address] = []
     leaf = ""
     for line in system.read("/proc/net/fib_trie").splitlines():

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from cloudless.agent.ingress import buckets, forwarding, middlewares, passthrough
+from cloudless.agent.ingress import buckets, forwarding, middlewares, passthrough, private
 from cloudless.agent.ingress.auth import rules as auth
 from cloudless.agent.ingress.auth.checks import Checker
 from cloudless.agent.ingress.endpoints import Endpoints
@@ -47,12 +47,13 @@ def lines(
         return
     yield from _timeouts(route.timeout_ms)
     if route.passthrough:
-        yield from (*passthrough.BACKEND, *_address_checks(route), *_servers(route, endpoints))
+        yield from (*passthrough.BACKEND, *private.checks(route), *_address_checks(route), *_servers(route, endpoints))
         return
     if route.users is not None:  # all namespaces share the limit on failures, so no ingress may choose this address
         yield "http-request set-var(txn.source) src,ipmask(32,64)"
     if route.trusted_proxies:
         yield from forwarding.believe((*proxies, *route.trusted_proxies))
+    yield from private.checks(route)
     yield from auth.on_entry(route.check, near_login=route.near_login)
     checks = {ADDRESSES: _address_checks(route), CREDENTIALS: _credential_checks(route)}
     placed = {step.check: checks.pop(step.check) for step in route.middlewares if step.check}

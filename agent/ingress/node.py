@@ -15,8 +15,9 @@ from typing import Final
 import structlog
 from prometheus_client import REGISTRY
 
+from cloudless.agent.access.devices import Devices
 from cloudless.agent.core.locality import distance_from
-from cloudless.agent.ingress import access_log, buckets, metrics, proxy, tables
+from cloudless.agent.ingress import access_log, buckets, metrics, private, proxy, tables
 from cloudless.agent.ingress.auth.addresses import PublicAddresses
 from cloudless.agent.ingress.auth.sockets import Coordinator, Sockets, no_coordinator
 from cloudless.agent.ingress.checker_endpoints import checker_endpoints, obstacles_of
@@ -64,6 +65,7 @@ class IngressNode:
         self._settings, self._directory, self._context, self._on_report = settings, directory, context, on_report
         self._table: IngressTable | None = None
         self._served_revision = 0
+        self._devices: Devices | None = None
         self._failure: tuple[str, str] = ("", "")  # reason and message
         self._obstacles: dict[str, str] = {}  # by route id
         self._reported: IngressReport | None = None
@@ -74,6 +76,11 @@ class IngressNode:
     def take(self, table: IngressTable) -> None:
         self._table = table
         self._needs_load.set()
+
+    def admit(self, devices: Devices | None) -> None:
+        if devices != self._devices:
+            self._devices = devices
+            self._needs_load.set()
 
     async def run(self) -> None:
         """Returns after removing the proxy when a route table disables it. Cancellation leaves the proxy running."""
@@ -126,6 +133,7 @@ class IngressNode:
         routing = await asyncio.to_thread(checked, table)
         self._public.want({each.server_name for each in routing.checkers if not each.service})
         routing = await self._with_buckets(routing)
+        routing = private.admitting(routing, self._devices)
         force, self._force_reload = self._force_reload, False
         try:
             await self.proxy.load(routing, self._endpoints(routing), force=force)

@@ -71,6 +71,9 @@ class Route:
     users: Users | None = None
     realm: str = ""
     allow_from: tuple[IPv4Network | IPv6Network, ...] = ()
+    private: bool = False
+    device_network: str = ""  # only on a gateway
+    devices: tuple[str, ...] = ()  # the addresses in that network that may use the route
     closed: bool = False
     check: Check | None = None
     near_login: bool = False  # see `Checks.is_near_login`
@@ -255,4 +258,5 @@ def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users
         users=lists[entry.user_list] if entry.user_list else None,
         realm=entry.realm if entry.user_list else "",
         allow_from=networks,
+        private=entry.private,
     )

@@ -42,6 +42,12 @@ def mesh_link(bridge: str) -> str:
     return name if len(name) <= _LINK_NAME_MAX else "cm" + hashlib.sha256(bridge.encode()).hexdigest()[:12]
 
 
+def access_link(bridge: str) -> str:
+    """The name of a gateway's WireGuard link."""
+    name = f"{bridge}-w"
+    return name if len(name) <= _LINK_NAME_MAX else "cw" + hashlib.sha256(bridge.encode()).hexdigest()[:12]
+
+
 def hardware_address(bridge: str) -> bytes:
     """A fixed MAC address for the bridge. Otherwise it would change as replicas are added and removed."""
     return b"\x02" + hashlib.sha256(bridge.encode()).digest()[:5]

@@ -31,7 +31,7 @@ import structlog
 from cloudless.agent.core import dns, egress_hosts
 from cloudless.agent.core.egress_hosts import NamedAddresses
 from cloudless.agent.network import egress, nft, policies, ports
-from cloudless.agent.network.addresses import gateway, hardware_address
+from cloudless.agent.network.addresses import access_link, gateway, hardware_address
 from cloudless.agent.network.families import IPV4, Family, families
 from cloudless.agent.network.families import remove_tables as remove_named
 from cloudless.agent.network.firewall import app_rules
@@ -176,6 +176,7 @@ def packets(
         "across": (
             f"iifname != {here} oifname != {here} accept",
             "ct state established,related accept",
+            f'iifname "{access_link(bridge)}" accept',  # `access.rules` confines private devices
             # Host ports are open to all namespaces.
             f"ct status dnat ct original {ip} daddr != {written(remote.services or '0.0.0.0/32')} accept",
             *((f"iifname != {here} accept",) if remote.replicas is None else ()),

@@ -20,7 +20,7 @@ from typing import Final
 
 from cloudless.agent.core.backends import ANY, NODE, Backends, Key
 from cloudless.agent.network import nft, ports, reservations
-from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.conntrack import Address, End, Flow
 from cloudless.agent.network.families import IPV4, Family, remove_tables
 from cloudless.core.service import WILDCARDS
@@ -120,6 +120,7 @@ def ruleset(
             "  chain incoming {",
             "    type nat hook prerouting priority dstnat;",
             f'    iifname "{bridge}" jump balance',
+            f'    iifname "{access_link(bridge)}" jump balance',
             f"    {enter}",
             "  }",
             "  chain local {",

@@ -102,6 +102,11 @@ class Netlink:
             info += attribute(_IFLA_ADDRESS, address)
         self._change(_RTM_NEWLINK, _F_CREATE | _F_EXCL, _link(up=True) + attribute(_IFLA_IFNAME, _name(name)) + info)
 
+    def add_link(self, name: str, *, kind: str) -> None:
+        """Creates a link that needs no parameters. The errno is EOPNOTSUPP if the kernel lacks its kind."""
+        info = attribute(_IFLA_LINKINFO, attribute(_INFO_KIND, _name(kind)))
+        self._change(_RTM_NEWLINK, _F_CREATE | _F_EXCL, _link() + attribute(_IFLA_IFNAME, _name(name)) + info)
+
     def add_veth(
         self, name: str, *, master: int, peer: str, peer_namespace: int, peer_address: bytes, mtu: int
     ) -> None:

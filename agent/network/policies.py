@@ -113,6 +113,15 @@ def table(bridge: str, known: Policies, topology: Topology, family: Family = IPV
     return Table(name, "begun", _HOOK, chains | compiler.chains, sets | compiler.sets)
 
 
+def for_link(name: str, link: str, known: Policies, topology: Topology) -> Table:
+    """Applies the ingress rules of the replicas in `topology.local`, on whichever node they run, to the connections
+    that enter on `link`. Only this node sees the real address of such a client."""
+    compiler = _Compiler(known, topology, IPV4)
+    compiler.restrict(_INGRESS)
+    chains = {"begun": (f'iifname "{link}" ct state new ip daddr vmap @ingress',), "refuse": ("reject",)}
+    return Table(name, "begun", _HOOK, compiler.chains | chains, {"nodes": ("ipv4_addr", frozenset()), **compiler.sets})
+
+
 class _Compiler:
     """Builds a chain for each policy and direction, and one for each combination of policies that a replica has."""
 

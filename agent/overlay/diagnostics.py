@@ -15,7 +15,7 @@ import structlog
 from cloudless.agent.device.network import routes
 from cloudless.agent.device.system import System
 from cloudless.agent.network import nft
-from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.firewall import diagnosis as firewalls
 from cloudless.agent.network.firewall import host_firewall, rulesets
 from cloudless.agent.network.netlink import Netlink
@@ -42,12 +42,23 @@ _FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 
 
 async def of_node(
-    config: MeshConfig, membership: Membership, *, links: Collection[str], why_not: str, away: Collection[str]
+    config: MeshConfig,
+    membership: Membership,
+    *,
+    links: Collection[str],
+    why_not: str,
+    away: Collection[str],
+    access_port: int = 0,
 ) -> Facts:
     """The facts that need no mesh. `links`: this agent's links. `why_not` and `away`: as in `Facts`."""
     port = config.listen.rpartition(":")[2]
     forwards, nftables, foreign, (blocked, closed) = await asyncio.to_thread(
-        lambda: (_forwards(), _why_no_nftables(), foreign_routes(System.here(), own=links), other_firewalls(links))
+        lambda: (
+            _forwards(),
+            _why_no_nftables(),
+            foreign_routes(System.here(), own=links),
+            other_firewalls(links, access_port),
+        )
     )
     return Facts(
         why_not=why_not,
@@ -135,7 +146,7 @@ def _forwards() -> bool:
         return True
 
 
-def other_firewalls(links: Collection[str]) -> tuple[tuple[FirewallBlock, ...], tuple[str, ...]]:
+def other_firewalls(links: Collection[str], access_port: int = 0) -> tuple[tuple[FirewallBlock, ...], tuple[str, ...]]:
     """`Facts.blocked` and `Facts.closed`; both are empty where there is no bridge for replicas. Blocks."""
     try:
         with Netlink() as kernel:
@@ -143,13 +154,17 @@ def other_firewalls(links: Collection[str]) -> tuple[tuple[FirewallBlock, ...], 
             if bridge is None:
                 return (), ()
             gateways = [each for version in (4, 6) for each in kernel.addresses(bridge.index, version=version)]
+            has_devices = kernel.link(access_link(bridge.name)) is not None
         # The default route's link, or else that of the widest network.
         others = sorted((network.prefixlen, link) for link, network, _ in routes(System.here()) if link not in links)
-        needed = firewalls.flows(
-            bridge.name, (each for each in gateways if not each.is_link_local), uplink=others[0][1] if others else ""
+        uplink = others[0][1] if others else ""
+        needed = list(
+            firewalls.flows(bridge.name, (each for each in gateways if not each.is_link_local), uplink=uplink)
         )
+        if has_devices:
+            needed += firewalls.device_flows(bridge.name, uplink=uplink, port=access_port)
         try:
-            return firewalls.blockages(rulesets.read(), list(needed)), ()
+            return firewalls.blockages(rulesets.read(), needed), ()
         except CloudlessError as error:
             log.warning("network.firewall_not_read", cause=error.message)
             return (), host_firewall.closed_chains(links)

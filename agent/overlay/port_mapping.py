@@ -48,8 +48,8 @@ class PortMapper:
         self._upnp_after_s = 0.0
         self._moved.set()
 
-    async def run(self) -> None:
-        """Keeps the mapping until cancelled, then releases it."""
+    async def run(self, *, release: Callable[[], bool] = lambda: True) -> None:
+        """Keeps the mapping until cancelled, then releases it if `release` returns True."""
         try:
             while True:
                 self._moved.clear()
@@ -60,7 +60,7 @@ class PortMapper:
                     self._changed()
                 await wait_for_event(self._moved, _REFRESH_S)
         finally:
-            if self.endpoint is not None:
+            if self.endpoint is not None and release():
                 await self._close(self._router())
 
     async def _open(self, router: str) -> Endpoint | None:

@@ -92,6 +92,7 @@ class Overlay:
         self._mapper: PortMapper | None = None
         self._fast: list[Feature] = []  # the fast path feature; empty until the mesh has started
         self._why_not = device.why_not() if config.listen else "disabled: mesh.listen is empty"
+        self.access_port = 0  # of the WireGuard gateway, for the diagnosis of firewalls
         self._members_changed = asyncio.Event()
         self._reach_changed = asyncio.Event()
 
@@ -168,7 +169,9 @@ class Overlay:
         from cloudless.agent.overlay import diagnostics
 
         links = (self._bridge, self._name)
-        facts = await diagnostics.of_node(self._config, self._membership, links=links, why_not=self._why_not, away=away)
+        facts = await diagnostics.of_node(
+            self._config, self._membership, links=links, why_not=self._why_not, away=away, access_port=self.access_port
+        )
         return facts if self._mesh is None else await diagnostics.of_mesh(facts, self._mesh)
 
     def moved(self) -> None:

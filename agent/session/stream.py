@@ -27,6 +27,7 @@ from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
+from cloudless.api.v1.access_pb2 import AccessReport, AccessTable
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
@@ -57,6 +58,17 @@ class Node(Protocol):
     ) -> bool: ...
 
     async def renew(self, renewal: Renewal) -> bool: ...
+
+
+class Access(Protocol):
+    """The node's gateway for private devices, as used by a link."""
+
+    @property
+    def running(self) -> bool: ...
+
+    def learn(self, table: AccessTable) -> None: ...
+
+    async def next_report(self, last: AccessReport | None) -> AccessReport: ...
 
 
 class Ingress(Protocol):
@@ -98,6 +110,7 @@ class LinkServices:
     learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
     learn_log_archive: Callable[[bool], None] = lambda enabled: None
     ingress: Ingress | None = None
+    access: Access | None = None
     next_port_report: Callable[[NodePortReport | None], Awaitable[NodePortReport]] | None = None
     call_port: Callable[[], int] = int
     signed_lease: Callable[[], bytes] = bytes
@@ -150,6 +163,8 @@ class Link:
             catalogue=services.learn_catalogue is not None,
             ingress=services.ingress is not None,
             ingress_running=services.ingress is not None and services.ingress.running,
+            access=services.access is not None,
+            access_running=services.access is not None and services.access.running,
             adaptive_heartbeat=True,
             assignment_patches=True,
             call_port=services.call_port(),
@@ -192,6 +207,7 @@ class Link:
                 group.create_task(self._report()),
                 group.create_task(self._report_volumes()),
                 group.create_task(self._report_ingress()),
+                group.create_task(self._report_access()),
                 group.create_task(self._report_ports()),
                 group.create_task(self._report_endpoints()),
                 group.create_task(self._send_notes()),
@@ -274,6 +290,12 @@ class Link:
             version = volumes.version
             observations = [to_proto(each, types_pb2.VolumeObservation) for each in volumes.reports()]
             await self._send(pb.ConnectRequest(volumes=pb.VolumeReport(volumes=observations)))
+
+    async def _report_access(self) -> None:
+        access, report = self._services.access, None
+        while access is not None:
+            report = await access.next_report(report)
+            await self._send(pb.ConnectRequest(access=report))
 
     async def _report_ingress(self) -> None:
         ingress, report = self._services.ingress, None
@@ -400,6 +422,8 @@ class Link:
                         parts, self._catalogue = self._catalogue, []
                         self._services.learn_catalogue(parts)
                         self._services.catalogue_position.took(parts[-1], self._identity)
+                case "access" if self._services.access is not None:
+                    self._services.access.learn(message.access)
                 case "ingress" if self._services.ingress is not None:
                     self._routes.append(message.ingress)
                     if not message.ingress.more:

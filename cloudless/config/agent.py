@@ -282,6 +282,18 @@ class IngressConfig:
 
 
 @dataclasses.dataclass(frozen=True)
+class AccessConfig:
+    """The WireGuard gateway. It runs only on a node with the label access.cloudless.io/gateway=true."""
+
+    port: int = setting(51820, "UDP port on which private devices connect.", kinds.between(1, 65535))
+    advertise: str = setting(
+        "",
+        "HOST or HOST:PORT at which devices reach access.port; empty: the router's mapping, or the node's address.",
+        kinds.OPTIONAL_ADVERTISED,
+    )
+
+
+@dataclasses.dataclass(frozen=True)
 class RegistriesConfig:
     """Where images are pulled from."""
 
@@ -370,3 +382,4 @@ class AgentConfig:
     metrics: AgentMetricsConfig = AgentMetricsConfig()
     tracing: TracingConfig = TracingConfig()
     ingress: IngressConfig = IngressConfig()
+    access: AccessConfig = AccessConfig()

@@ -241,6 +241,9 @@ class NetworkConfig:
     services: str = setting(
         "10.192.0.0/16", "IPv4 network of the services' virtual IPs; a change affects only new services.", kinds.SUBNET
     )
+    devices: str = setting(
+        "10.193.0.0/20", "IPv4 network of private devices; after a change, revoke and add each device.", kinds.SUBNET
+    )
     relay_bytes: int = setting(
         4 * 2**20,
         "Maximum bytes per second that this coordinator relays between nodes without a direct path; 0: no relaying.",

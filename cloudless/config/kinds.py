@@ -200,6 +200,7 @@ DOMAINS: Final = _each(lambda name: _is_host(name) and not _is_ip(name), "a DNS 
 DIALLED: Final = _each(partial(_is_host_port, lowest=1), "HOST:PORT, for example 192.0.2.10:8443")
 ADVERTISED: Final = _each(_is_advertised, "HOST:PORT or HOST")
 NETWORKS: Final = _each(parse_network, "an address or a network, such as 192.0.2.0/24")
+OPTIONAL_ADVERTISED: Final = _optional(_rule("HOST:PORT", _is_advertised, "HOST:PORT or HOST"))
 CERTIFICATE_NAMES: Final = _each(lambda name: _is_host(name.removeprefix("*.")), "a DNS name or an IP address")
 IP_ADDRESS: Final = _rule("ADDRESS", _is_ip, "an IP address")
 OPTIONAL_TRUST_DOMAIN: Final = _optional(

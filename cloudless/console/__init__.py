@@ -13,6 +13,7 @@ api_table    the API's routes and access rules, from the generated `api_table.js
 api_calls    `/v1`
 account      the session's user, permissions and namespaces
 joining      the join command and its QR code
+access       the WireGuard configuration of a private device, and its QR code
 recovery     makes a recovery key
 manifests    plans and applies the files that `pasted` has parsed; `app_source` and `project_files` hold them
 apps         the source of an app's revisions, their `diffs`, and following a repository

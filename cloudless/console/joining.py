@@ -35,11 +35,11 @@ async def join(exchange: Exchange) -> web.Response:
         exchange.api, "CreateToken", node_pattern=form.node or "*", ttl_ms=form.ttl_ms, max_uses=1, **place
     )
     line = line_for(made.jwt, node=form.node, archive=form.archive, download=made.download)
-    picture = await asyncio.to_thread(_qr_code, line)
+    picture = await asyncio.to_thread(qr_code, line)
     return answer({"command": line, "qrCode": picture, "token": json.loads(to_json(made.token))})
 
 
-def _qr_code(text: str) -> str:
+def qr_code(text: str) -> str:
     """Empty if the text is too long for one."""
     import segno
 

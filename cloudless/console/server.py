@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 from aiohttp import web
 
-from cloudless.console import account, api_calls, guards, joining, logins, sessions, streams, terminal
+from cloudless.console import access, account, api_calls, guards, joining, logins, sessions, streams, terminal
 from cloudless.console.exchange import Exchange, refusal
 from cloudless.console.host import Host
 from cloudless.console.sockets import Hello, Sockets
@@ -43,6 +43,7 @@ _WITH_SESSION: Final[Mapping[tuple[str, str], _Handler]] = {
     ("GET", "namespaces"): account.namespaces,
     ("POST", "logout"): logins.log_out,
     ("POST", "join"): joining.join,
+    ("POST", "access"): access.add_device,
     ("POST", "recovery-key"): _lazy("recovery", "new_key"),
     ("POST", "manifests:plan"): _lazy("manifests", "plan"),
     ("POST", "manifests:apply"): _lazy("manifests", "apply"),

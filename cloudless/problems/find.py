@@ -10,6 +10,7 @@ from cloudless.problems.rules import (
     backups,
     channels,
     coordinators,
+    gateways,
     git,
     incidents,
     ingresses,
@@ -42,6 +43,7 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     incidents.problems,
     pipelines.problems,
     channels.problems,
+    gateways.problems,
 )
 
 

@@ -8,7 +8,18 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 # The kinds of problems. `backup` has both fabric-wide and namespaced ones.
-FABRIC_KINDS: Final = ("agents", "backup", "channel", "coordinator", "node", "nodes", "storage", "upgrade", "versions")
+FABRIC_KINDS: Final = (
+    "agents",
+    "backup",
+    "channel",
+    "coordinator",
+    "gateway",
+    "node",
+    "nodes",
+    "storage",
+    "upgrade",
+    "versions",
+)
 NAMESPACED_KINDS: Final = (
     "app",
     "autoscaler",
@@ -69,6 +80,7 @@ class Facts:
     upgrade: Any = None  # GetUpgradeResponse
     channels: Any = None  # ListNotificationChannelsResponse
     alerts: Any = None  # GetAlertStatusResponse
+    access: Any = None  # ListAccessDevicesResponse
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,5 +120,6 @@ SOURCES: Final = (
     Source("upgrade", "Upgrade", "GetUpgrade", only="omit_machines"),
     Source("channels", "NotificationChannel", "ListNotificationChannels"),
     Source("alerts", "Alert", "GetAlertStatus"),
+    Source("access", "AccessDevice", "ListAccessDevices"),
     Source("storage", "Repair", "GetStorageStatus"),
 )

@@ -5,6 +5,7 @@ policies      the NetworkPolicy kind, which nodes evaluate
 core          pure: the endpoints of services, the subnets of nodes, and access to tunnels and images
 ingress       the Ingress kind; `ingress.table` builds the routes, and `ingress.feed` sends them to the ingress nodes
 certificates  the stored certificates of ingresses, which `ingress.issuance` orders and renews on the leader
+devices       private access: the devices of users, and the table of their WireGuard gateways
 relay         serves STUN, and relays overlay packets between nodes that have no direct path
 
 Endpoints and policies reach the nodes through the coordinator's `sessions`. On a node, see `agent.network`,
@@ -28,7 +29,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("certificates", "ingress", "policies", "services"),
-    api=("ingress", "policies", "services"),
+    state=("certificates", "devices", "ingress", "policies", "services"),
+    api=("devices", "ingress", "policies", "services"),
     loops=_loops,
 )

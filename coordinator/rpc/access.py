@@ -96,6 +96,7 @@ CLUSTER_VIEWER: Final = Rule(_USERS, Role.VIEWER, Scope.CLUSTER)
 CERTIFIED_USER: Final = Rule(_USERS, by_certificate=True)
 CERTIFIED_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, by_certificate=True)
 INVITING_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, yields_credentials=True)
+DELEGATING_USER: Final = Rule(_USERS, yields_credentials=True)
 # For unary login RPCs on the API listener. Credentials are ignored, and the caller is `call.ANONYMOUS`.
 LOGIN: Final = Rule(frozenset({ANONYMOUS.kind}))
 # For the enrollment listener, which does not authenticate. On the API listener this rule admits nobody.

@@ -15,9 +15,9 @@ import structlog
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.policies import has_policies
-from cloudless.coordinator.sessions.ingress_link import IngressFeed
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
+from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.store.store import Store
@@ -51,7 +51,7 @@ class Dispatcher:
     node_ready: Callable[[str], None]
     node_removed: Callable[[str], None]
     on_coordinators_changed: Callable[[], None]
-    ingress: IngressFeed | None = None
+    feeds: Sequence[IngressFeed | AccessFeed] = ()
 
     def __post_init__(self) -> None:
         self._to_call: dict[Callable[[], None], None] = {}  # pending session notifications, in order
@@ -68,8 +68,8 @@ class Dispatcher:
             state = snapshot.state
             self._coordinators_changed()
             self.catalogue.restart(state)
-            if self.ingress is not None:
-                self.ingress.changed(None)
+            for feed in self.feeds:
+                feed.changed(None)
             self._nodes_changed(state)
             for session in list(self.sessions.values()):
                 self._after_gap(session, state)
@@ -97,8 +97,8 @@ class Dispatcher:
 
     def _on_batch(self, before: State, after: State, changes: Sequence[Change]) -> None:
         self.catalogue.note(before, after, changes)
-        if self.ingress is not None:
-            self.ingress.changed(changes)
+        for feed in self.feeds:
+            feed.changed(changes)
         told = nodes_to_notify(before, after, changes)
         self._to_each([s.assignments_changed for node_id in told if (s := self.sessions.get(node_id)) is not None])
         nodes = [change.key for change in changes if change.kind == "node"]

@@ -34,10 +34,10 @@ from cloudless.coordinator.sessions.dispatcher import Dispatcher
 from cloudless.coordinator.sessions.duplicate_identity import IdentityConflicts, replaced
 from cloudless.coordinator.sessions.failure_detector import FailureDetector
 from cloudless.coordinator.sessions.heartbeat_pacer import HeartbeatPacer
-from cloudless.coordinator.sessions.ingress_link import IngressFeed
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.peer_sessions import Announcer, Observer, Peers, RemoteSession, RemoteSessions
 from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
+from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession, SessionStream
 from cloudless.coordinator.sessions.status_recorder import ID_LENGTH_MAX, removed
@@ -101,11 +101,13 @@ class SessionHub:
         jitter: Callable[[], float] = random.random,
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
         ingress: IngressFeed | None = None,
+        access: AccessFeed | None = None,
         on_session: Callable[[str, str, int], None] = lambda node_id, address, call_port: None,
         admit: Callable[[str, session_pb2.Hello], Awaitable[None]] | None = None,
     ) -> None:
         self._admit_history = admit
         self._ingress = ingress
+        self._access = access
         self._on_session = on_session
         self._storage_role = storage_role  # whether a node should run a storage process, and whether as a gateway
         self._store = store
@@ -168,7 +170,7 @@ class SessionHub:
             node_ready=self._detector.recorded_ready,
             node_removed=self._removed,
             on_coordinators_changed=self._observer.members_changed,
-            ingress=ingress,
+            feeds=[feed for feed in (ingress, access) if feed is not None],
         )
         self._tasks: list[asyncio.Task[None]] = []
         self._calls = TaskSet()
@@ -260,6 +262,7 @@ class SessionHub:
             is_other=is_other,
             storage_role=self._storage_role,
             ingress=self._ingress,
+            access=self._access,
         )
         self._replace(node_id, session)
         self._on_session(node_id, address, hello.call_port)

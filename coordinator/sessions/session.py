@@ -29,8 +29,8 @@ from cloudless.coordinator.core.health.heartbeat_interval import node_interval_m
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
-from cloudless.coordinator.sessions.ingress_link import IngressFeed, IngressPeer
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
+from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed, RolePeer
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.status_recorder import (
     ID_LENGTH_MAX,
@@ -88,6 +88,7 @@ class AgentSession:
         is_other: Callable[[Node], bool] = lambda node: False,
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
         ingress: IngressFeed | None = None,
+        access: AccessFeed | None = None,
     ) -> None:
         self._storage_role = storage_role
         self.node_id = node_id
@@ -159,8 +160,10 @@ class AgentSession:
         self._addresses_due = False
         self._write_due = asyncio.Event()
         self._write_due.set()
-        peer = IngressPeer(node_id, address, hello.ingress_running, is_other, self._write_due.set)
+        peer = RolePeer(node_id, address, hello.ingress_running, is_other, self._write_due.set)
         self._ingress = ingress.attach(peer) if ingress is not None and hello.ingress else None
+        peer = RolePeer(node_id, address, hello.access_running, is_other, self._write_due.set)
+        self._access = access.attach(peer) if access is not None and hello.access else None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first heartbeat may be read late
 
@@ -237,6 +240,8 @@ class AgentSession:
             self._ended.cancel()
             if self._ingress is not None:
                 self._ingress.close()
+            if self._access is not None:
+                self._access.close()
             await cancel_all(tasks)
             self._recorder.close()
 
@@ -275,6 +280,8 @@ class AgentSession:
                 self._recorder.take_denial(message.egress_denial)
             elif kind == "ingress" and self._ingress is not None:
                 self._ingress.take(message.ingress)
+            elif kind == "access" and self._access is not None:
+                self._access.take(message.access)
             elif kind == "goodbye":
                 self.left = f"{LEFT}: {message.goodbye.reason[:200]}" if message.goodbye.reason else LEFT
                 return
@@ -359,7 +366,7 @@ class AgentSession:
             if self._assignments_due and self._current.is_set():
                 await self._send_assignments()
                 if self._dismissal is not None:
-                    await self._send_ingress()
+                    await self._send_role_tables()
                     self.end(self._dismissal)
                     return
                 if self._heartbeat_ack is None and self._wanted_interval_ms() < self._asked_ms:
@@ -369,8 +376,8 @@ class AgentSession:
             if self._catalogue is not None and self._catalogue_due and self._current.is_set():
                 self._catalogue_due = False
                 await self._send_catalogue(self._catalogue)
-            if self._ingress is not None and self._current.is_set():
-                await self._send_ingress()
+            if self._current.is_set():
+                await self._send_role_tables()
             if self._addresses_due:
                 await self._send_addresses()
             if self._network_due and self._current.is_set():
@@ -459,7 +466,9 @@ class AgentSession:
                 await self._send(catalogue=message)
             self._catalogue_version = version
 
-    async def _send_ingress(self) -> None:
+    async def _send_role_tables(self) -> None:
+        for table in self._access.due() if self._access is not None else ():
+            await self._send(access=table)
         for part in self._ingress.due() if self._ingress is not None else ():
             await self._send(ingress=part)
 

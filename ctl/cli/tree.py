@@ -60,6 +60,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "backup": ("backup:backup", "Show which data has copies, and recover from them."),
     "image": ("image.command:image", "Manage images on nodes."),
     "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
+    "access": ("access:access", "Reach services from laptops and phones, with the WireGuard app."),
     "notify": ("notify:notify", "Send problems to ntfy, mail, chat or a webhook."),
     "dev": ("dev:dev", "Run a local fabric for development."),
     "machine": ("machine.command:machine", "Install Cloudless on machines over SSH."),

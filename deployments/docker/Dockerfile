@@ -29,7 +29,7 @@ ENV PATH=/opt/cloudless/bin:$PATH
 FROM programs AS device
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends containerd runc mount nftables iproute2 tini \
-    catatonit e2fsprogs xfsprogs haproxy \
+    catatonit e2fsprogs xfsprogs haproxy wireguard-tools wireguard-go \
  && rm -rf /var/lib/apt/lists/*
 COPY deployments/docker/containerd.toml /etc/containerd/config.toml
 ENV CLOUDLESS_DATA_DIR=/var/lib/cloudless/agent

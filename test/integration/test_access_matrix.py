@@ -79,7 +79,10 @@ EXPECTED = {
         PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
         ResetAuditLog PutRecoveryKey
     """,
-    "user": "WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo",
+    "user": """
+        WhoAmI CanI GetLogArchive ListApiTokens RevokeApiToken EndConsoleSessions GetStatus ServerReflectionInfo
+        AddAccessDevice ListAccessDevices RevokeAccessDevice
+    """,
     "user certificate": "RenewUserCertificate CreateApiToken",
     "user node": "ListCoordinators Check Watch",
     "node": """

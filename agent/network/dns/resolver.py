@@ -38,6 +38,8 @@ _LOCAL, _CACHED = QUESTIONS.labels("catalogue"), QUESTIONS.labels("cache")
 _ASKED, _BAD = QUESTIONS.labels("upstream"), QUESTIONS.labels("refused")
 
 Tell: TypeAlias = Callable[[str, bytes], Coroutine[Any, Any, None] | None]
+# Gets a query, its source and the response's size limit. Returns None for a name that the upstream servers resolve.
+View: TypeAlias = Callable[[dns.Query, str, int], bytes | Referral | None]
 _Pending: TypeAlias = Callable[[], Coroutine[Any, Any, bytes]]  # asks the upstream servers, and returns the answer
 
 PORT: Final = 53
@@ -73,6 +75,7 @@ class Resolver:
     before_answering: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
 
     def __post_init__(self) -> None:
+        self.views: dict[IPv4Network, View] = {}  # replace `names` for networks whose clients are not replicas
         self._own_upstreams: dict[NameServers, Upstream] = {}
         self._networks: dict[IPv4Network, str] = {}  # the served networks, with the resolver's address in each
         self._servers = TaskSet()
@@ -169,14 +172,15 @@ class Resolver:
         namespace = resident.namespace if resident is not None else ""
         client = Client(namespace, self._networks.get(network, ""), self.app_replica_at(source))
         bytes_max = dns.MESSAGE_MAX if tcp else query.udp_bytes
-        found = self.names.answer(query, bytes_max=bytes_max, client=client)
+        view = self.views.get(network)
+        found = view(query, source, bytes_max) if view else self.names.answer(query, bytes_max=bytes_max, client=client)
         if isinstance(found, bytes):
             _LOCAL.inc()
             return found if zone_of(query.labels) else _AliasAnswer(found)
         upstream = self._upstream_of(resident)
         if found is not None:
             return partial(self._complete, found, upstream, source, bytes_max)
-        fallback = self.names.unqualified(query, bytes_max=bytes_max, client=client)
+        fallback = None if view else self.names.unqualified(query, bytes_max=bytes_max, client=client)
         if fallback is None and (known := upstream.remembered(message)) is not None:
             _CACHED.inc()
             # The answer may have been cached from a TCP response, and be too long.

@@ -9,12 +9,13 @@ from ipaddress import IPv4Interface, IPv6Interface
 from pathlib import PurePath
 from typing import Final
 
-from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.firewall import rule_evaluation
 from cloudless.agent.network.firewall.rule_evaluation import BaseChain, Drop, Packet, Ruleset
 from cloudless.core.overlay.diagnosis import FirewallBlock
 
 _RULE_CHARS_MAX: Final = 200
+_TUNNEL: Final = "WireGuard gateway"  # the only flow whose link is not the agent's, and must not become trusted
 _FAMILIES: Final = {"ip": "ipv4", "ip6": "ipv6"}  # an `inet` table sees both families
 
 
@@ -47,6 +48,18 @@ def flows(bridge: str, gateways: Iterable[IPv4Interface | IPv6Interface], *, upl
             yield Flow("outbound traffic", "forward", {**sent, "oif": uplink})
             yield Flow("published ports", "forward", {**received, **published}, "oif")
             yield Flow("published ports", "forward", {**published, "oif": mesh}, "oif")
+
+
+def device_flows(bridge: str, *, uplink: str, port: int) -> Iterator[Flow]:
+    """The traffic of a gateway for private devices, which listens on this UDP port."""
+    first = {"family": "ipv4", "state": "new", "status": "", "iif": access_link(bridge)}
+    local = {**first, "oif": "", "daddr_type": "local"}
+    if uplink:
+        yield Flow(_TUNNEL, "input", {**local, "iif": uplink, "protocol": "udp", "dport": str(port)})
+    for protocol, offered in (("udp", "53"), ("tcp", "53"), ("tcp", "80"), ("tcp", "443")):
+        yield Flow("traffic from private devices", "input", {**local, "protocol": protocol, "dport": offered})
+    for link in (bridge, mesh_link(bridge)):
+        yield Flow("traffic from private devices", "forward", {**first, "protocol": "tcp", "oif": link})
 
 
 def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[FirewallBlock, ...]:
@@ -92,9 +105,16 @@ def _rule(ruleset: Ruleset, base: BaseChain, drop: Drop) -> str:
 
 def _command(manager: str, drops: Sequence[tuple[Ruleset, BaseChain, Flow, Drop]]) -> str:
     if manager == "firewalld":
-        links = _unique(f"--change-interface={flow.packet[flow.side]}" for _, _, flow, _ in drops)
-        return shlex.join(["firewall-cmd", "--permanent", "--zone=trusted", *links]) + " && firewall-cmd --reload"
+        return _firewalld([flow for _, _, flow, _ in drops])
     return " && ".join(_unique(shlex.join(_allow(manager, ruleset, base, flow)) for ruleset, base, flow, _ in drops))
+
+
+def _firewalld(blocked: Sequence[Flow]) -> str:
+    links = _unique(f"--change-interface={flow.packet[flow.side]}" for flow in blocked if flow.name != _TUNNEL)
+    ports = _unique(f"--add-port={flow.packet['dport']}/udp" for flow in blocked if flow.name == _TUNNEL)
+    changes = (("--zone=trusted", *links) if links else (), ports)
+    commands = (shlex.join(["firewall-cmd", "--permanent", *each]) for each in changes if each)
+    return " && ".join((*commands, "firewall-cmd --reload"))
 
 
 def _allow(manager: str, ruleset: Ruleset, base: BaseChain, flow: Flow) -> list[str]:

@@ -8,13 +8,13 @@ removed with it. iptables keeps its rules in nftables, or in the kernel's older 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 import structlog
 
 from cloudless.agent.network import netfilter, nft
-from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.firewall import iptables_legacy
 from cloudless.agent.network.netfilter import Chain
 from cloudless.agent.network.ports import table_name
@@ -22,6 +22,7 @@ from cloudless.agent.network.ports import table_name
 log = structlog.get_logger(__name__)
 # The chains of iptables, each with its tables. The resolver has no IPv6 address.
 _SHARED: Final = {"FORWARD": ("ip filter", "ip6 filter"), "INPUT": ("ip filter",)}
+_DUAL_STACK: Final = dict.fromkeys(_SHARED, ("ip filter", "ip6 filter"))
 _DNS: Final = ("udp", "tcp")
 
 
@@ -64,6 +65,33 @@ def allow_storage_ports(bridge: str, ports: Collection[tuple[str, int]], *, repl
             old.append(("-i", link, "-p", "tcp", "--dport", str(port), *accept) for link, port in ports)
 
 
+def allow_devices(bridge: str, port: int, *, replace: bool) -> None:
+    """Appends rules for a gateway's UDP port and for its tunnel, whose traffic `access.rules` filters. `replace`:
+    existing rules may be for another port. Raises as `allow_forwarding`."""
+    comment, link = _devices_comment(bridge), access_link(bridge)
+    if replace:
+        _remove(comment)
+    for chain in _shared_chains(_DUAL_STACK):
+        if chain.name == "INPUT" and chain.drops and not netfilter.rules_with(comment, chain):
+            rules = (
+                f'{each} counter accept comment "{comment}"' for each in (f"udp dport {port}", f'iifname "{link}"')
+            )
+            nft.run("".join(f"add rule {chain.table} INPUT {rule}\n" for rule in rules))
+    accept = ("-m", "comment", "--comment", comment, "-j", "ACCEPT")
+    for old in iptables_legacy.chains("INPUT"):
+        if old.drops and not old.with_comment(comment):
+            old.append([("-p", "udp", "--dport", str(port), *accept), ("-i", link, *accept)])
+
+
+def remove_device_rules(bridge: str) -> None:
+    """Idempotent. Raises as `allow_forwarding`."""
+    _remove(_devices_comment(bridge))
+
+
+def _devices_comment(bridge: str) -> str:
+    return f"{table_name(bridge)}:devices"
+
+
 def remove_rules(bridge: str) -> None:
     """Removes all rules that the agent appended. Idempotent. Raises as `allow_forwarding`."""
     _remove(table_name(bridge))
@@ -75,10 +103,10 @@ def _storage_comment(bridge: str) -> str:
 
 
 def _remove(comment: str) -> None:
-    for chain in _shared_chains():
+    for chain in _shared_chains(_DUAL_STACK):
         if found := netfilter.rules_with(comment, chain):
             nft.run("".join(f"delete rule {chain.table} {chain.name} handle {handle}\n" for handle in found))
-    for old in _legacy_chains():
+    for old in (chain for name in _SHARED for chain in iptables_legacy.chains(name)):
         old.delete(old.with_comment(comment))
 
 
@@ -98,8 +126,8 @@ def closed_chains(links: Collection[str]) -> tuple[str, ...]:
     return (*new, *old)
 
 
-def _shared_chains() -> Iterator[Chain]:
-    for name, tables in _SHARED.items():
+def _shared_chains(shared: Mapping[str, Collection[str]] = _SHARED) -> Iterator[Chain]:
+    for name, tables in shared.items():
         yield from (each for each in netfilter.base_chains(name.lower()) if each.table in tables and each.name == name)
 
 

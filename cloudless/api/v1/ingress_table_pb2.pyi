@@ -27,7 +27,7 @@ class IngressTable(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., more: bool = ..., enabled: bool = ..., routes: _Optional[_Iterable[_Union[IngressRoute, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[IngressCertificate, _Mapping]]] = ..., user_lists: _Optional[_Iterable[_Union[IngressUserList, _Mapping]]] = ..., challenges: _Optional[_Iterable[_Union[IngressChallenge, _Mapping]]] = ...) -> None: ...
 
 class IngressRoute(_message.Message):
-    __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "trusted_proxies", "when", "priority", "forward_auth", "login", "console", "bucket")
+    __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed", "middlewares", "sticky_cookie", "backend_tls", "deny_from", "private", "trusted_proxies", "when", "priority", "forward_auth", "login", "console", "bucket")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     INGRESS_FIELD_NUMBER: _ClassVar[int]
@@ -49,6 +49,7 @@ class IngressRoute(_message.Message):
     STICKY_COOKIE_FIELD_NUMBER: _ClassVar[int]
     BACKEND_TLS_FIELD_NUMBER: _ClassVar[int]
     DENY_FROM_FIELD_NUMBER: _ClassVar[int]
+    PRIVATE_FIELD_NUMBER: _ClassVar[int]
     TRUSTED_PROXIES_FIELD_NUMBER: _ClassVar[int]
     WHEN_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
@@ -77,6 +78,7 @@ class IngressRoute(_message.Message):
     sticky_cookie: _ingress_options_pb2.IngressStickyCookie
     backend_tls: _ingress_options_pb2.IngressBackendTls
     deny_from: _containers.RepeatedScalarFieldContainer[str]
+    private: bool
     trusted_proxies: _containers.RepeatedScalarFieldContainer[str]
     when: _containers.RepeatedCompositeFieldContainer[_ingress_options_pb2.IngressCondition]
     priority: int
@@ -84,7 +86,7 @@ class IngressRoute(_message.Message):
     login: bool
     console: bool
     bucket: _ingress_options_pb2.IngressBucket
-    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., user_list: _Optional[str] = ..., realm: _Optional[str] = ..., allow_from: _Optional[_Iterable[str]] = ..., closed: _Optional[str] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: bool = ..., console: bool = ..., bucket: _Optional[_Union[_ingress_options_pb2.IngressBucket, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., user_list: _Optional[str] = ..., realm: _Optional[str] = ..., allow_from: _Optional[_Iterable[str]] = ..., closed: _Optional[str] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., when: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressCondition, _Mapping]]] = ..., priority: _Optional[int] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: bool = ..., console: bool = ..., bucket: _Optional[_Union[_ingress_options_pb2.IngressBucket, _Mapping]] = ...) -> None: ...
 
 class IngressCertificate(_message.Message):
     __slots__ = ("id", "hosts", "chain_pem", "key_pem")

@@ -88,6 +88,7 @@ class IngressManifest(Document):
             "sticky_cookie": "Keeps each browser with one replica.",
             "backend_tls": "How replicas with the protocol https are verified.",
             "deny_from": "Client addresses or networks that may not use the routes.",
+            "private": "Answers only private devices (`cloudlessctl access`) and the networks of allowFrom.",
             "trusted_proxies": "Addresses or networks of proxies in front, whose X-Forwarded-* headers are believed.",
         },
     }
@@ -97,6 +98,6 @@ class IngressManifest(Document):
 
     def rank(self) -> int:
         """Protected routes go first: until they exist, an open route for / would serve their paths."""
-        if self.spec.forward_auth or self.spec.login:
+        if self.spec.forward_auth or self.spec.login or self.spec.private:
             return 0
         return 0 if self.spec.basic_auth is not None or self.spec.allow_from or self.spec.deny_from else 1

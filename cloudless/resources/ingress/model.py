@@ -99,6 +99,7 @@ class IngressSpec:
     forward_auth: Annotated[IngressForwardAuth | None, Since(17)] = None
     login: Annotated[IngressLogin | None, Since(17)] = None
     console: Annotated[bool, Since(17)] = False
+    private: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen

@@ -25,7 +25,7 @@ from cloudless.resources.ingress.option_rules import (
 )
 
 RULES_MAX: Final = 1000
-_PASSTHROUGH_FIELDS: Final = ("rules", "tls", "timeout_ms", "allow_from", "deny_from", "share_hosts_with")
+_PASSTHROUGH_FIELDS: Final = ("rules", "tls", "timeout_ms", "allow_from", "deny_from", "private", "share_hosts_with")
 HOST_LENGTH_MAX: Final = 253
 PATH_LENGTH_MAX: Final = 512
 TIMEOUT_MS_MAX: Final = model.TIMEOUT_MS_NONE

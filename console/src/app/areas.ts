@@ -14,7 +14,7 @@ export const AREAS = [
   { segments: ["notifications", "silences"], Routes: lazy(() => import("@/areas/notify/routes")) },
   { segments: ["tasks"], Routes: lazy(() => import("@/areas/tasks/routes")) },
   {
-    segments: ["users", "tokens", "policies", "quotas", "secrets", "audit"],
+    segments: ["users", "tokens", "access", "policies", "quotas", "secrets", "audit"],
     Routes: lazy(() => import("@/areas/admin/routes")),
   },
   { segments: ["docs"], Routes: lazy(() => import("@/areas/docs/routes")) },

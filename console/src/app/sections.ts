@@ -94,6 +94,7 @@ export const SECTIONS: Section[] = [
     pages: [
       { label: "Users", href: "/users", needs: "ListUsers" },
       { label: "Tokens", href: "/tokens" },
+      { label: "Private access", href: "/access" },
       { label: "Policies", href: "/policies", uses: "policies" },
       { label: "Quotas", href: "/quotas", uses: "quotas" },
       { label: "Secrets", href: "/secrets", needs: "ListSecrets", uses: "secrets" },

@@ -27,7 +27,7 @@ from cloudless.coordinator.network.ingress.reports import report_of
 from cloudless.coordinator.network.ingress.state import SCHEMA, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node
-from cloudless.coordinator.sessions.ingress_link import IngressPeer
+from cloudless.coordinator.sessions.role_feed import RolePeer
 from cloudless.coordinator.store.snapshotter import Snapshot
 from cloudless.coordinator.store.store import Store
 from cloudless.core.allowance import Allowance, Exceeded
@@ -47,7 +47,7 @@ _Result = tuple[table.RouteTable, list[pb.IngressTable] | None]
 
 
 class Feed:
-    """Implements `sessions.ingress_link.IngressFeed`. Event loop only."""
+    """Implements `sessions.role_feed.IngressFeed`. Event loop only."""
 
     def __init__(self, store: Store[State], clock: Clock, envelope: Callable[[], Envelope]) -> None:
         self.store = store
@@ -66,7 +66,7 @@ class Feed:
         self._gathering: asyncio.TimerHandle | None = None
         self._deadline: asyncio.TimerHandle | None = None
 
-    def attach(self, peer: IngressPeer) -> Link:
+    def attach(self, peer: RolePeer) -> Link:
         link = self.links[peer.node_id] = Link(self, peer)
         return link
 
@@ -163,7 +163,7 @@ def _build(
 class Link:
     """The feed's state for one session."""
 
-    def __init__(self, feed: Feed, peer: IngressPeer) -> None:
+    def __init__(self, feed: Feed, peer: RolePeer) -> None:
         self.peer = peer
         self._feed = feed
         self._sent: list[pb.IngressTable] | None = None

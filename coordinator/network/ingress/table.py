@@ -42,6 +42,7 @@ log = structlog.get_logger(__name__)
 PART_BYTES: Final = 2**20  # a quarter of the transport's message limit
 RETRY_MS: Final = 5_000  # after a secret could not be decrypted
 _ENTRY_UNITS: Final = 8  # work allowance per route or certificate
+_NO_CLIENT: Final = "255.255.255.255/32"  # an allow list that admits nobody; an empty one admits all
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +111,8 @@ def _routes(
             redirect_to_https=redirect,
             max_body_size_bytes=spec.max_body_size_bytes,
             timeout_ms=spec.timeout_ms or TIMEOUT_MS_DEFAULT,
-            allow_from=networks,
+            allow_from=networks or ([_NO_CLIENT] if spec.private else []),
+            private=spec.private,
             closed=closed,
             forward_auth=to_proto(spec.forward_auth, auth_pb.IngressForwardAuth) if spec.forward_auth else None,
             login=spec.login is not None,

@@ -21,6 +21,7 @@ _is_key = re.compile(r"(?!cl[st]_)[\w.-]{1,64}", re.ASCII).fullmatch
 
 _NOUNS: Final = sorted(
     {kind.name for kind in KINDS}
+    | {"AccessDevice"}
     | {"ApiToken", "Coordinator", "Node", "NotificationChannel", "Replica", "Silence", "Token", "User", "Workload"},
     key=lambda noun: (-len(noun), noun),
 )

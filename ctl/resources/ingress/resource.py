@@ -77,6 +77,8 @@ def _options(spec: Any) -> Iterator[str]:
         yield pair("Login", ", ".join((*spec.login.users, *(f"group {name}" for name in spec.login.groups))))
     if spec.console:
         yield pair("Serves", "the console")
+    if spec.private:
+        yield pair("Private", "yes; see `cloudlessctl access list`")
     if spec.allow_from:
         yield pair("Allow from", ", ".join(spec.allow_from))
     if spec.max_body_size_bytes:

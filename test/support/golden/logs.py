@@ -72,6 +72,7 @@ from cloudless.core.spec import (
 from cloudless.resources import KINDS, Kind
 from cloudless.testing.fakes import fabric_model, job_fabric
 from cloudless.testing.fakes.fabric_model import service
+from cloudless.testing.golden import access as golden_access
 from cloudless.testing.golden import alerts as golden_alerts
 from cloudless.testing.golden import app_git as golden_app_git
 from cloudless.testing.golden import app_networks as golden_app_networks
@@ -217,6 +218,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "last_lines": lambda: _encoded(golden_last_lines.commands()),
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "notification_channels": lambda: _encoded(golden_notification_channels.commands()),
+    "access": lambda: _encoded(golden_access.commands()),
     "alerts": lambda: _encoded(golden_alerts.commands()),
     "node_releases": lambda: _encoded(golden_node_releases.commands()),
     "releases": lambda: _encoded(golden_releases.commands()),

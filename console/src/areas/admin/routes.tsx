@@ -1,5 +1,6 @@
 import { Route, Switch } from "wouter";
 import { NotFound } from "@/ui";
+import { AccessPage } from "./access";
 import { AuditPage } from "./audit";
 import { PoliciesPage, PolicyPage } from "./policies";
 import { QuotasPage } from "./quotas";
@@ -12,6 +13,7 @@ export default function Routes() {
     <Switch>
       <Route path="/users" component={UsersPage} />
       <Route path="/tokens" component={TokensPage} />
+      <Route path="/access" component={AccessPage} />
       <Route path="/policies" component={PoliciesPage} />
       <Route path="/policies/:name">{({ name }) => <PolicyPage namespace="" name={name} />}</Route>
       <Route path="/policies/:namespace/:name">{(params) => <PolicyPage {...params} />}</Route>

@@ -45,6 +45,7 @@ def test_tags_are_permanent():
         "set_recovery_key": 213,
         "put_notification_channel": 196, "delete_notification_channel": 197, "report_channel_heartbeat": 198,
         "update_alerts": 199, "record_delivery": 200, "put_silence": 201, "remove_silence": 202,
+        "add_access_device": 400, "revoke_access_device": 401, "report_access_gateway": 402,
         "report_volumes": 50, "report_autoscaler": 51,
         "record_audit": 76, "checkpoint_audit": 77, "reset_audit": 78,
         "create_access_token": 80, "use_access_token": 81, "revoke_access_tokens": 82,

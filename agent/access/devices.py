@@ -1,0 +1,82 @@
+"""The devices that a gateway admits. The table is saved, for an agent that starts while no coordinator is reachable."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import Final
+
+import structlog
+from google.protobuf.message import DecodeError
+
+from cloudless.agent.state.journal import frame, unframe
+from cloudless.api.v1.access_pb2 import AccessTable
+from cloudless.core.overlay.subnets import holds
+from cloudless.errors import Corrupt
+from cloudless.host.files import write_private
+from cloudless.resources.access.model import ALL_NAMESPACES, is_key
+
+log = structlog.get_logger(__name__)
+_VERSION: Final = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    public_key: str
+    namespaces: frozenset[str]
+
+    def may_use(self, namespace: str) -> bool:
+        return namespace in self.namespaces or ALL_NAMESPACES in self.namespaces
+
+
+@dataclass(frozen=True, slots=True)
+class Devices:
+    """`hosts`: as in `AccessTable`."""
+
+    network: IPv4Network
+    by_address: Mapping[str, Device]
+    hosts: Mapping[str, str]
+
+    @property
+    def gateway(self) -> str:
+        """The address of the resolver and of private ingresses, which is the same on every gateway."""
+        return str(self.network[1])
+
+    def addresses_in(self, namespace: str) -> list[str]:
+        return [address for address, device in self.by_address.items() if device.may_use(namespace)]
+
+
+def admitted(table: AccessTable, *, now_ms: int) -> Devices:
+    """The valid devices that have not expired. Pure. Raises ValueError for an invalid network."""
+    found = {
+        peer.address: Device(peer.public_key, frozenset(peer.namespaces))
+        for peer in table.peers
+        if is_key(peer.public_key) and holds([table.network], peer.address) and not 0 < peer.expires_at_ms <= now_ms
+    }
+    return Devices(IPv4Network(table.network), found, dict(table.hosts))
+
+
+def save(table: AccessTable, path: Path, *, fabric: str) -> bool:
+    """Returns whether it was saved. If not, the old copy is emptied, because it may have a revoked device. Blocks."""
+    try:
+        write_private(path, frame(table.SerializeToString(), fabric=fabric, version=_VERSION))
+    except OSError as error:
+        log.warning("access.table_not_kept", cause=error.strerror)
+        with contextlib.suppress(OSError):
+            path.write_bytes(b"")
+        return False
+    return True
+
+
+def load(path: Path, *, fabric: str) -> AccessTable | None:
+    """None if there is no intact copy. Blocks."""
+    table = AccessTable()
+    try:
+        table.ParseFromString(unframe(path.read_bytes(), fabric=fabric, version=_VERSION))
+        IPv4Network(table.network)
+    except (OSError, Corrupt, DecodeError, ValueError):
+        return None
+    return table

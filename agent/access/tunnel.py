@@ -1,0 +1,93 @@
+"""Writes a gateway's link, peers and rules to the kernel, in an order that never admits a device without its rules."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.access import rules, wireguard
+from cloudless.agent.access.devices import Devices
+from cloudless.agent.network import netfilter, nft
+from cloudless.agent.network.addresses import access_link, gateway
+from cloudless.agent.network.firewall import host_firewall
+from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.tables import Table, script
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.resources.access import keys
+
+_POLL_INTERVAL_S_MIN: Final = 1.0  # a rollout must not start a process with each of its changes
+
+
+class Tunnel:
+    """For one thread at a time. Its methods block, and raise CloudlessError or OSError."""
+
+    def __init__(self, bridge: str, key_file: Path, port: int) -> None:
+        self.public_key = self.implementation = ""
+        self._bridge, self._link, self._key_file, self._port = bridge, access_link(bridge), key_file, port
+        self._tables: dict[str, Table] = {}
+        self._compiled: tuple[Devices, rules.Fabric] | None = None
+        self._admitted: Devices | None = None  # None: the link's state is unknown
+        self._handshakes_ms: dict[str, int] = {}
+        self._polled_s = 0.0
+
+    def sync(self, devices: Devices, fabric: rules.Fabric) -> dict[str, int]:
+        """Returns recent handshakes. After a failure the link is gone, because it might admit a revoked device."""
+        try:
+            if self._admitted is None or self._admitted.network != devices.network:
+                self._check_unused(devices.network, fabric.inside)
+            self._write_rules(devices, fabric)
+            if devices != self._admitted or time.monotonic() - self._polled_s >= _POLL_INTERVAL_S_MIN:
+                host_firewall.allow_devices(self._bridge, self._port, replace=self._admitted is None)
+                if devices != self._admitted:
+                    self._admit(devices)
+                self._handshakes_ms, self._polled_s = wireguard.handshakes_ms(self._link), time.monotonic()
+            return self._handshakes_ms
+        except (CloudlessError, OSError):
+            self.shut()
+            raise
+
+    def shut(self) -> None:
+        self._tables, self._compiled, self._admitted = {}, None, None
+        wireguard.remove_link(self._link)
+
+    def has_lost_rules(self) -> bool:
+        """Whether another program has removed a table, as `nft flush ruleset` does. Safe in any thread."""
+        return not self._tables.keys() <= netfilter.tables()
+
+    def _check_unused(self, network: IPv4Network, inside: Sequence[str]) -> None:
+        """The rules drop packets from this network on every other link, which would cut the node off such a LAN."""
+        with Netlink() as kernel:
+            others = (link for link in kernel.links() if link.name != self._link and not link.master)
+            used = [each.network for link in others for each in kernel.addresses(link.index)]
+        if any(network.overlaps(each) for each in (*used, *map(IPv4Network, inside))):
+            raise FailedPrecondition(
+                f"the node already uses addresses of {network}", remedy="change network.devices of the coordinators"
+            )
+
+    def _write_rules(self, devices: Devices, fabric: rules.Fabric) -> None:
+        known = {} if self.has_lost_rules() else self._tables
+        if known and (devices, fabric) == self._compiled:
+            return
+        wanted = rules.tables(self._bridge, devices, fabric)
+        if text := "".join(script(known.get(table.name), table) for table in wanted):
+            nft.run(text)
+        self._tables, self._compiled = {table.name: table for table in wanted}, (devices, fabric)
+
+    def _admit(self, devices: Devices) -> None:
+        key = wireguard.private_key(self._key_file)
+        self.public_key = keys.public_of(key)
+        self.implementation = wireguard.ensure_link(self._link, gateway(devices.network), port=self._port)
+        peers = {device.public_key: address for address, device in devices.by_address.items()}
+        wireguard.set_peers(self._link, peers, key=key, port=self._port)
+        self._admitted = devices
+
+
+def remove(bridge: str) -> None:
+    """Removes the link, then the rules. Idempotent. Blocks."""
+    wireguard.remove_link(access_link(bridge))
+    if found := netfilter.tables() & set(rules.table_names(bridge).values()):
+        nft.run("".join(f"delete table {name}\n" for name in found))
+    host_firewall.remove_device_rules(bridge)

@@ -1,0 +1,50 @@
+"""The configuration of a new private device, as `cloudlessctl access add` prints it. Its private key is not kept."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Annotated
+
+import msgspec
+from aiohttp import web
+
+from cloudless.console.account import ask
+from cloudless.console.exchange import Exchange, Form, answer, read_form
+from cloudless.console.joining import qr_code
+from cloudless.resources.access import configuration, keys
+from cloudless.transcoding.messages import to_json
+
+
+class NewDevice(Form, frozen=True):
+    name: str = ""
+    public_key: str = ""
+    namespaces: tuple[str, ...] = ()
+    ttl_ms: Annotated[int, msgspec.Meta(ge=0, lt=2**53)] = 0
+    gateway: str = ""
+    endpoint: str = ""
+
+
+async def add_device(exchange: Exchange) -> web.Response:
+    form = await read_form(exchange.request, NewDevice)
+    configuration.check_endpoint(form.endpoint)
+    private_key = "" if form.public_key else keys.generate()
+    added = await ask(
+        exchange.api,
+        "AddAccessDevice",
+        name=form.name,
+        public_key=form.public_key or keys.public_of(private_key),
+        namespaces=form.namespaces,
+        ttl_ms=form.ttl_ms,
+        gateway=form.gateway,
+    )
+    endpoint = configuration.endpoint_of(added, form.endpoint)
+    text = configuration.render(added, private_key=private_key, endpoint=endpoint)
+    return answer(
+        {
+            "configuration": text,
+            "qrCode": await asyncio.to_thread(qr_code, text) if private_key else "",
+            "warning": configuration.warning(endpoint),
+            "device": json.loads(to_json(added.device)),
+        }
+    )

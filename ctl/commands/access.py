@@ -1,0 +1,176 @@
+"""`access`: adds, lists and revokes private devices. A private key is made here, printed once, and never sent."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import access_pb2 as pb
+from cloudless.core.syntax.quantity import parse_age
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import positive
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands.join import qr_code
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import age, instant
+from cloudless.ctl.terminal import terminal
+from cloudless.errors import NotFound
+from cloudless.resources.access import configuration, keys
+from cloudless.resources.access.model import ALL_NAMESPACES, GATEWAY_LABEL
+
+access = group("access", "Reach services from laptops and phones, with the WireGuard app.")
+
+Name = Annotated[str, typer.Argument(metavar="NAME")]
+Ttl = Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Let it expire after this time, such as 30d.")]
+
+
+@command("add")
+def add(
+    app: App,
+    *,
+    name: Name,
+    only: Annotated[
+        tuple[str, ...], typer.Option("--only", metavar="NAMESPACE", help="Reach only this namespace; repeatable.")
+    ] = (),
+    ttl: Ttl = "",
+    public_key: Annotated[
+        str, typer.Option("--public-key", metavar="KEY", help="The device's own key, instead of a new one.")
+    ] = "",
+    gateway: Annotated[str, typer.Option("--gateway", metavar="NODE", help="The gateway to connect to.")] = "",
+    endpoint: Annotated[
+        str, typer.Option("--endpoint", metavar="HOST[:PORT]", help="The gateway's public name or address.")
+    ] = "",
+    qr: Annotated[bool, typer.Option("--qr", help="Show the QR code even if the output is not a terminal.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Add a device, and print its WireGuard configuration and QR code once.
+
+    The device reaches the services and private ingresses of the namespaces in which you are an operator, and nothing
+    else. Scan the code with the WireGuard app, or give the file to wg-quick.
+
+    \b
+    cloudlessctl access add phone
+    cloudlessctl access add laptop --endpoint home.example.com > cloudless.conf
+    cloudlessctl access add guest --only photos --ttl 7d
+    """
+    configuration.check_endpoint(endpoint)
+    private_key = "" if public_key else keys.generate()
+    public_key = public_key or keys.public_of(private_key)
+    # `-n` must not be ignored: the device would get more than the user meant.
+    namespaces = only or tuple(filter(None, [app.explicit_namespace]))
+    added = _add(app, ttl, name=name, public_key=public_key, namespaces=namespaces, gateway=gateway)
+    endpoint = configuration.endpoint_of(added, endpoint)
+    text = configuration.render(added, private_key=private_key, endpoint=endpoint)
+    formats.print_result(app, format, {**formats.plain(added), "configuration": text}, *text.splitlines())
+    if private_key and (qr or (format == "table" and sys.stdout.isatty())):
+        app.note(qr_code(text, columns=terminal.size()[0]))
+    app.note(f"# {_summary(added.device)}{'; its private key is shown only now' if private_key else ''}")
+    if warning := configuration.warning(endpoint):
+        app.note(f"# {warning}")
+
+
+@command("renew")
+def renew(app: App, *, name: Name, ttl: Ttl = "", format: options.DataOutput = "table") -> None:
+    """Set a new expiry for one of your devices. Its configuration stays valid.
+
+    Without --ttl, it lasts as long as your credential allows: with a certificate, it never expires.
+
+    \b
+    cloudlessctl access renew guest --ttl 7d
+    """
+    device = next((each.device for each in _listed(app).devices if each.own and each.device.name == name), None)
+    if device is None:
+        raise NotFound(f"you have no device named {name}", remedy="see `cloudlessctl access list`")
+    namespaces = [each for each in device.namespaces if each != ALL_NAMESPACES]
+    renewed = _add(app, ttl, name=name, public_key=device.public_key, namespaces=namespaces).device
+    formats.print_result(app, format, formats.plain(renewed), _summary(renewed))
+
+
+@command("list")
+def list_(app: App, *, format: options.DataOutput = "table", no_headers: options.NoHeaders = False) -> None:
+    """List your devices, or all devices for an administrator.
+
+    The last handshake is up to 5 minutes behind.
+
+    \b
+    cloudlessctl access list
+    """
+    found, now_ms = _listed(app).devices, app.clock.now_ms()
+    rows = [
+        (
+            each.device.name,
+            each.device.owner,
+            each.device.address,
+            ",".join(each.reaches) or "-",
+            f"{age(each.device.last_handshake_ms, now_ms)} ago" if each.device.last_handshake_ms else "never",
+            "expired" if each.expired else instant(each.device.expires_at_ms) if each.device.expires_at_ms else "never",
+        )
+        for each in found
+    ]
+    header = ("NAME", "OWNER", "ADDRESS", "NAMESPACES", "LAST HANDSHAKE", "EXPIRES")
+    empty = "There are no devices. Add one: cloudlessctl access add phone"
+    formats.print_list(app, format, map(formats.plain, found), header, rows, empty=empty, no_headers=no_headers)
+
+
+@command("gateways")
+def gateways(app: App, *, format: options.DataOutput = "table", no_headers: options.NoHeaders = False) -> None:
+    """List the nodes that devices connect to. Each one admits every device.
+
+    \b
+    cloudlessctl access gateways
+    """
+    found = _listed(app).gateways
+    rows = [
+        (
+            each.node_id,
+            each.endpoint or "-",
+            each.public_key or "-",
+            each.implementation or "-",
+            each.problem or "Ready",
+        )
+        for each in found
+    ]
+    header = ("NODE", "ENDPOINT", "PUBLIC KEY", "WIREGUARD", "STATUS")
+    empty = f"There are no gateways. Choose one: cloudlessctl label node NODE {GATEWAY_LABEL}=true"
+    formats.print_list(app, format, map(formats.plain, found), header, rows, empty=empty, no_headers=no_headers)
+
+
+@command("revoke")
+def revoke(
+    app: App,
+    *,
+    names: Annotated[tuple[str, ...], typer.Argument(metavar="NAME...")],
+    owner: Annotated[str, typer.Option("--owner", metavar="OWNER", help="Another user, as `list` shows.")] = "",
+) -> None:
+    """Delete devices, and cut off their open connections.
+
+    \b
+    cloudlessctl access revoke phone
+    cloudlessctl access revoke laptop --owner user/alice
+    """
+    owner = owner if "/" in owner or not owner else f"user/{owner}"
+    for name in names:
+        request = pb.RevokeAccessDeviceRequest(name=name, owner=owner)
+        app.client.call("AccessDevice", "RevokeAccessDevice", request, write=True)
+        app.print(f"device {name} revoked")
+
+
+def _add(app: App, ttl: str, **fields: Any) -> Any:
+    request = pb.AddAccessDeviceRequest(ttl_ms=positive(parse_age, ttl, "--ttl") if ttl else 0, **fields)
+    return app.client.call("AccessDevice", "AddAccessDevice", request, write=True)
+
+
+def _listed(app: App) -> Any:
+    return app.client.call("AccessDevice", "ListAccessDevices", pb.ListAccessDevicesRequest())
+
+
+def _summary(device: pb.AccessDevice) -> str:
+    where = "all your namespaces" if ALL_NAMESPACES in device.namespaces else ", ".join(device.namespaces)
+    until = instant(device.expires_at_ms) if device.expires_at_ms else "it is revoked"
+    return f"device {device.name} reaches {where} until {until}"
+
+
+access.add(add, list_, renew, revoke, gateways)
