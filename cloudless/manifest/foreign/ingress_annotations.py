@@ -12,9 +12,11 @@ from cloudless.manifest.foreign.reading import Reader
 from cloudless.manifest.foreign.route_effects import (
     LONG_TIMEOUT,
     NGINX_BODY_BYTES,
+    PRIVATE,
     PROTECT,
     UNPROTECTED,
     Effects,
+    asks_privacy,
     realm_of,
 )
 from cloudless.manifest.foreign.traefik_rules import entry_point
@@ -78,23 +80,25 @@ class Annotations:
         return self.effects.options
 
 
-def check_class(source: Reader, key: str, name: str) -> None:
-    if _PRIVATE_CLASS.search(name.lower()):
+def check_class(source: Reader, key: str, name: str, *, is_private: bool = False) -> None:
+    if not is_private and _PRIVATE_CLASS.search(name.lower()):
         what = f"the class {name[:60]!r} seems to be private, but every ingress node would serve the routes"
-        source.refuse(key, what, "remove it, and set nginx.ingress.kubernetes.io/allowlist-source-range")
+        source.refuse(key, what, f'add the annotation {PRIVATE}: "true", or remove the class')
 
 
 def read_annotations(source: Reader, namespace: str, ingress_class: str = "") -> Annotations:
     defaults = _defaults(source, ingress_class or source.peek("kubernetes.io/ingress.class"))
     found = Annotations(source.at, take_effects(source))
     found.options.update(defaults)
+    if PRIVATE in source and asks_privacy(source.word(PRIVATE)):
+        found.options["private"] = True
     auth: dict[str, tuple[str, str]] = {}
     for key in source.names():
         (domain, _, name), value = key.rpartition("/"), source.peek(key).strip()
         if key in ("cert-manager.io/cluster-issuer", "cert-manager.io/issuer", "kubernetes.io/tls-acme"):
             found.issued |= not is_off(value)
         elif key == "kubernetes.io/ingress.class":
-            check_class(source, key, value)
+            check_class(source, key, value, is_private="private" in found.options)
         elif key == "kubernetes.io/ingress.allow-http":
             found.https_only |= is_off(value)
         elif domain in NGINX and name in ("auth-type", "auth-secret", "auth-realm", "auth-secret-type"):

@@ -14,9 +14,10 @@ from cloudless.resources.ingress.options import ADDRESSES, CREDENTIALS
 UNPROTECTED: Final = "it may protect the routes, and cannot be honoured"
 PROTECT: Final = "remove it, and use a login, forward or basic authentication, or an allow list"
 LONG_TIMEOUT: Final = "24h"  # for a proxy without one: the longest that coordinators of every release accept
+PRIVATE: Final = "cloudless.dev/private"  # a label or an annotation
 NGINX_BODY_BYTES: Final = 2**20  # the default of client_max_body_size
 _EVERYONE: Final = ("0.0.0.0/0", "::/0")
-_PROTECTIONS: Final = ("allowFrom", "denyFrom", "basicAuth", "forwardAuth", "login")
+_PROTECTIONS: Final = ("allowFrom", "denyFrom", "basicAuth", "forwardAuth", "login", "private")
 
 
 class Refused(ValueError):
@@ -99,6 +100,11 @@ def stated(**fields: object) -> dict[str, object]:
 
 def listed(text: str) -> tuple[str, ...]:
     return tuple(each.strip() for each in text.split(",") if each.strip())
+
+
+def asks_privacy(value: str) -> bool:
+    """For the value of PRIVATE. A misspelt one must not publish a route."""
+    return value.strip().lower() != "false"
 
 
 def realm_of(text: str) -> str:

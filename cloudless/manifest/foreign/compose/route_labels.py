@@ -18,7 +18,10 @@ _SHARE_HOSTS: Final = f"{_PREFIX}share-hosts-with"
 def apply(router: Router, services: Mapping[str, Labelled]) -> None:
     """The labels of the service that gets the requests override those of the service that states the router."""
     options = router.effects.options
-    for labels in (services[name].labels for name in (router.owner, router.service) if name):
+    for service in (services[name] for name in (router.owner, router.service) if name):
+        labels = service.labels
+        if service.is_private:
+            options["private"] = True
         if login := {field: listed(labels[key][0]) for key, field in _LOGIN.items() if key in labels}:
             options["login"] = login
         options |= {field: labels[key][0] for key, field in _LIMITS.items() if key in labels}

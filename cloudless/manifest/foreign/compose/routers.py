@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from cloudless.manifest.foreign.compose.origins import At
-from cloudless.manifest.foreign.route_effects import Effects
+from cloudless.manifest.foreign.route_effects import PRIVATE, Effects, asks_privacy
 from cloudless.manifest.foreign.route_matches import Match
 from cloudless.resources.ingress.model import HTTP
 
@@ -26,6 +26,10 @@ class Labelled:
     names: frozenset[str] = frozenset()
     is_guest: bool = False  # it runs in the replica of another service
     is_published: bool = False
+
+    @property
+    def is_private(self) -> bool:
+        return PRIVATE in self.labels and asks_privacy(self.labels[PRIVATE][0])
 
 
 @dataclass(slots=True)

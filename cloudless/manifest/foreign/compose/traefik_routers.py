@@ -13,6 +13,7 @@ from cloudless.manifest.foreign.compose.traefik_middlewares import Options, effe
 from cloudless.manifest.foreign.reading import Translation
 from cloudless.manifest.foreign.route_effects import (
     LONG_TIMEOUT,
+    PRIVATE,
     PROTECT,
     UNPROTECTED,
     Refused,
@@ -76,6 +77,8 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
                 continue
             router = _router(translation, name, settings, labels.defined[f"{layer}.middlewares"])
             router.owner = labels.owners[f"{layer}.routers", name]
+            if not services[router.owner].is_private:
+                _check_entry_points(translation, settings)
             if not router.only_redirects:
                 _connect(labels, router, f"{layer}.services", own_name(texts_of(settings).get("service", "")), services)
             if layer == "tcp":
@@ -95,6 +98,14 @@ def _why_not_served(layer: str, texts: Mapping[str, str]) -> str:
     return ""
 
 
+def _check_entry_points(translation: Translation, settings: Settings) -> None:
+    if (names := listed(texts_of(settings).get("entrypoints", ""))) and not any(map(entry_point, names)):
+        what = f"the entry point {names[0][:60]!r} may be private, but every ingress node would serve the route"
+        translation.report(
+            settings["entrypoints"][1], "", what, f"use web or websecure, or add the label {PRIVATE}=true"
+        )
+
+
 def _router(translation: Translation, name: str, settings: Settings, middlewares: Mapping[str, Settings]) -> Router:
     (rule, at), texts = settings["rule"], texts_of(settings)
     for key, (value, place) in settings.items():
@@ -102,16 +113,11 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
             # TLS options can demand client certificates.
             translation.report(place, "", f"{key[:80]}: {UNPROTECTED}", PROTECT)
     entries = {each: entry_point(each) for each in listed(texts.get("entrypoints", ""))}
-    if entries and not any(entries.values()):
-        what = (
-            f"the entry point {next(iter(entries))[:60]!r} may be private, but every ingress node would serve the route"
-        )
-        translation.report(settings["entrypoints"][1], "", what, "use web or websecure, with ipallowlist if necessary")
     effects = effects_of(translation, *settings.get("middlewares", ("", at)), middlewares)
     effects.options["timeout"] = LONG_TIMEOUT
     tls = texts.get("tls", "false").lower() != "false" or any(key.startswith("tls.") for key in texts)
     priority = (int(texts["priority"]) if re.fullmatch("-?[0-9]{1,19}", texts.get("priority", "")) else 0) or len(rule)
-    plain = not tls and (not entries or "http" in entries.values())
+    plain = not tls and (not any(entries.values()) or "http" in entries.values())
     router = Router(name, at, effects, priority, plain, tls or "https" in entries.values(), obstacle=effects.obstacle)
     if wildcard := next((key for key, value in texts.items() if key.startswith("tls.domains") and "*" in value), ""):
         what = "each host of the rule gets its own certificate, and only a wildcard host a wildcard certificate"

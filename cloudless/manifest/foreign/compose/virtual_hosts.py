@@ -45,6 +45,10 @@ def _read(translation: Translation, service: Labelled) -> Iterator[tuple[At, _Lo
     if not (key := next((each for each in (_MULTIPORTS, "VIRTUAL_HOST") if variables.get(each)), "")):
         return
     at = service.environment[key][1]
+    if any(label.lower().startswith(("traefik.", "caddy")) for label in service.labels):
+        # Some programs read the variable themselves, and a second route would avoid the labels' protections.
+        translation.warn(at, "", f"{key} gives no route, because the service has the labels of another proxy")
+        return
     if _VERIFY_CLIENT in service.labels:
         translation.report(service.labels[_VERIFY_CLIENT][1], "", f"ssl_verify_client: {UNPROTECTED}", PROTECT)
     what = f"{key} becomes a route, without any passwords or limits in nginx-proxy's own files (htpasswd, vhost.d)"

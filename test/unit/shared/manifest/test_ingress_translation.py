@@ -413,3 +413,16 @@ def test_caddys_credentials_stay_out_of_annotations():
 
 def test_an_internal_virtual_host_admits_only_private_networks():
     assert "10.0.0.0/8" in route(service(environment=VIRTUAL | {"NETWORK_ACCESS": "internal"}), "a.test").allow_from
+
+
+def test_virtual_host_opens_no_way_around_the_labels_of_another_proxy():
+    parsed = compose(HOST, "routers.r.tls=true", *AUTH, environment=VIRTUAL)
+    assert [bool(each.spec.basic_auth) for each in of_kind(parsed)] == [True]
+    assert "VIRTUAL_HOST gives no route" in said(parsed.warnings)
+
+
+def test_a_private_entry_point_or_class_is_served_privately_on_request():
+    private = {"cloudless.dev/private": "true"}
+    labelled = service(labels=TRAEFIK | private | {"traefik.http.routers.r.entrypoints": "vpn"})
+    for parsed in (labelled, read(ingress(private, ingressClassName="internal"))):
+        assert [each.spec.private for each in of_kind(parsed)] == [True]
