@@ -145,6 +145,7 @@ REPLACED: Final[Mapping[str, str]] = {
     "WorkflowSpec.retention": "finished runs are kept for 30d",
     "WorkflowLineage.namespace": "the workflow's namespace applies",
     "WorkflowStep.timeout": "the step has the default timeout of its type, or none",
+    "WorkflowStep.startTimeout": "the limit follows from timeout",
     "WorkflowStep.when": "the step always runs",
     "SwitchCase.when": "this is the default branch",
     "HttpStep.method": "the method is GET, or POST with a body",

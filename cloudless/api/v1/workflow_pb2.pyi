@@ -31,6 +31,19 @@ class StepTrigger(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     STEP_TRIGGER_ALL_FAILED: _ClassVar[StepTrigger]
     STEP_TRIGGER_ONE_SUCCEEDED: _ClassVar[StepTrigger]
     STEP_TRIGGER_ONE_FAILED: _ClassVar[StepTrigger]
+    STEP_TRIGGER_NONE_FAILED: _ClassVar[StepTrigger]
+    STEP_TRIGGER_NONE_SKIPPED: _ClassVar[StepTrigger]
+    STEP_TRIGGER_NONE_FAILED_ONE_SUCCEEDED: _ClassVar[StepTrigger]
+    STEP_TRIGGER_ALL_SKIPPED: _ClassVar[StepTrigger]
+    STEP_TRIGGER_ONE_DONE: _ClassVar[StepTrigger]
+    STEP_TRIGGER_ALL_DONE_ONE_SUCCEEDED: _ClassVar[StepTrigger]
+    STEP_TRIGGER_ALWAYS: _ClassVar[StepTrigger]
+
+class WorkflowOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    WORKFLOW_OUTCOME_UNSPECIFIED: _ClassVar[WorkflowOutcome]
+    WORKFLOW_OUTCOME_ALL_STEPS: _ClassVar[WorkflowOutcome]
+    WORKFLOW_OUTCOME_LAST_STEPS: _ClassVar[WorkflowOutcome]
 WORKFLOW_ON_ERROR_UNSPECIFIED: WorkflowOnError
 WORKFLOW_ON_ERROR_FAIL: WorkflowOnError
 WORKFLOW_ON_ERROR_INCIDENT: WorkflowOnError
@@ -44,6 +57,16 @@ STEP_TRIGGER_ALL_DONE: StepTrigger
 STEP_TRIGGER_ALL_FAILED: StepTrigger
 STEP_TRIGGER_ONE_SUCCEEDED: StepTrigger
 STEP_TRIGGER_ONE_FAILED: StepTrigger
+STEP_TRIGGER_NONE_FAILED: StepTrigger
+STEP_TRIGGER_NONE_SKIPPED: StepTrigger
+STEP_TRIGGER_NONE_FAILED_ONE_SUCCEEDED: StepTrigger
+STEP_TRIGGER_ALL_SKIPPED: StepTrigger
+STEP_TRIGGER_ONE_DONE: StepTrigger
+STEP_TRIGGER_ALL_DONE_ONE_SUCCEEDED: StepTrigger
+STEP_TRIGGER_ALWAYS: StepTrigger
+WORKFLOW_OUTCOME_UNSPECIFIED: WorkflowOutcome
+WORKFLOW_OUTCOME_ALL_STEPS: WorkflowOutcome
+WORKFLOW_OUTCOME_LAST_STEPS: WorkflowOutcome
 
 class WorkflowSchedule(_message.Message):
     __slots__ = ("cron", "time_zone", "concurrency", "missed", "suspend")
@@ -293,12 +316,14 @@ class EndStep(_message.Message):
     def __init__(self) -> None: ...
 
 class StepForEach(_message.Message):
-    __slots__ = ("items_json", "parallelism")
+    __slots__ = ("items_json", "parallelism", "fail_fast")
     ITEMS_JSON_FIELD_NUMBER: _ClassVar[int]
     PARALLELISM_FIELD_NUMBER: _ClassVar[int]
+    FAIL_FAST_FIELD_NUMBER: _ClassVar[int]
     items_json: str
     parallelism: int
-    def __init__(self, items_json: _Optional[str] = ..., parallelism: _Optional[int] = ...) -> None: ...
+    fail_fast: bool
+    def __init__(self, items_json: _Optional[str] = ..., parallelism: _Optional[int] = ..., fail_fast: bool = ...) -> None: ...
 
 class StepLoop(_message.Message):
     __slots__ = ("condition", "until", "max_rounds")
@@ -363,7 +388,7 @@ class StepCheck(_message.Message):
     def __init__(self, name: _Optional[str] = ..., cel: _Optional[str] = ..., warn: bool = ...) -> None: ...
 
 class WorkflowStep(_message.Message):
-    __slots__ = ("name", "needs", "trigger", "when", "for_each", "loop", "vars_json", "job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "set_json", "switch", "fail", "end", "steps", "input_json", "output_json", "output_schema_json", "checks", "retry", "timeout_ms", "catch", "interrupts", "on_error", "on_lost", "reads", "writes", "next")
+    __slots__ = ("name", "needs", "trigger", "when", "for_each", "loop", "vars_json", "job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "set_json", "switch", "fail", "end", "steps", "input_json", "output_json", "output_schema_json", "checks", "retry", "timeout_ms", "catch", "interrupts", "on_error", "on_lost", "reads", "writes", "next", "skip_on", "start_timeout_ms")
     NAME_FIELD_NUMBER: _ClassVar[int]
     NEEDS_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
@@ -398,6 +423,8 @@ class WorkflowStep(_message.Message):
     READS_FIELD_NUMBER: _ClassVar[int]
     WRITES_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
+    SKIP_ON_FIELD_NUMBER: _ClassVar[int]
+    START_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     name: str
     needs: _containers.RepeatedScalarFieldContainer[str]
     trigger: StepTrigger
@@ -432,10 +459,12 @@ class WorkflowStep(_message.Message):
     reads: _containers.RepeatedScalarFieldContainer[str]
     writes: _containers.RepeatedScalarFieldContainer[str]
     next: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., trigger: _Optional[_Union[StepTrigger, str]] = ..., when: _Optional[str] = ..., for_each: _Optional[_Union[StepForEach, _Mapping]] = ..., loop: _Optional[_Union[StepLoop, _Mapping]] = ..., vars_json: _Optional[str] = ..., job: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., worker: _Optional[_Union[WorkerStep, _Mapping]] = ..., http: _Optional[_Union[HttpStep, _Mapping]] = ..., wait: _Optional[_Union[WaitStep, _Mapping]] = ..., publish: _Optional[_Union[PublishStep, _Mapping]] = ..., form: _Optional[_Union[FormStep, _Mapping]] = ..., approval: _Optional[_Union[ApprovalStep, _Mapping]] = ..., ai: _Optional[_Union[AiStep, _Mapping]] = ..., call: _Optional[_Union[CallStep, _Mapping]] = ..., set_json: _Optional[str] = ..., switch: _Optional[_Iterable[_Union[SwitchCase, _Mapping]]] = ..., fail: _Optional[_Union[FailStep, _Mapping]] = ..., end: _Optional[_Union[EndStep, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., output_schema_json: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[StepCheck, _Mapping]]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., catch: _Optional[_Iterable[_Union[StepCatch, _Mapping]]] = ..., interrupts: _Optional[_Iterable[_Union[StepInterrupt, _Mapping]]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., on_lost: _Optional[_Union[StepOnLost, str]] = ..., reads: _Optional[_Iterable[str]] = ..., writes: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ...) -> None: ...
+    skip_on: _containers.RepeatedScalarFieldContainer[str]
+    start_timeout_ms: int
+    def __init__(self, name: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., trigger: _Optional[_Union[StepTrigger, str]] = ..., when: _Optional[str] = ..., for_each: _Optional[_Union[StepForEach, _Mapping]] = ..., loop: _Optional[_Union[StepLoop, _Mapping]] = ..., vars_json: _Optional[str] = ..., job: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., worker: _Optional[_Union[WorkerStep, _Mapping]] = ..., http: _Optional[_Union[HttpStep, _Mapping]] = ..., wait: _Optional[_Union[WaitStep, _Mapping]] = ..., publish: _Optional[_Union[PublishStep, _Mapping]] = ..., form: _Optional[_Union[FormStep, _Mapping]] = ..., approval: _Optional[_Union[ApprovalStep, _Mapping]] = ..., ai: _Optional[_Union[AiStep, _Mapping]] = ..., call: _Optional[_Union[CallStep, _Mapping]] = ..., set_json: _Optional[str] = ..., switch: _Optional[_Iterable[_Union[SwitchCase, _Mapping]]] = ..., fail: _Optional[_Union[FailStep, _Mapping]] = ..., end: _Optional[_Union[EndStep, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., output_schema_json: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[StepCheck, _Mapping]]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., catch: _Optional[_Iterable[_Union[StepCatch, _Mapping]]] = ..., interrupts: _Optional[_Iterable[_Union[StepInterrupt, _Mapping]]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., on_lost: _Optional[_Union[StepOnLost, str]] = ..., reads: _Optional[_Iterable[str]] = ..., writes: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ..., skip_on: _Optional[_Iterable[str]] = ..., start_timeout_ms: _Optional[int] = ...) -> None: ...
 
 class WorkflowSpec(_message.Message):
-    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "bucket", "bpmn", "steps")
+    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "bucket", "bpmn", "steps", "on_exit", "on_failure", "outcome")
     class FreshnessEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -463,6 +492,9 @@ class WorkflowSpec(_message.Message):
     BUCKET_FIELD_NUMBER: _ClassVar[int]
     BPMN_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
+    ON_EXIT_FIELD_NUMBER: _ClassVar[int]
+    ON_FAILURE_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
     description: str
     schedule: WorkflowSchedule
     start_on: _containers.RepeatedCompositeFieldContainer[WorkflowStart]
@@ -483,7 +515,10 @@ class WorkflowSpec(_message.Message):
     bucket: str
     bpmn: WorkflowBpmn
     steps: _containers.RepeatedCompositeFieldContainer[WorkflowStep]
-    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ...) -> None: ...
+    on_exit: _containers.RepeatedCompositeFieldContainer[WorkflowStep]
+    on_failure: _containers.RepeatedCompositeFieldContainer[StepNotification]
+    outcome: WorkflowOutcome
+    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_exit: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_failure: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., outcome: _Optional[_Union[WorkflowOutcome, str]] = ...) -> None: ...
 
 class Workflow(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version", "paused")

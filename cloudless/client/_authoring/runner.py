@@ -206,6 +206,8 @@ class ScenarioRunner:
         if node.work is None or (stub is None and node.work.executor is Executor.CALL):
             return True
         reply = self._stubs.reply(stub, step, node, token, json.loads(task_input(run, token)), self._now_ms)
+        if token.pending and node.work.executor is Executor.JOB:
+            self._send(number, events.Begin(token.id, token.attempt))
         if reply is not None:
             if token.status is Status.QUEUED:
                 self._send(number, events.Lease(token.id, "stub", _LEASE_MS))

@@ -18,7 +18,13 @@ from cloudless.core.syntax import quantity
 from cloudless.core.violations import Violation
 from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker, TooLarge
-from cloudless.resources.workflow.model import WorkflowBpmn, WorkflowOnError, WorkflowSchedule, WorkflowSpec
+from cloudless.resources.workflow.model import (
+    WorkflowBpmn,
+    WorkflowOnError,
+    WorkflowOutcome,
+    WorkflowSchedule,
+    WorkflowSpec,
+)
 from cloudless.resources.workflow.steps import StepCompiler, assignments
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.graph import ROOT, Definition, Hook, Node, OnError, Schedule, StartEvent, Wait
@@ -64,7 +70,7 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
     builtin_steps.mail_server(c, spec)
     hidden = builtin_steps.inference_nodes(c, spec)
     lineage = builtin_steps.lineage_node(c, spec, namespace)
-    hooks = (Hook(("started", "succeeded", "failed", "cancelled"), lineage.id),) if lineage else ()
+    hooks: tuple[Hook, ...] = (Hook(("started", "succeeded", "failed", "cancelled"), lineage.id),) if lineage else ()
     c.references.clear()  # a prompt is checked with each step that uses it
     steps = StepCompiler(c, spec, namespace, hooks)
     inputs = assignments(c, "spec.vars", spec.vars_json)
@@ -77,12 +83,19 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
         steps.check_references("spec", (), None)
     else:
         return None
+    compiled = len(steps.nodes)
+    steps.exit_steps({node.id for node in flow.nodes[1:]})
+    hooks += steps.failure_hooks()
+    flow = replace(flow, nodes=(*flow.nodes, *steps.nodes[compiled:]))
+    if spec.outcome is WorkflowOutcome.LAST_STEPS and not flow.nodes[0].dag:
+        c.report("spec.outcome", "LastSteps requires steps that are ordered by needs", "remove it")
     root = replace(
         flow.nodes[0],
         inputs=inputs,
         schema=c.schema("spec.inputSchema", spec.input_schema_json),
         timeout_ms=c.duration("spec.timeout", spec.timeout_ms),
         hooks=hooks,
+        last_steps_decide=spec.outcome is WorkflowOutcome.LAST_STEPS,
     )
     _check_settings(c, spec)
     starts_itself = spec.schedule is not None and not spec.schedule.suspend

@@ -122,6 +122,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     model.EndStep: {},
     model.StepForEach: {
         "items_json": "A list, a count, or a template that gives one.",
+        "fail_fast": "Whether no further item starts after one has failed. Running items finish.",
         "parallelism": "Most items that run at a time; no limit by default.",
     },
     model.StepLoop: {
@@ -158,7 +159,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     model.WorkflowStep: {
         "name": "Name, unique in its list: letters, digits, _ and -.",
         "needs": "Steps that must end first. A list of steps uses needs or next, not both.",
-        "trigger": "Rule over needs: allSucceeded (default), allDone, allFailed, oneSucceeded or oneFailed.",
+        "trigger": "Rule over needs: allSucceeded by default. Use noneFailed after a step that may be skipped.",
         "when": "CEL condition; the step is skipped if it is false.",
         "for_each": "Runs the step once for each item of a list.",
         "loop": "Repeats the step.",
@@ -182,7 +183,9 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "output_schema_json": "JSON Schema of the output.",
         "checks": "Conditions on the output, which fail the step or warn.",
         "retry": "Retries of a failed attempt; none by default.",
-        "timeout_ms": "Time after which an attempt fails with the code Timeout.",
+        "timeout_ms": "Time for which an attempt may run, before it fails with the code Timeout.",
+        "start_timeout_ms": "Longest wait for a node or worker; timeout by default, and for a job at least 1h.",
+        "skip_on": "Error codes that skip the step or item, instead of failing it.",
         "catch": "Handlers for errors.",
         "interrupts": "Times and messages that interrupt the step.",
         "on_error": "For an error that is not caught: Fail, Incident or Continue; the workflow's by default.",
@@ -212,5 +215,8 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "bucket": "Bucket of the namespace for the logs and files of job steps.",
         "bpmn": "A BPMN process, instead of steps.",
         "steps": "The steps.",
+        "on_exit": "Steps that run after any end, also a timeout or cancellation. They see run.phase and run.error.",
+        "on_failure": "Notifications to send when a run fails, such as [{channel: ops}].",
+        "outcome": "Steps whose failure fails the run: AllSteps (default), or LastSteps, which no other step needs.",
     },
 }

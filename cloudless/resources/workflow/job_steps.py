@@ -11,17 +11,25 @@ from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
 from cloudless.workflow.engine.values import json_values
 
 
-def walk(steps: Sequence[WorkflowStep], path: str = "spec", scope: str = "") -> Iterator[tuple[str, str, WorkflowStep]]:
+def walk(
+    steps: Sequence[WorkflowStep], path: str = "spec", scope: str = "", key: str = "steps"
+) -> Iterator[tuple[str, str, WorkflowStep]]:
     """The path, the node id and the step, for all steps and nested steps."""
     for index, step in enumerate(steps):
-        here, node = f"{path}.steps[{index}]", f"{scope}.{step.name}" if scope else step.name
+        here, node = f"{path}.{key}[{index}]", f"{scope}.{step.name}" if scope else step.name
         yield here, node, step
         yield from walk(step.steps, here, node)
 
 
+def all_steps(spec: WorkflowSpec) -> Iterator[tuple[str, str, WorkflowStep]]:
+    """As `walk`, with the exit steps."""
+    yield from walk(spec.steps)
+    yield from walk(spec.on_exit, key="onExit")
+
+
 def find_step(spec: WorkflowSpec, node: str) -> WorkflowStep:
     """The step of a node. Raises KeyError."""
-    step = WorkflowStep(steps=spec.steps)
+    step = WorkflowStep(steps=spec.steps + spec.on_exit)
     for name in node.split("."):
         step = {each.name: each for each in step.steps}[name]
     return step

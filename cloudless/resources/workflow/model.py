@@ -12,7 +12,7 @@ from typing import Annotated
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
-from cloudless.core.since import Since
+from cloudless.core.since import Since, members_since
 from cloudless.core.spec import ConcurrencyPolicy, Metadata, MissedRuns, SecretKeyReference, WorkloadSpec
 
 
@@ -27,12 +27,34 @@ class StepOnLost(StrEnum):
     INCIDENT = "Incident"
 
 
+@members_since(
+    17,
+    "NONE_FAILED",
+    "NONE_SKIPPED",
+    "NONE_FAILED_ONE_SUCCEEDED",
+    "ALL_SKIPPED",
+    "ONE_DONE",
+    "ALL_DONE_ONE_SUCCEEDED",
+    "ALWAYS",
+)
 class StepTrigger(StrEnum):
     ALL_SUCCEEDED = "allSucceeded"
     ALL_DONE = "allDone"
     ALL_FAILED = "allFailed"
     ONE_SUCCEEDED = "oneSucceeded"
     ONE_FAILED = "oneFailed"
+    NONE_FAILED = "noneFailed"
+    NONE_SKIPPED = "noneSkipped"
+    NONE_FAILED_ONE_SUCCEEDED = "noneFailedOneSucceeded"
+    ALL_SKIPPED = "allSkipped"
+    ONE_DONE = "oneDone"
+    ALL_DONE_ONE_SUCCEEDED = "allDoneOneSucceeded"
+    ALWAYS = "always"
+
+
+class WorkflowOutcome(StrEnum):
+    ALL_STEPS = "AllSteps"
+    LAST_STEPS = "LastSteps"
 
 
 @quick_frozen
@@ -150,7 +172,7 @@ class PublishStep:
 
 @quick_frozen
 class StepNotification:
-    """Notifies users about a task. Exactly one of `channel`, `webhook`, `webhook_from` and `mail` is set."""
+    """A message about a task or a failure. Exactly one of `channel`, `webhook`, `webhook_from` and `mail` is set."""
 
     webhook: str = ""
     webhook_from: SecretKeyReference | None = None
@@ -233,6 +255,7 @@ class StepForEach:
 
     items_json: str = quantity("json", key="items", default="")
     parallelism: int = 0
+    fail_fast: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen
@@ -320,6 +343,8 @@ class WorkflowStep:
     reads: tuple[str, ...] = quantity("names", key="reads", default=())
     writes: tuple[str, ...] = quantity("names", key="writes", default=())
     next: tuple[str, ...] = quantity("names", key="next", default=())
+    skip_on: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="skipOn", default=())
+    start_timeout_ms: Annotated[int, Since(17)] = quantity("duration", key="startTimeout")
 
 
 @quick_frozen
@@ -346,6 +371,9 @@ class WorkflowSpec:
     bucket: str = ""
     bpmn: WorkflowBpmn | None = None
     steps: tuple[WorkflowStep, ...] = ()
+    on_exit: Annotated[tuple[WorkflowStep, ...], Since(17)] = ()
+    on_failure: Annotated[tuple[StepNotification, ...], Since(17)] = ()
+    outcome: Annotated[WorkflowOutcome | None, Since(17)] = None
 
 
 @quick_frozen

@@ -18,8 +18,8 @@ _SUGGESTIONS_MAX: Final = 20  # each compares all names
 class Ordering:
     """Creating one reports what is wrong with the order. `path` is that of the list's owner."""
 
-    def __init__(self, c: Checker, path: str, steps: Sequence[WorkflowStep]) -> None:
-        self._c, self._path, self._steps = c, path, steps
+    def __init__(self, c: Checker, path: str, steps: Sequence[WorkflowStep], key: str = "steps") -> None:
+        self._c, self._path, self._steps = c, f"{path}.{key}", steps
         self.positions: dict[str, int] = {}
         self._before: dict[str, int] = {}  # the positions of the steps that a step needs, also indirectly, as bits
         for index, step in enumerate(steps):
@@ -37,7 +37,7 @@ class Ordering:
             self._check_next()
 
     def _at(self, index: int, field: str) -> str:
-        return f"{self._path}.steps[{index}].{field}"
+        return f"{self._path}[{index}].{field}"
 
     def _known(self, path: str, name: str) -> bool:
         if name not in self.positions:

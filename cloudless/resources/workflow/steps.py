@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -18,6 +18,7 @@ from cloudless.resources.workflow.ordering import Ordering, suggestion
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.graph import (
     ANY_CODE,
+    EXIT,
     ROOT,
     Assignment,
     Catch,
@@ -39,6 +40,7 @@ from cloudless.workflow.engine.graph import (
 from cloudless.workflow.engine.values import templates
 
 RETRIES_MAX: Final = 10_000
+_EXIT_TIMEOUT_MS_MIN: Final = 600_000
 
 _TASKS: Final = ("job", "worker", "http", "form", "approval", "ai", "call")
 _WITH_OUTPUT: Final = (*_TASKS, "wait", "set", "steps")
@@ -51,6 +53,7 @@ _APPLIES_TO: Final[Mapping[str, tuple[str, Sequence[str]]]] = {
     "retry": ("retry", (*_TASKS, "wait", "steps")),
     "timeout_ms": ("timeout", (*_TASKS, "wait", "steps")),
     "interrupts": ("interrupts", (*_TASKS, "wait", "steps")),
+    "start_timeout_ms": ("startTimeout", ("job", "worker", "http", "ai")),
     "on_lost": ("onLost", ("job", "worker", "http", "ai")),
     "for_each": ("forEach", (*_WITH_OUTPUT, "publish")),
     "loop": ("loop", (*_WITH_OUTPUT, "publish")),
@@ -76,6 +79,7 @@ class StepCompiler:
         self.nodes: list[Node] = []
         self._c, self._spec, self._namespace, self._hooks = c, spec, namespace, hooks
         self._bytes = 0
+        self._after_all: tuple[Place, ...] = ()  # from where every top-level step can be read
 
     def scope(
         self, path: str, node_id: str, owner: WorkflowSpec | WorkflowStep, outer: Sequence[Place]
@@ -84,12 +88,15 @@ class StepCompiler:
         c = self._c
         if len(outer) >= DEPTH_MAX:
             raise TooLarge(f"{path}.steps", f"steps are nested more than {DEPTH_MAX} levels deep")
-        ordering = Ordering(c, path, owner.steps)
+        key = "onExit" if node_id == EXIT else "steps"
+        ordering = Ordering(c, path, owner.steps, key)
+        if node_id == ROOT:
+            self._after_all = (Place(ordering, WorkflowStep(EXIT)),)
         incoming = Counter(name for step in owner.steps for name in _edge_targets(step))
         for index, step in enumerate(owner.steps):
             # Parallel branches meet at a join, and alternative ones pass it alone.
             join = Join.ACTIVE if incoming[step.name] > 1 else Join.ANY
-            self._step(f"{path}.steps[{index}]", node_id, [*outer, Place(ordering, step)], join)
+            self._step(f"{path}.{key}[{index}]", node_id, [*outer, Place(ordering, step)], join)
         if owner.output_json:
             result = c.json(f"{path}.output", owner.output_json)
             self.check_references(path, outer, ordering)
@@ -98,6 +105,28 @@ class StepCompiler:
             result = c.assembled(outputs if len(outputs) > 1 else next(iter(outputs.values()), None))
         starts = () if ordering.dag else (_id(node_id, owner.steps[0].name),)
         return {"kind": Kind.SCOPE, "dag": ordering.dag, "starts": starts, "keeps_steps": True, "result": result}
+
+    def exit_steps(self, taken: Collection[str]) -> None:
+        """Compiles `onExit`, after the other steps, whose ids are `taken`."""
+        spec, position = self._spec, len(self.nodes)
+        if not spec.on_exit:
+            return
+        for index, step in enumerate(spec.on_exit):
+            if step.name in taken:
+                what = f"another step is named {step.name!r}"
+                self._c.report(f"spec.onExit[{index}].name", what, "rename one of the two")
+        fields = self.scope("spec", EXIT, WorkflowStep(steps=spec.on_exit), self._after_all) | {"result": None}
+        timeout_ms = spec.timeout_ms and max(spec.timeout_ms, _EXIT_TIMEOUT_MS_MIN)
+        self.add(Node(EXIT, name="onExit", element="steps", timeout_ms=timeout_ms, **fields), position)
+
+    def failure_hooks(self) -> tuple[Hook, ...]:
+        hooks = []
+        for index, each in enumerate(self._spec.on_failure):
+            hook_id = f"onFailure:{index}"
+            self.add(builtin_steps.notification_node(self._c, f"spec.onFailure[{index}]", each, self._spec, hook_id))
+            hooks.append(Hook(("failed",), hook_id))
+        self.check_references("spec", self._after_all, None)
+        return tuple(hooks)
 
     def _step(self, path: str, scope: str, places: Sequence[Place], join: Join) -> None:
         c, step = self._c, places[-1].step
@@ -135,6 +164,8 @@ class StepCompiler:
             needs_edge=bool(step.switch),
             retry=_retry(c, f"{path}.retry", step.retry or StepRetry()),
             timeout_ms=c.duration(f"{path}.timeout", step.timeout_ms),
+            start_timeout_ms=c.duration(f"{path}.startTimeout", step.start_timeout_ms),
+            skip_on=tuple(c.literal(f"{path}.skipOn[{at}]", code, "the code") for at, code in enumerate(step.skip_on)),
             catches=_catches(c, path, scope, step),
             on_error=OnError((step.on_error or default or OnError.FAIL).lower()),
             incident_on_loss=step.on_lost is StepOnLost.INCIDENT,
@@ -235,7 +266,7 @@ _WHERE: Final = {
 
 
 def _id(scope: str, name: str) -> str:
-    return name if scope == ROOT else f"{scope}.{name}"
+    return name if scope in (ROOT, EXIT) else f"{scope}.{name}"
 
 
 def assignments(c: Checker, path: str, text: str) -> tuple[Assignment, ...]:
@@ -268,7 +299,7 @@ def _each(c: Checker, path: str, step: WorkflowStep) -> Each | None:
     elif not isinstance(items, str) or not templates.has_expression(items):
         c.report(f"{here}.items", "expected a list, a count or a template", 'write one, such as "${{ input.files }}"')
     parallelism = c.within(f"{here}.parallelism", step.for_each.parallelism, 0, limits.TOKENS_MAX)
-    return Each(c.template(f"{here}.items", items), parallelism)
+    return Each(c.template(f"{here}.items", items), parallelism, keep_going=not step.for_each.fail_fast)
 
 
 def _loop(c: Checker, path: str, loop: StepLoop) -> Loop:

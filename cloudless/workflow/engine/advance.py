@@ -15,6 +15,7 @@ _HANDLERS: Final[Mapping[type[events.Event], Callable[[RunDraft, Any], None]]] =
     events.Release: handlers.release,
     events.Tick: handlers.tick,
     events.Lease: handlers.lease,
+    events.Begin: handlers.begin,
     events.Renew: handlers.renew,
     events.Complete: handlers.complete,
     events.Fail: handlers.fail,

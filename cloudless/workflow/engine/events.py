@@ -44,6 +44,14 @@ class Lease(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class Begin(Event):
+    """A node has begun to run the attempt's job."""
+
+    token: int
+    attempt: int
+
+
+@dataclass(frozen=True, slots=True)
 class Renew(Event):
     token: int
     attempt: int
@@ -115,6 +123,7 @@ class EffectDone(Event):
 class Cancel(Event):
     reason: str = ""
     phase: Phase = Phase.CANCELLED  # an operator may also mark a run as failed or succeeded
+    stops_exit: bool = False  # also cancels exit steps that are running already
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,14 +9,16 @@ from __future__ import annotations
 import zlib
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
+from cloudless.core.since import Since, members_since
 from cloudless.workflow.engine.limits import RETENTION_MS
 
 FORMAT: Final = 1
 ROOT: Final = ""  # the id of the scope that is the whole workflow
+EXIT: Final = ":exit"  # the id of the scope that runs when the root ends; it is no member of the root
 ANY_CODE: Final = "*"
 
 
@@ -112,12 +114,29 @@ class Edge(Stored, frozen=True):
     id: str = ""  # for display
 
 
+@members_since(
+    17,
+    "NONE_FAILED",
+    "NONE_SKIPPED",
+    "NONE_FAILED_ONE_SUCCEEDED",
+    "ALL_SKIPPED",
+    "ONE_DONE",
+    "ALL_DONE_ONE_SUCCEEDED",
+    "ALWAYS",
+)
 class Trigger(StrEnum):
     ALL_SUCCEEDED = "allSucceeded"
     ALL_DONE = "allDone"
     ALL_FAILED = "allFailed"
     ONE_SUCCEEDED = "oneSucceeded"
     ONE_FAILED = "oneFailed"
+    NONE_FAILED = "noneFailed"
+    NONE_SKIPPED = "noneSkipped"
+    NONE_FAILED_ONE_SUCCEEDED = "noneFailedOneSucceeded"
+    ALL_SKIPPED = "allSkipped"
+    ONE_DONE = "oneDone"
+    ALL_DONE_ONE_SUCCEEDED = "allDoneOneSucceeded"
+    ALWAYS = "always"
 
 
 class Each(Stored, frozen=True):
@@ -131,6 +150,7 @@ class Each(Stored, frozen=True):
     collect: Value | None = None
     into: str = ""  # a variable for the list
     until: Value | None = None  # evaluated after each item; true cancels the remaining ones
+    keep_going: Annotated[bool, Since(17)] = False  # further items start after one has failed
 
 
 class Loop(Stored, frozen=True):
@@ -233,6 +253,9 @@ class Node(Stored, frozen=True):
     on_error: OnError = OnError.FAIL
     incident_on_loss: bool = False
     hooks: tuple[Hook, ...] = ()
+    skip_on: Annotated[tuple[str, ...], Since(17)] = ()  # error codes
+    start_timeout_ms: Annotated[int, Since(17)] = 0  # see `timeouts`
+    last_steps_decide: Annotated[bool, Since(17)] = False  # of a `dag`: only a step that none needs can fail it
 
     @property
     def targets(self) -> tuple[str, ...]:
@@ -289,7 +312,7 @@ class Graph:
             self._index(node)
 
     def _index(self, node: Node) -> None:
-        if node.id != ROOT and not node.hidden:
+        if node.id not in (ROOT, EXIT) and not node.hidden:
             self.members.setdefault(node.scope, []).append(node)
         for need in node.needs:
             self.dependents.setdefault(need, []).append(node)
@@ -329,6 +352,10 @@ class Graph:
             )
             self._widths[node.id] = 1 + sum(sorted(widths, reverse=True)[:branches])
         return self._widths[node.id]
+
+    def is_exit(self, node: Node) -> bool:
+        """Whether the node runs only when the run ends."""
+        return any(each.id == EXIT for each in (node, *self.scopes_of(node)))
 
     def scopes_of(self, node: Node) -> Iterator[Node]:
         """The scopes around a node, from the innermost to the root."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import events, limits, moves, outcomes
+from cloudless.workflow.engine import events, limits, moves, outcomes, timeouts
 from cloudless.workflow.engine.draft import Blocked, RunDraft
-from cloudless.workflow.engine.graph import ROOT, Executor, Work
+from cloudless.workflow.engine.graph import EXIT, ROOT, Executor, Work
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.hooks import error_json
 from cloudless.workflow.engine.run import (
@@ -32,7 +32,8 @@ _ACTIVE = (Status.QUEUED, Status.RUNNING, Status.WAITING)
 
 def start(draft: RunDraft, event: events.Start) -> None:
     root, at = draft.graph.root, event.origin.at
-    if unknown := [each for each in at if each not in draft.graph.nodes or draft.graph.nodes[each].scope != ROOT]:
+    nodes = draft.graph.nodes
+    if unknown := [each for each in at if each not in nodes or nodes[each].scope != ROOT or each == EXIT]:
         raise InvalidArgument(f"the workflow has no top-level step {unknown[0][:60]!r}", reason="StepNotFound")
     if not at and not root.dag and not root.starts:
         raise FailedPrecondition("only a message or a timer starts this workflow", reason="NoManualStart")
@@ -89,6 +90,14 @@ def lease(draft: RunDraft, event: events.Lease) -> None:
         raise FailedPrecondition(f"step {token.node} is not waiting for a worker", reason="TaskTaken")
     due_ms = draft.now_ms + event.duration_ms
     draft.update(token, status=Status.RUNNING, holder=event.worker, due_ms=due_ms, attempt_ms=draft.now_ms)
+    if token.pending:
+        timeouts.began(draft, token)
+
+
+def begin(draft: RunDraft, event: events.Begin) -> None:
+    token, _ = _task(draft, event.token, event.attempt)
+    if token.pending:
+        timeouts.began(draft, token)
 
 
 def renew(draft: RunDraft, event: events.Renew) -> None:
@@ -240,7 +249,7 @@ def _due(draft: RunDraft, token: Token) -> None:
 
 def _time_out(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
-    failure = Failure("Timeout", f"it did not finish within {node.timeout_ms / 1000:g} s", node=token.node)
+    failure = timeouts.failure_of(node, token)
     if node.work is not None:
         draft.record(Type.ATTEMPT_FAILED, token, holder=_holder(token), error=error_json(failure))
     outcomes.fail_attempt(draft, token, failure)

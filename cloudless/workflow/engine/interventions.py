@@ -32,7 +32,7 @@ _PARTS = (Role.WATCH, Role.ITEM)  # of their parent's step
 
 
 def cancel(draft: RunDraft, event: events.Cancel) -> None:
-    if draft.header.phase is event.phase:
+    if draft.header.phase is event.phase or (draft.header.ending and not event.stops_exit):
         return
     _require_unfinished(draft)
     reason = event.reason[: limits.MESSAGE_CHARS_MAX]
@@ -46,6 +46,10 @@ def _require_unfinished(draft: RunDraft) -> None:
 
 def _require_started(draft: RunDraft) -> None:
     root = draft.tokens.get(ROOT_TOKEN)
+    if draft.header.ending is not None:
+        raise FailedPrecondition(
+            f"run {draft.origin.id} is running its onExit steps", reason="RunNotRunning", remedy="wait, or cancel them"
+        )
     if root is not None and root.status is not Status.OPEN:
         raise FailedPrecondition(f"run {draft.origin.id} is {root.status}, not running steps", reason="RunNotRunning")
 
@@ -95,7 +99,7 @@ def set_variables(draft: RunDraft, event: events.SetVariables) -> None:
 
 def _node(draft: RunDraft, node_id: str) -> Node:
     node = draft.graph.nodes.get(node_id)
-    if node is None or node.hidden or node.id == ROOT:
+    if node is None or node.hidden or node.id == ROOT or draft.graph.is_exit(node):
         raise NotFound(f"the run's workflow has no step {node_id[:60]!r}", reason="StepNotFound")
     return node
 
@@ -174,7 +178,7 @@ def rerun(draft: RunDraft, event: events.Rerun) -> None:
             "the run has not ended", reason="RunNotFinished", remedy="cancel it, or move its token"
         )
     nodes = nodes or _unsuccessful(draft)
-    if not nodes:
+    if not nodes and not _exit_failed(draft):
         raise FailedPrecondition(
             "no step of the run failed", reason="NothingToRerun", remedy="name a step to start from"
         )
@@ -194,6 +198,13 @@ def rerun(draft: RunDraft, event: events.Rerun) -> None:
     else:
         for node in nodes:
             draft.spawn(node.id, ROOT_TOKEN)
+        outcomes.close_if_empty(draft, token)
+
+
+def _exit_failed(draft: RunDraft) -> bool:
+    """Whether only the exit steps have failed the run. They run again at each end."""
+    failed = draft.header.failure and draft.graph.nodes.get(draft.header.failure.node)
+    return failed is not None and draft.graph.is_exit(failed)
 
 
 def _unsuccessful(draft: RunDraft) -> list[Node]:
@@ -203,7 +214,7 @@ def _unsuccessful(draft: RunDraft) -> list[Node]:
         states = {node.id: draft.values(ROOT_TOKEN).get(STEP_STATE + node.id) for node in graph.members.get(ROOT, ())}
         pending = () if draft.header.phase.finished else (None,)
         return [graph.nodes[each] for each, state in states.items() if state not in (*settled, *pending)]
-    if failure is None or not failure.node or failure.node not in graph.nodes:
+    if failure is None or not failure.node or failure.node not in graph.nodes or _exit_failed(draft):
         return []
     failed = graph.nodes[failure.node]
     failed = graph.nodes[failed.host] if failed.host else failed

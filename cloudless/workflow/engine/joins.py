@@ -9,23 +9,43 @@ from cloudless.workflow.engine.graph import Graph, Join, Node, Trigger
 from cloudless.workflow.engine.run import Stage, StepState, Token
 
 _FAILED: Final = (StepState.FAILED, StepState.UPSTREAM_FAILED)
+_WANT_SUCCESS: Final = (
+    Trigger.ALL_SUCCEEDED,
+    Trigger.ONE_SUCCEEDED,
+    Trigger.NONE_FAILED,
+    Trigger.NONE_FAILED_ONE_SUCCEEDED,
+)
 
 
 def triggered(trigger: Trigger, states: Sequence[str | None]) -> StepState | None:
     """The state that a step takes, given those of the steps that it needs; None: it must wait."""
     succeeded = sum(state == StepState.SUCCEEDED for state in states)
     failed = sum(state in _FAILED for state in states)
-    if not states or (trigger is Trigger.ONE_SUCCEEDED and succeeded) or (trigger is Trigger.ONE_FAILED and failed):
+    skipped = sum(state == StepState.SKIPPED for state in states)
+    at_once = {
+        Trigger.ALWAYS: True,
+        Trigger.ONE_SUCCEEDED: succeeded,
+        Trigger.ONE_FAILED: failed,
+        Trigger.ONE_DONE: succeeded or StepState.FAILED in states,
+    }
+    if not states or at_once.get(trigger):
         return StepState.RUNNING
     if any(state in (None, StepState.RUNNING) for state in states):
         return None
-    if (
-        trigger is Trigger.ALL_DONE
-        or (trigger is Trigger.ALL_SUCCEEDED and succeeded == len(states))
-        or (trigger is Trigger.ALL_FAILED and failed == len(states))
-    ):
+    none_failed = succeeded + skipped == len(states)
+    after_all = {
+        Trigger.ALL_DONE: True,
+        Trigger.ALL_SUCCEEDED: succeeded == len(states),
+        Trigger.ALL_FAILED: failed == len(states),
+        Trigger.ALL_SKIPPED: skipped == len(states),
+        Trigger.NONE_FAILED: none_failed,
+        Trigger.NONE_FAILED_ONE_SUCCEEDED: none_failed and succeeded,
+        Trigger.NONE_SKIPPED: not skipped,
+        Trigger.ALL_DONE_ONE_SUCCEEDED: succeeded and not skipped,  # as in Airflow, a skipped step is not done
+    }
+    if after_all.get(trigger):
         return StepState.RUNNING
-    wants_success = trigger in (Trigger.ALL_SUCCEEDED, Trigger.ONE_SUCCEEDED)
+    wants_success = trigger in _WANT_SUCCESS or (trigger is Trigger.ALL_DONE_ONE_SUCCEEDED and not skipped)
     return StepState.UPSTREAM_FAILED if failed and wants_success else StepState.SKIPPED
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from cloudless.workflow.engine import hooks, joins, limits, outcomes, repetition, timers
+from cloudless.workflow.engine import hooks, joins, limits, outcomes, repetition, timeouts, timers
 from cloudless.workflow.engine.draft import Blocked, RunDraft
-from cloudless.workflow.engine.graph import Executor, Join, Kind, Node, Split, Value, Wait, Work, edge_key
+from cloudless.workflow.engine.graph import Executor, Join, Kind, Node, OnError, Split, Value, Wait, Work, edge_key
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.run import (
     INPUT,
@@ -165,7 +165,7 @@ def _attempt(draft: RunDraft, token: Token) -> None:
         draft.update(token, stage=Stage.COMPLETE)
         return
     if token.id in draft.tokens and token.role is not Role.WATCH:
-        token = draft.update(token, deadline_ms=draft.now_ms + node.timeout_ms if node.timeout_ms else 0)
+        token = timeouts.offered(draft, token)
         if node.work is not None and token.attempt == 1:
             hooks.fire(draft, token, "offered")
 
@@ -249,7 +249,7 @@ def forget_steps(draft: RunDraft, scope: int, nodes: Sequence[Node]) -> None:
 
 def _close(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
-    if node.dag and token.failure is not None:
+    if node.dag and token.failure is not None and (not node.last_steps_decide or _last_step_failed(draft, token)):
         outcomes.fail_attempt(draft, token, token.failure)
         return
     if node.keeps_steps or node.result is not None:
@@ -259,6 +259,16 @@ def _close(draft: RunDraft, token: Token) -> None:
             output = Scope(draft, token).json(node.result, "output")
         draft.put(token.id, OUTPUT, output)
     draft.update(token, stage=Stage.COMPLETE, deadline_ms=0)
+
+
+def _last_step_failed(draft: RunDraft, scope: Token) -> bool:
+    for node in draft.graph.members[scope.node]:
+        state = draft.values(scope.id).get(STEP_STATE + node.id)
+        tolerated = state == StepState.FAILED and node.on_error is OnError.CONTINUE
+        failed = state in (StepState.FAILED, StepState.UPSTREAM_FAILED) and not tolerated
+        if state == StepState.CANCELLED or (failed and node.id not in draft.graph.dependents):
+            return True
+    return False
 
 
 def _complete(draft: RunDraft, token: Token) -> None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from cloudless.workflow.engine import hooks, joins, limits
 from cloudless.workflow.engine.draft import Blocked, RunDraft
-from cloudless.workflow.engine.graph import ANY_CODE, Catch, Join, Node, OnError, Retry, catch_key
+from cloudless.workflow.engine.graph import ANY_CODE, EXIT, Catch, Join, Node, OnError, Retry, catch_key
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.hooks import error_json
 from cloudless.workflow.engine.run import (
@@ -19,6 +19,7 @@ from cloudless.workflow.engine.run import (
     STEP_OUTPUT,
     STEP_STATE,
     CancelChild,
+    Ending,
     Failure,
     NotifyParent,
     Phase,
@@ -85,6 +86,9 @@ def finish(draft: RunDraft, token: Token, state: StepState, failure: Failure | N
     discard(draft, token, state, failure)
     if token.role in (Role.HOOK, Role.WATCH):
         return
+    if token.node == EXIT:
+        end_run(draft, Phase.FAILED if failure else Phase.SUCCEEDED, failure)
+        return
     parent = draft.tokens[token.parent]
     if token.role is Role.ITEM:
         if parent.status is Status.OPEN:
@@ -120,14 +124,23 @@ def start_triggered(draft: RunDraft, scope: Token, nodes: Iterable[Node]) -> Non
 
 
 def end_run(draft: RunDraft, phase: Phase, failure: Failure | None = None) -> None:
-    root = draft.tokens[ROOT_TOKEN]
+    """With exit steps, the first call starts them and the second ends the run. They cannot undo a failure."""
+    root, ending = draft.tokens[ROOT_TOKEN], draft.header.ending
     for child in draft.children(ROOT_TOKEN):
         discard(draft, child, StepState.CANCELLED)
+    if ending is None and EXIT in draft.graph.nodes and root.visit and not draft.hidden_entry:
+        draft.set_header(ending=Ending(phase, failure))
+        draft.steps = draft.history_bytes = 0  # these limits may be why it ends
+        draft.update(root, status=Status.OPEN, stage=Stage.ATTEMPT, deadline_ms=0)
+        draft.spawn(EXIT, ROOT_TOKEN)
+        return
+    if ending is not None and ending.phase is not Phase.SUCCEEDED:
+        phase, failure = ending.phase, ending.failure
     draft.record(_RECORDED_AS[phase], root, error=error_json(failure))
     if root.visit:
         hooks.fire(draft, root, phase.lower(), failure)
     draft.remove(root)
-    draft.set_header(phase=phase, ended_ms=draft.now_ms, failure=failure)
+    draft.set_header(phase=phase, ended_ms=draft.now_ms, failure=failure, ending=None)
     if draft.origin.parent is not None:
         draft.send(NotifyParent())
 
@@ -182,6 +195,9 @@ def give_up(draft: RunDraft, token: Token, failure: Failure, payload: str = json
     if token.role is Role.HOOK:
         hooks.failed(draft, token, node, failure)
         finish(draft, token, StepState.FAILED, failure)
+    elif failure.code in node.skip_on and token.stage is not Stage.LEAVE:
+        draft.put(token.id, OUTPUT, None)
+        draft.update(stop_attempt(draft, token), status=Status.READY, stage=Stage.LEAVE, failure=None)
     elif (catch := _catch_of(draft, token, failure)) is not None:
         _take(draft, token, catch, failure, payload)
     elif token.role is Role.ITEM and _catch_of(draft, draft.tokens[token.parent], failure) is not None:
@@ -201,7 +217,7 @@ def propagate(draft: RunDraft, token: Token, failure: Failure, payload: str = js
         end_run(draft, Phase.FAILED, failure)
         return
     parent = draft.tokens[token.parent]
-    if token.role is not Role.ITEM and draft.node(parent).dag:
+    if token.node == EXIT or (token.role is not Role.ITEM and draft.node(parent).dag):
         draft.update(parent, failure=parent.failure or failure)
         finish(draft, token, StepState.FAILED, failure)
     else:

@@ -127,6 +127,7 @@ class Token(Stored, frozen=True):
     total: int = 0  # a body's items
     failure: Failure | None = None  # the last one; for a scope, that of its first failed step
     incident: int = 0  # the sequence number of the history record that raised it
+    pending: Annotated[bool, Since(17)] = False  # its attempt has not begun to run, so `deadline_ms` limits the wait
 
 
 class Parent(Stored, frozen=True):
@@ -157,6 +158,11 @@ class Origin(Stored, frozen=True):
     utc_offset_ms: Annotated[int, Since(17)] = 0  # of the schedule's time zone at `date_ms`
 
 
+class Ending(Stored, frozen=True):
+    phase: Phase
+    failure: Failure | None = None
+
+
 class Header(Stored, frozen=True):
     origin: Origin
     phase: Phase = Phase.RUNNING
@@ -178,6 +184,7 @@ class Header(Stored, frozen=True):
     # drops them from the text that it proposes, so members still agree, and `warnings` keeps their number.
     undelivered: Annotated[tuple[Failure, ...], Since(17)] = ()
     format: Annotated[int, Since(17)] = 0  # of all the run's parts; like every default, 0 is left out of the text
+    ending: Annotated[Ending | None, Since(17)] = None  # how the steps ended, while the exit steps run
 
 
 class _Versioned(msgspec.Struct, frozen=True):

@@ -20,6 +20,7 @@ from cloudless.workflow.engine.run import (
     STEP_OUTPUT,
     STEP_STATE,
     VARIABLE,
+    Ending,
     Origin,
     Role,
     Token,
@@ -101,7 +102,7 @@ class Scope:
         if name == "step":
             return {"name": draft.node(token).name, "key": step_key(draft.origin, token), "attempt": token.attempt}
         if name == "run":
-            return run_facts(draft.origin)
+            return run_facts(draft.origin) | _ending_facts(draft.header.ending)
         return self._of_item(name)
 
     def _of_item(self, name: str) -> Any:
@@ -176,6 +177,14 @@ def run_facts(origin: Origin) -> dict[str, Any]:
     date, time = timestamp(origin.date_ms + origin.utc_offset_ms)[:10], timestamp(origin.date_ms)
     same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
     return {"id": str(origin.id), "version": origin.generation, "date": date, "time": time, **same}
+
+
+def _ending_facts(ending: Ending | None) -> dict[str, Any]:
+    if ending is None:
+        return {}
+    failure = ending.failure
+    error = failure and {"code": failure.code, "message": failure.message, "step": failure.node}
+    return {"phase": ending.phase.value, "error": error}
 
 
 def timestamp(time_ms: int) -> str:

@@ -76,12 +76,14 @@ class WorkflowMessages(LeaderLoop):
             return events.Fail(token.id, token.attempt, failure, retries=0)
         subject, text, facts = task_message(given)
         console = console_url(self._backend)
+        run = f"{namespace}/{leased.run.id}"
+        page = f"tasks/{run}/{facts['token']}" if "token" in facts else f"runs/{run}"
         message = Message(
             id=leased.run.step_key(token),
             type="workflow",
             title=subject,
             body=text.removeprefix(f"{subject}."),
-            link=console and f"{console}/tasks/{namespace}/{leased.run.id}/{facts['token']}",
+            link=console and f"{console}/{page}",
             data=facts,
         )
         try:

@@ -149,7 +149,7 @@ class RunService:
     async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: Any) -> pb.CancelWorkflowRunResponse:
         target = self._target(request)
         phase = _phase(request.phase or Phase.CANCELLED, [each for each in Phase if each.finished])
-        event = events.Cancel(request.reason, phase, actor=target.actor)
+        event = events.Cancel(request.reason, phase, stops_exit=True, actor=target.actor)
         return pb.CancelWorkflowRunResponse(run=await _brief(await operations.cancel(self._engine, target, event)))
 
     async def RerunWorkflowRun(self, request: pb.RerunWorkflowRunRequest, _: Any) -> pb.RerunWorkflowRunResponse:

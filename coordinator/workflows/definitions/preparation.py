@@ -27,7 +27,7 @@ from cloudless.core.since import schema_used
 from cloudless.core.spec import Metadata
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.resources.workflow.job_steps import walk
+from cloudless.resources.workflow.job_steps import all_steps
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine import graph, limits
@@ -56,7 +56,7 @@ class WorkflowAdmission:
 
     async def _admit(self, metadata: Metadata, spec: WorkflowSpec) -> None:
         """An early answer for the author. Each attempt is admitted again, with its values and the policies of then."""
-        for path, node, step in walk(spec.steps):
+        for path, node, step in all_steps(spec):
             if step.job is not None:
                 job = Metadata(f"{metadata.name[:50]}-step", metadata.namespace, {WORKFLOW_LABEL: metadata.name})
                 put = PutWorkload(job, step_jobs.job_of(step.job, step.timeout_ms))
@@ -110,11 +110,11 @@ def _refuse_newer_fields(state: State, spec: WorkflowSpec) -> None:
 
 def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
     declared = {"mock", *(provider.name for provider in spec.providers)}
-    for name in sorted({step.ai.provider for _, _, step in walk(spec.steps) if step.ai} - declared):
+    for name in sorted({step.ai.provider for _, _, step in all_steps(spec) if step.ai} - declared):
         if (namespace, name) not in state.table(Service):
             yield f"provider {name!r} is not in spec.providers, and namespace {namespace} has no service of that name"
-    steps = [step for _, _, step in walk(spec.steps)]
+    steps = [step for _, _, step in all_steps(spec)]
     notifications = [each for step in steps if (task := step.form or step.approval) for each in task.notify]
-    for name in sorted({each.channel for each in notifications if each.channel}):
+    for name in sorted({each.channel for each in (*notifications, *spec.on_failure) if each.channel}):
         if (channel := find_channel(state, name)) is None or not channel.admits_workflows_of(namespace):
             yield refusal_of_workflows(name, namespace)

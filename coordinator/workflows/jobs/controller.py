@@ -28,7 +28,15 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import JOB, Entry
 from cloudless.core import shares
-from cloudless.errors import CloudlessError, Compacted, InvalidArgument, NotFound, PermissionDenied, WatchLagged
+from cloudless.errors import (
+    CloudlessError,
+    Compacted,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    WatchLagged,
+)
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.run import Failure
 from cloudless.workflow.engine.values import json_values
@@ -95,8 +103,11 @@ class StepJobController(LeaderLoop):
             self._watch = self._watch or self._store.watch()
             with contextlib.suppress(Compacted, WatchLagged):
                 while (batch := self._watch.ready()) is not None:
-                    for change in (each for each in batch.changes if each.kind == "workload"):
-                        self._note_workload(state, (change.namespace, change.key))
+                    for change in batch.changes:
+                        if change.kind == "workload":
+                            self._note_workload(state, (change.namespace, change.key))
+                        elif change.kind == "replica":
+                            self._note_replica(state, change.key)
                 return
         self.end_term()
         self._listed, self._watch = True, self._store.watch()
@@ -115,6 +126,11 @@ class StepJobController(LeaderLoop):
             run = self._runs[key] = (key[0], record.spec.step.run)
             self._dirty.add(key[0], run)
             self._jobs.setdefault(run, {})[key[1]] = None
+
+    def _note_replica(self, state: State, replica_id: str) -> None:
+        replica = state.replicas.get(replica_id)
+        if replica is not None and (run := self._runs.get((replica.namespace, replica.workload))) is not None:
+            self._dirty.add(replica.namespace, run)
 
     def _start(self, term: int) -> None:
         """Begins actions within each namespace's share of the slots. Runs that have waited for a quota come first."""
@@ -160,6 +176,9 @@ class StepJobController(LeaderLoop):
                     await self._create(key, action, term)
                 case plan.GiveUp():
                     await end_attempt(self._engine, *key, action.event)
+                case plan.StartClock():
+                    with contextlib.suppress(NotFound, FailedPrecondition):  # the attempt has ended
+                        await self._engine.send(*key, action.event)
                 case plan.Remove():
                     with contextlib.suppress(NotFound):
                         await self._store.propose(DeleteWorkload(key[0], action.name), actor=ACTOR, term=term)

@@ -9,7 +9,7 @@ from typing import TypeAlias
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.jobs.jobs import name_of
 from cloudless.coordinator.workflows.runs.index import JOB, bucket_of
-from cloudless.core.model import RunPhase, WorkloadRecord
+from cloudless.core.model import Replica, ReplicaPhase, RunPhase, WorkloadRecord
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.run import Run, Token
@@ -35,7 +35,15 @@ class GiveUp:
     event: events.Lose
 
 
-Action: TypeAlias = Create | Remove | GiveUp
+@dataclass(frozen=True, slots=True)
+class StartClock:
+    """The job has begun to run, so the step's timeout counts from now."""
+
+    name: str
+    event: events.Begin
+
+
+Action: TypeAlias = Create | Remove | GiveUp | StartClock
 
 
 def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: Iterable[str]) -> Iterator[Action]:
@@ -53,6 +61,8 @@ def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: It
             unwanted.append(Remove(name))
         elif token is not None and (why := _loss(state, job)):
             yield _give_up(name, token, why)
+        elif token is not None and token.pending and any(map(_has_begun, state.replicas_of(namespace, name))):
+            yield StartClock(name, events.Begin(token.id, token.attempt))
     for token in wanted.values():
         assert live is not None
         name = name_of(live[1], token)
@@ -61,6 +71,11 @@ def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: It
         else:
             yield Create(name, token)
     yield from unwanted  # last, so that they do not delay the next step
+
+
+def _has_begun(replica: Replica) -> bool:
+    """An init container counts."""
+    return replica.status.phase is ReplicaPhase.RUNNING or any(each.started_at_ms for each in replica.status.containers)
 
 
 def _give_up(name: str, token: Token, why: str) -> GiveUp:

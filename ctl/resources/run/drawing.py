@@ -11,7 +11,19 @@ from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output import rails, table
 from cloudless.ctl.resources.run import status
 from cloudless.wording import counted, listed
-from cloudless.workflow.engine.graph import ROOT, Executor, Graph, Join, Language, Node, Split, Trigger, Value, Wait
+from cloudless.workflow.engine.graph import (
+    EXIT,
+    ROOT,
+    Executor,
+    Graph,
+    Join,
+    Language,
+    Node,
+    Split,
+    Trigger,
+    Value,
+    Wait,
+)
 
 _NAME_CHARS: Final = 48
 _VALUE_CHARS: Final = 60
@@ -27,7 +39,10 @@ class Line:
 
 
 def lines(graph: Graph) -> list[Line]:
-    return list(_scope(graph, graph.nodes[ROOT], ""))
+    found = list(_scope(graph, graph.nodes[ROOT], ""))
+    if (last := graph.nodes.get(EXIT)) is not None:
+        found += [Line(last, f"■ {last.name}", "after any end"), *_scope(graph, last, "    ")]
+    return found
 
 
 def of_workflow(graph: Graph) -> list[str]:

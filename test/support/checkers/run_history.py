@@ -136,7 +136,8 @@ class _Checker:
         elif verb == "failed":
             assert node.work is not None
             if code == "Timeout" and node.work.executor is not Executor.CALL:
-                assert record.time_ms >= visit.attempt_ms + node.timeout_ms, "a timer fires early"
+                limit_ms = min(filter(None, (node.timeout_ms, node.start_timeout_ms)))
+                assert record.time_ms >= visit.attempt_ms + limit_ms, "a timer fires early"
             visit.failures += 1
             visit.excused |= code not in self.technical
             if not visit.excused and visit.failures > node.retry.max_retries:
@@ -199,12 +200,21 @@ def _successors(node: Node) -> set[str]:
 
 def _may_start(trigger: str, seen: Sequence[set[str]]) -> bool:
     """`seen`: for each needed step, the states in which it has ended."""
+    none_skipped = all(each - {"skipped"} for each in seen)
+    none_failed = all(each & {"succeeded", "skipped"} for each in seen)
     return {
         "allSucceeded": all("succeeded" in each for each in seen),
         "allDone": all(seen),
         "allFailed": all(each & _FAILED for each in seen),
         "oneSucceeded": any("succeeded" in each for each in seen),
         "oneFailed": any(each & _FAILED for each in seen),
+        "oneDone": any(each & {"succeeded", "failed"} for each in seen),
+        "allSkipped": all("skipped" in each for each in seen),
+        "noneSkipped": none_skipped,
+        "noneFailed": none_failed,
+        "noneFailedOneSucceeded": none_failed and any("succeeded" in each for each in seen),
+        "allDoneOneSucceeded": none_skipped and any("succeeded" in each for each in seen),
+        "always": True,
     }[trigger]
 
 

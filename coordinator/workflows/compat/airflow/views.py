@@ -19,6 +19,13 @@ _TRIGGER_RULES: Final = {
     Trigger.ALL_FAILED: "all_failed",
     Trigger.ONE_SUCCEEDED: "one_success",
     Trigger.ONE_FAILED: "one_failed",
+    Trigger.NONE_FAILED: "none_failed",
+    Trigger.NONE_SKIPPED: "none_skipped",
+    Trigger.NONE_FAILED_ONE_SUCCEEDED: "none_failed_min_one_success",
+    Trigger.ALL_SKIPPED: "all_skipped",
+    Trigger.ONE_DONE: "one_done",
+    Trigger.ALL_DONE_ONE_SUCCEEDED: "all_done_min_one_success",
+    Trigger.ALWAYS: "always",
 }
 _TRIGGERED_BY: Final = {
     "scheduled": "timetable",

@@ -36,17 +36,24 @@ def message(name):
 
 
 def airflow(rule, states):
-    """The state that Airflow documents for a task whose upstream tasks have all ended ("Trigger Rules")."""
-    failed = [state in ("failed", "upstreamFailed") for state in states]
-    succeeded = [state == "succeeded" for state in states]
-    runs, otherwise = {
-        "allSucceeded": (all(succeeded), "upstreamFailed" if any(failed) else "skipped"),
-        "allDone": (True, ""),
-        "allFailed": (all(failed), "skipped"),
-        "oneSucceeded": (any(succeeded), "skipped" if set(states) == {"skipped"} else "upstreamFailed"),
-        "oneFailed": (any(failed), "skipped"),
+    """The state of a task in Airflow 3, once the tasks before it have ended."""
+    succeeded, skipped = "succeeded" in states, "skipped" in states
+    failed = "failed" in states or "upstreamFailed" in states
+    upstream_failed, skips = {
+        "allSucceeded": (failed, skipped),
+        "allDone": (False, False),
+        "allFailed": (False, succeeded or skipped),
+        "oneSucceeded": (failed and not succeeded, not succeeded),
+        "oneFailed": (False, not failed),
+        "oneDone": (False, not succeeded and "failed" not in states),
+        "noneFailed": (failed, False),
+        "noneFailedOneSucceeded": (failed, not succeeded),
+        "noneSkipped": (False, skipped),
+        "allSkipped": (False, succeeded or failed),
+        "allDoneOneSucceeded": (not succeeded and not skipped, skipped),
+        "always": (False, False),
     }[rule]
-    return "running" if runs else otherwise
+    return "upstreamFailed" if upstream_failed else "skipped" if skips else "running"
 
 
 @pytest.mark.parametrize("rule", Trigger)
@@ -57,8 +64,8 @@ def test_trigger_rules_agree_with_airflow(rule):
             nodes += [task(f"{name}0"), task(name, needs=(f"{name}0",), when=const(state != "skipped"))]
         run = drive(dag(*nodes, task("c", needs=("a", "b"), trigger=rule)))
         for name, state in zip("ab", states, strict=True):
-            if name == "b":  # only the rules that begin with "one" do not wait for all
-                early = rule.startswith("one") and airflow(rule, states[:1]) == "running"
+            if name == "b":  # only these rules do not wait for all
+                early = rule.startswith(("one", "always")) and airflow(rule, states[:1]) == "running"
                 assert run.states.get("c") == ("running" if early else None)
             (run.fail if state == "upstreamFailed" else run.complete)(f"{name}0")
             if name in run.active:

@@ -1,0 +1,39 @@
+"""Compiles workflows that a test writes in YAML's flow style."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.manifest import Source, parse
+from cloudless.resources.workflow.manifest import WorkflowManifest
+from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.testing.workflow.random_workflows import compiled
+from cloudless.workflow.engine.graph import Definition
+
+WORKER: Final = "worker: {type: t}"
+JOB: Final = "job: {containers: [{name: main, image: etl}]}"
+
+
+def listed(*steps: str) -> str:
+    return "[" + ", ".join(f"{{name: {step}}}" for step in steps) + "]"
+
+
+def manifest_text(*steps: str, **fields: str) -> str:
+    """Each step begins with its name. `fields` are others of the spec."""
+    spec = "".join(f"  {key}: {text}\n" for key, text in {"steps": listed(*steps), **fields}.items())
+    return f"apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {{name: main}}\nspec:\n{spec}"
+
+
+def parsed(*steps: str, **fields: str) -> Any:
+    return parse([Source("main.yaml", manifest_text(*steps, **fields))])
+
+
+def spec_of(*steps: str, **fields: str) -> WorkflowSpec:
+    found = parsed(*steps, **fields)
+    assert found.problems == (), found.problems
+    spec: WorkflowSpec = found.of(WorkflowManifest)[0].spec
+    return spec
+
+
+def workflow(*steps: str, **fields: str) -> Definition:
+    return compiled(spec_of(*steps, **fields))
