@@ -1,10 +1,11 @@
-"""An ingress that sets every field of its options, also those that exclude each other."""
+"""Ingresses that set every field of their options, also those that exclude each other."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from cloudless.resources.ingress import options
+from cloudless.resources.ingress.authentication import IngressForwardAuth, IngressLogin
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 
 _HEADERS: Final = options.IngressHeaders(("Server",), {"B": "1", "A": "2"}, {"C": "3"}, https_only=True)
@@ -27,4 +28,12 @@ WITH_OPTIONS: Final = IngressSpec(
     backend_tls=options.IngressBackendTls("web", "pem", insecure_skip_verify=True),
     deny_from=("192.0.2.1",),
     trusted_proxies=("10.0.0.0/8",),
+)
+WITH_LOGINS: Final = IngressSpec(
+    (IngressRule("login.shop.example.org", service="web"),),
+    forward_auth=IngressForwardAuth(
+        "http://auth:80/", "nginx", ("A",), ("B",), ("c",), "/start", "GET", insecure_skip_verify=True
+    ),
+    login=IngressLogin(("a@example.org",), ("staff",)),
+    console=True,
 )

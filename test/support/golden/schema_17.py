@@ -30,7 +30,7 @@ from cloudless.resources.quota.model import QuotaSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, SnapshotPolicy
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
-from cloudless.testing.golden.ingress_options import WITH_OPTIONS
+from cloudless.testing.golden.ingress_options import WITH_LOGINS, WITH_OPTIONS
 from cloudless.testing.golden.workflow_runs import GRAPH, PARTS
 
 GIB: Final = 2**30
@@ -113,3 +113,4 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield "system/certificates", PutHostCertificate(wildcard)
 
     yield admin, PutIngress(s.Metadata("options", "shop"), WITH_OPTIONS)
+    yield admin, PutIngress(s.Metadata("logins", "shop"), WITH_LOGINS)

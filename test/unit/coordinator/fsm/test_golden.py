@@ -94,7 +94,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
             found.update(_fields_set(list(state.workloads.values())))
             with contextlib.suppress(ValueError):
                 found.update(_fields_set(log_entry.decode(data)))
-    assert sorted(declared - found) == [], "set each in the log of its schema, in test/support/golden"
+    assert declared <= found, f"set each in a log of test/support/golden: {sorted(declared - found)}"
 
 
 def test_a_stored_run_of_schema_17_keeps_its_fields():
