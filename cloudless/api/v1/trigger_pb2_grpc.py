@@ -69,6 +69,21 @@ class TriggerServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.CancelBackfillRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.CancelBackfillResponse.FromString,
                 _registered_method=True)
+        self.ListPools = channel.unary_unary(
+                '/cloudless.api.v1.TriggerService/ListPools',
+                request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPoolsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPoolsResponse.FromString,
+                _registered_method=True)
+        self.PutPool = channel.unary_unary(
+                '/cloudless.api.v1.TriggerService/PutPool',
+                request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.PutPoolRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.PutPoolResponse.FromString,
+                _registered_method=True)
+        self.DeletePool = channel.unary_unary(
+                '/cloudless.api.v1.TriggerService/DeletePool',
+                request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.DeletePoolRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.DeletePoolResponse.FromString,
+                _registered_method=True)
         self.PublishMessage = channel.unary_unary(
                 '/cloudless.api.v1.TriggerService/PublishMessage',
                 request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.PublishMessageRequest.SerializeToString,
@@ -99,7 +114,7 @@ class TriggerServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def PauseWorkflow(self, request, context):
-        """Stops the schedule and the timer start events. Live runs, backfills and other starts go on.
+        """Stops the schedule, timer start events and dataset starts. Live runs, backfills and other starts go on.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -127,6 +142,27 @@ class TriggerServiceServicer(object):
 
     def CancelBackfill(self, request, context):
         """Starts no more runs, and cancels those of the backfill that are live.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListPools(self, request, context):
+        """The pools of a namespace that have a size or a task.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PutPool(self, request, context):
+        """Sets the size of a pool. Running tasks keep their slots.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeletePool(self, request, context):
+        """Removes the limit of a pool, so that its waiting tasks start.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -183,6 +219,21 @@ def add_TriggerServiceServicer_to_server(servicer, server):
                     servicer.CancelBackfill,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.CancelBackfillRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.CancelBackfillResponse.SerializeToString,
+            ),
+            'ListPools': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPools,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPoolsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPoolsResponse.SerializeToString,
+            ),
+            'PutPool': grpc.unary_unary_rpc_method_handler(
+                    servicer.PutPool,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.PutPoolRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.PutPoolResponse.SerializeToString,
+            ),
+            'DeletePool': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeletePool,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.DeletePoolRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.DeletePoolResponse.SerializeToString,
             ),
             'PublishMessage': grpc.unary_unary_rpc_method_handler(
                     servicer.PublishMessage,
@@ -384,6 +435,87 @@ class TriggerService(object):
             '/cloudless.api.v1.TriggerService/CancelBackfill',
             cloudless_dot_api_dot_v1_dot_trigger__pb2.CancelBackfillRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_trigger__pb2.CancelBackfillResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPools(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.TriggerService/ListPools',
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPoolsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPoolsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PutPool(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.TriggerService/PutPool',
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.PutPoolRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.PutPoolResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeletePool(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.TriggerService/DeletePool',
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.DeletePoolRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.DeletePoolResponse.FromString,
             options,
             channel_credentials,
             insecure,

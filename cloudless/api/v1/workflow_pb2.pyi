@@ -69,24 +69,34 @@ WORKFLOW_OUTCOME_ALL_STEPS: WorkflowOutcome
 WORKFLOW_OUTCOME_LAST_STEPS: WorkflowOutcome
 
 class WorkflowSchedule(_message.Message):
-    __slots__ = ("cron", "time_zone", "concurrency", "missed", "suspend")
+    __slots__ = ("cron", "time_zone", "concurrency", "missed", "suspend", "every_ms", "start", "end", "input_json")
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
     CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
     MISSED_FIELD_NUMBER: _ClassVar[int]
     SUSPEND_FIELD_NUMBER: _ClassVar[int]
+    EVERY_MS_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    END_FIELD_NUMBER: _ClassVar[int]
+    INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     cron: str
     time_zone: str
     concurrency: _spec_pb2.ConcurrencyPolicy
     missed: _spec_pb2.MissedRuns
     suspend: bool
-    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ...) -> None: ...
+    every_ms: int
+    start: str
+    end: str
+    input_json: str
+    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ...) -> None: ...
 
 class WorkflowStart(_message.Message):
-    __slots__ = ("message",)
+    __slots__ = ("message", "datasets")
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    DATASETS_FIELD_NUMBER: _ClassVar[int]
     message: str
-    def __init__(self, message: _Optional[str] = ...) -> None: ...
+    datasets: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, message: _Optional[str] = ..., datasets: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowProvider(_message.Message):
     __slots__ = ("name", "url", "model", "api_key")
@@ -377,6 +387,16 @@ class StepInterrupt(_message.Message):
     keep_running: bool
     def __init__(self, after: _Optional[str] = ..., until: _Optional[str] = ..., every: _Optional[str] = ..., message: _Optional[str] = ..., key: _Optional[str] = ..., next: _Optional[str] = ..., code: _Optional[str] = ..., keep_running: bool = ...) -> None: ...
 
+class StepSensor(_message.Message):
+    __slots__ = ("every_ms", "timeout_ms", "until")
+    EVERY_MS_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    every_ms: int
+    timeout_ms: int
+    until: str
+    def __init__(self, every_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., until: _Optional[str] = ...) -> None: ...
+
 class StepCheck(_message.Message):
     __slots__ = ("name", "cel", "warn")
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -388,13 +408,16 @@ class StepCheck(_message.Message):
     def __init__(self, name: _Optional[str] = ..., cel: _Optional[str] = ..., warn: bool = ...) -> None: ...
 
 class WorkflowStep(_message.Message):
-    __slots__ = ("name", "needs", "trigger", "when", "for_each", "loop", "vars_json", "job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "set_json", "switch", "fail", "end", "steps", "input_json", "output_json", "output_schema_json", "checks", "retry", "timeout_ms", "catch", "interrupts", "on_error", "on_lost", "reads", "writes", "next", "skip_on", "start_timeout_ms")
+    __slots__ = ("name", "needs", "trigger", "when", "for_each", "loop", "sensor", "pool", "pool_slots", "vars_json", "job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "set_json", "switch", "fail", "end", "steps", "input_json", "output_json", "output_schema_json", "checks", "retry", "timeout_ms", "catch", "interrupts", "on_error", "on_lost", "reads", "writes", "next", "skip_on", "start_timeout_ms")
     NAME_FIELD_NUMBER: _ClassVar[int]
     NEEDS_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
     WHEN_FIELD_NUMBER: _ClassVar[int]
     FOR_EACH_FIELD_NUMBER: _ClassVar[int]
     LOOP_FIELD_NUMBER: _ClassVar[int]
+    SENSOR_FIELD_NUMBER: _ClassVar[int]
+    POOL_FIELD_NUMBER: _ClassVar[int]
+    POOL_SLOTS_FIELD_NUMBER: _ClassVar[int]
     VARS_JSON_FIELD_NUMBER: _ClassVar[int]
     JOB_FIELD_NUMBER: _ClassVar[int]
     WORKER_FIELD_NUMBER: _ClassVar[int]
@@ -431,6 +454,9 @@ class WorkflowStep(_message.Message):
     when: str
     for_each: StepForEach
     loop: StepLoop
+    sensor: StepSensor
+    pool: str
+    pool_slots: int
     vars_json: str
     job: _spec_pb2.WorkloadSpec
     worker: WorkerStep
@@ -461,10 +487,10 @@ class WorkflowStep(_message.Message):
     next: _containers.RepeatedScalarFieldContainer[str]
     skip_on: _containers.RepeatedScalarFieldContainer[str]
     start_timeout_ms: int
-    def __init__(self, name: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., trigger: _Optional[_Union[StepTrigger, str]] = ..., when: _Optional[str] = ..., for_each: _Optional[_Union[StepForEach, _Mapping]] = ..., loop: _Optional[_Union[StepLoop, _Mapping]] = ..., vars_json: _Optional[str] = ..., job: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., worker: _Optional[_Union[WorkerStep, _Mapping]] = ..., http: _Optional[_Union[HttpStep, _Mapping]] = ..., wait: _Optional[_Union[WaitStep, _Mapping]] = ..., publish: _Optional[_Union[PublishStep, _Mapping]] = ..., form: _Optional[_Union[FormStep, _Mapping]] = ..., approval: _Optional[_Union[ApprovalStep, _Mapping]] = ..., ai: _Optional[_Union[AiStep, _Mapping]] = ..., call: _Optional[_Union[CallStep, _Mapping]] = ..., set_json: _Optional[str] = ..., switch: _Optional[_Iterable[_Union[SwitchCase, _Mapping]]] = ..., fail: _Optional[_Union[FailStep, _Mapping]] = ..., end: _Optional[_Union[EndStep, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., output_schema_json: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[StepCheck, _Mapping]]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., catch: _Optional[_Iterable[_Union[StepCatch, _Mapping]]] = ..., interrupts: _Optional[_Iterable[_Union[StepInterrupt, _Mapping]]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., on_lost: _Optional[_Union[StepOnLost, str]] = ..., reads: _Optional[_Iterable[str]] = ..., writes: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ..., skip_on: _Optional[_Iterable[str]] = ..., start_timeout_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., trigger: _Optional[_Union[StepTrigger, str]] = ..., when: _Optional[str] = ..., for_each: _Optional[_Union[StepForEach, _Mapping]] = ..., loop: _Optional[_Union[StepLoop, _Mapping]] = ..., sensor: _Optional[_Union[StepSensor, _Mapping]] = ..., pool: _Optional[str] = ..., pool_slots: _Optional[int] = ..., vars_json: _Optional[str] = ..., job: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., worker: _Optional[_Union[WorkerStep, _Mapping]] = ..., http: _Optional[_Union[HttpStep, _Mapping]] = ..., wait: _Optional[_Union[WaitStep, _Mapping]] = ..., publish: _Optional[_Union[PublishStep, _Mapping]] = ..., form: _Optional[_Union[FormStep, _Mapping]] = ..., approval: _Optional[_Union[ApprovalStep, _Mapping]] = ..., ai: _Optional[_Union[AiStep, _Mapping]] = ..., call: _Optional[_Union[CallStep, _Mapping]] = ..., set_json: _Optional[str] = ..., switch: _Optional[_Iterable[_Union[SwitchCase, _Mapping]]] = ..., fail: _Optional[_Union[FailStep, _Mapping]] = ..., end: _Optional[_Union[EndStep, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., output_schema_json: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[StepCheck, _Mapping]]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., catch: _Optional[_Iterable[_Union[StepCatch, _Mapping]]] = ..., interrupts: _Optional[_Iterable[_Union[StepInterrupt, _Mapping]]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., on_lost: _Optional[_Union[StepOnLost, str]] = ..., reads: _Optional[_Iterable[str]] = ..., writes: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ..., skip_on: _Optional[_Iterable[str]] = ..., start_timeout_ms: _Optional[int] = ...) -> None: ...
 
 class WorkflowSpec(_message.Message):
-    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "bucket", "bpmn", "steps", "on_exit", "on_failure", "outcome")
+    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "redact", "bucket", "bpmn", "steps", "on_exit", "on_failure", "outcome")
     class FreshnessEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -489,6 +515,7 @@ class WorkflowSpec(_message.Message):
     MAIL_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
     MASK_FIELD_NUMBER: _ClassVar[int]
+    REDACT_FIELD_NUMBER: _ClassVar[int]
     BUCKET_FIELD_NUMBER: _ClassVar[int]
     BPMN_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
@@ -512,13 +539,14 @@ class WorkflowSpec(_message.Message):
     mail: WorkflowMail
     lineage: WorkflowLineage
     mask: _containers.RepeatedScalarFieldContainer[str]
+    redact: _containers.RepeatedScalarFieldContainer[str]
     bucket: str
     bpmn: WorkflowBpmn
     steps: _containers.RepeatedCompositeFieldContainer[WorkflowStep]
     on_exit: _containers.RepeatedCompositeFieldContainer[WorkflowStep]
     on_failure: _containers.RepeatedCompositeFieldContainer[StepNotification]
     outcome: WorkflowOutcome
-    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_exit: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_failure: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., outcome: _Optional[_Union[WorkflowOutcome, str]] = ...) -> None: ...
+    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., redact: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_exit: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_failure: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., outcome: _Optional[_Union[WorkflowOutcome, str]] = ...) -> None: ...
 
 class Workflow(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version", "paused")

@@ -16,7 +16,7 @@ from cloudless.client._authoring.stubs import ACTOR, Stubs
 from cloudless.core.syntax import cron
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine import calls, events, timers
+from cloudless.workflow.engine import calls, events, timers, timetable
 from cloudless.workflow.engine.advance import advance
 from cloudless.workflow.engine.graph import Executor, Graph, Timer
 from cloudless.workflow.engine.history import HistoryRecord, Type
@@ -81,7 +81,7 @@ class ScenarioRunner:
             )
         self._start(self._main, json_values.checked(scenario.input, "the input"), None)
         try:
-            while self._effect() or self._answer() or self._deliver() or self._wait():
+            while self._effect() or self._answer() or self._grant() or self._deliver() or self._wait():
                 if self._events > EVENTS_MAX:
                     raise InvalidArgument(f"the run has not ended after {EVENTS_MAX:,} events; it may loop without end")
         except InvalidArgument as error:
@@ -103,6 +103,7 @@ class ScenarioRunner:
             cause="manual" if parent is None else "call",
             date_ms=self._start_ms,
             utc_offset_ms=cron.utc_offset_ms(schedule.time_zone, self._start_ms) if schedule else 0,
+            interval_ms=timetable.interval(schedule, self._start_ms) if schedule else (),
             parent=parent,
             at=(at,) if at else (),
         )
@@ -190,6 +191,15 @@ class ScenarioRunner:
         except CloudlessError as error:
             self._send(run.id, calls.refusal(token, error))
             return 0
+
+    def _grant(self) -> bool:
+        """Pools have no limit here."""
+        for number in self._live:
+            for token in self._runs[number].tokens.values():
+                if token.status is Status.POOLED:
+                    self._send(number, events.Grant(token.id))
+                    return True
+        return False
 
     def _answer(self) -> bool:
         if not self._offered:

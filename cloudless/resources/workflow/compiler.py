@@ -8,9 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cloudless.core import spec as workloads
 from cloudless.core.rules import defaults
-from cloudless.core.rules import job as job_rules
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.core.storage.bucket_access import validate_bucket_name
@@ -22,13 +20,12 @@ from cloudless.resources.workflow.model import (
     WorkflowBpmn,
     WorkflowOnError,
     WorkflowOutcome,
-    WorkflowSchedule,
     WorkflowSpec,
 )
 from cloudless.resources.workflow.steps import StepCompiler, assignments
-from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.graph import ROOT, Definition, Hook, Node, OnError, Schedule, StartEvent, Wait
-from cloudless.workflow.engine.values import schemas
+from cloudless.resources.workflow.triggers import with_triggers
+from cloudless.workflow.engine import limits, redaction
+from cloudless.workflow.engine.graph import ROOT, Definition, Hook, Node, OnError
 from cloudless.workflow.engine.values.budget import OverBudget
 
 DATASETS_MAX: Final = 1000
@@ -98,19 +95,17 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
         last_steps_decide=spec.outcome is WorkflowOutcome.LAST_STEPS,
     )
     _check_settings(c, spec)
-    starts_itself = spec.schedule is not None and not spec.schedule.suspend
-    if starts_itself and root.schema and all(schemas.violation(root.schema, text) for text in ("null", "{}")):
-        c.report("spec.inputSchema", "it requires an input, and scheduled runs have none", "make its fields optional")
-    return Definition(
+    definition = Definition(
         (root, *flow.nodes[1:], *hidden, *([lineage] if lineage else [])),
-        start_events=(*flow.start_events, *_start_events(c, spec)),
+        start_events=flow.start_events,
         retention_ms=spec.retention_ms or limits.RETENTION_MS,
-        schedule=_schedule(c, spec.schedule) if spec.schedule else None,
+        redact=tuple(dict.fromkeys(spec.redact)),
         max_active_runs=c.within("spec.maxActiveRuns", spec.max_active_runs, 0, limits.LIVE_RUNS_MAX),
         due_ms=c.duration("spec.due", spec.due_ms),
         freshness=_freshness(c, spec, flow.nodes),
         mask=tuple(c.literal(f"spec.mask[{index}]", name, "the name") for index, name in enumerate(spec.mask)),
     )
+    return with_triggers(c, spec, definition)
 
 
 def _process(c: Checker, spec: WorkflowSpec, bpmn: WorkflowBpmn) -> Definition | None:
@@ -146,26 +141,11 @@ def _check_settings(c: Checker, spec: WorkflowSpec) -> None:
     for key, entries in (("startOn", spec.start_on), ("mask", spec.mask)):
         if len(entries) > _LIST_MAX:
             c.report(f"spec.{key}", f"{len(entries)} entries are too many", f"use at most {_LIST_MAX}")
+    for index, name in enumerate(spec.redact):
+        if name not in redaction.PATTERNS:
+            remedy = f"use {' or '.join(redaction.PATTERNS)}; names of fields belong in spec.mask"
+            c.report(f"spec.redact[{index}]", f"{name[:40]!r} is not a known pattern", remedy)
     c.violations += validate_bucket_name(spec.bucket, "spec.bucket") if spec.bucket else ()
-
-
-def _start_events(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:
-    names = [
-        c.literal(f"spec.startOn[{at}].message", each.message, "the name") for at, each in enumerate(spec.start_on)
-    ]
-    return [StartEvent(Wait(message=c.assembled(name))) for name in dict.fromkeys(names)]
-
-
-def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
-    default = defaults.SCHEDULE
-    filled = workloads.Schedule(
-        schedule.cron,
-        schedule.time_zone or default.time_zone,
-        schedule.concurrency or default.concurrency,
-        schedule.missed or default.missed,
-    )
-    c.violations += job_rules.schedule_violations(filled, "spec.schedule")
-    return Schedule(filled.cron, filled.time_zone, str(filled.concurrency), str(filled.missed), schedule.suspend)
 
 
 def _freshness(c: Checker, spec: WorkflowSpec, nodes: Sequence[Node]) -> dict[str, int]:

@@ -59,20 +59,25 @@ class WorkflowOutcome(StrEnum):
 
 @quick_frozen
 class WorkflowSchedule:
-    """Starts runs at the times of a cron expression."""
+    """Starts runs at the times of a cron expression, or with a fixed period."""
 
     cron: str = ""
     time_zone: str = ""
     concurrency: ConcurrencyPolicy | None = None
     missed: MissedRuns | None = None
     suspend: bool = False
+    every_ms: Annotated[int, Since(17)] = quantity("age", key="every")
+    start: Annotated[str, Since(17)] = ""
+    end: Annotated[str, Since(17)] = ""
+    input_json: Annotated[str, Since(17)] = quantity("json", key="input", default="")
 
 
 @quick_frozen
 class WorkflowStart:
-    """Starts a run for each message with this name. The payload is the run's input."""
+    """Starts runs. Exactly one of `message` and `datasets` is set."""
 
     message: str = ""
+    datasets: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="datasets", default=())
 
 
 @quick_frozen
@@ -299,6 +304,15 @@ class StepInterrupt:
 
 
 @quick_frozen
+class StepSensor:
+    """Repeats a task until it is ready. Nothing runs between its attempts."""
+
+    every_ms: int = quantity("age", key="every")
+    timeout_ms: int = quantity("age", key="timeout")
+    until: str = quantity("expression", key="until", default="")
+
+
+@quick_frozen
 class StepCheck:
     name: str = ""
     cel: str = quantity("expression", key="cel", default="")
@@ -345,6 +359,9 @@ class WorkflowStep:
     next: tuple[str, ...] = quantity("names", key="next", default=())
     skip_on: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="skipOn", default=())
     start_timeout_ms: Annotated[int, Since(17)] = quantity("duration", key="startTimeout")
+    sensor: Annotated[StepSensor | None, Since(17)] = None
+    pool: Annotated[str, Since(17)] = ""
+    pool_slots: Annotated[int, Since(17)] = 0
 
 
 @quick_frozen
@@ -374,6 +391,7 @@ class WorkflowSpec:
     on_exit: Annotated[tuple[WorkflowStep, ...], Since(17)] = ()
     on_failure: Annotated[tuple[StepNotification, ...], Since(17)] = ()
     outcome: Annotated[WorkflowOutcome | None, Since(17)] = None
+    redact: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="redact", default=())
 
 
 @quick_frozen

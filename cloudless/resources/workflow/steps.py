@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from cloudless.resources.workflow import actions, builtin_steps
+from cloudless.resources.workflow import actions, builtin_steps, pacing
 from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX, Checker, TooLarge
 from cloudless.resources.workflow.model import StepLoop, StepOnLost, StepRetry, WorkflowSpec, WorkflowStep
 from cloudless.resources.workflow.ordering import Ordering, suggestion
@@ -55,12 +55,14 @@ _APPLIES_TO: Final[Mapping[str, tuple[str, Sequence[str]]]] = {
     "interrupts": ("interrupts", (*_TASKS, "wait", "steps")),
     "start_timeout_ms": ("startTimeout", ("job", "worker", "http", "ai")),
     "on_lost": ("onLost", ("job", "worker", "http", "ai")),
+    "sensor": ("sensor", ("job", "worker", "http")),
+    "pool": ("pool", ("job", "worker", "http", "ai", "call")),
     "for_each": ("forEach", (*_WITH_OUTPUT, "publish")),
     "loop": ("loop", (*_WITH_OUTPUT, "publish")),
     "next": ("next", (*_WITH_OUTPUT, "publish")),
 }
 # The fields of a step that are evaluated when its own result exists, or for the whole step instead of an item.
-_AFTER: Final = re.compile(r"\.(checks|switch|output|catch\[\d+\]\.output)\b")
+_AFTER: Final = re.compile(r"\.(checks|sensor|switch|output|catch\[\d+\]\.output)\b")
 _OUTSIDE_ITEMS: Final = re.compile(r"\.(when|forEach|catch|interrupts)\b")
 
 
@@ -156,6 +158,8 @@ class StepCompiler:
             each=_each(c, path, step),
             loop=_loop(c, f"{path}.loop", step.loop) if step.loop else None,
             inputs=assignments(c, f"{path}.vars", step.vars_json),
+            sensor=pacing.sensor_of(c, path, step),
+            pool=pacing.pool_of(c, path, step),
             checks=_checks(c, path, step),
             reads=_datasets(c, f"{path}.reads", step.reads),
             writes=_datasets(c, f"{path}.writes", step.writes),
@@ -233,11 +237,16 @@ class StepCompiler:
             available = {
                 "item": any(step.for_each for step in around),
                 "index": any(step.for_each or step.loop for step in around),
-                "output": field.startswith((".checks", ".loop")),
+                "output": field.startswith((".checks", ".loop", ".sensor")),
                 "error": field.startswith(".catch"),
             }
             for fact in sorted(found.facts):
-                if not available.get(fact, True):
+                if available.get(fact, True):
+                    continue
+                if fact in ("item", "index") and places and places[-1].step.for_each:
+                    key = re.split(r"\W", field)[1]
+                    c.report(here, f"{key} applies to the whole step, so it cannot read {fact}", _FOR_ONE_ITEM)
+                else:
                     c.report(here, f"{fact} has no value here", _WHERE[fact])
             previous = previous or "previous" in found.facts
         return previous
@@ -257,10 +266,13 @@ class StepCompiler:
             c.report(path, what, f"add {name} to the needs of {place.step.name}")
 
 
+_FOR_ONE_ITEM: Final = (
+    'filter the items, as in "${{ input.sizes.filter(x, x > 1) }}", or put forEach on an outer step with nested steps'
+)
 _WHERE: Final = {
     "item": "it exists within a step that has forEach",
     "index": "it exists within a step that has forEach or loop",
-    "output": "it exists in checks and loop; elsewhere write steps.NAME.output",
+    "output": "it exists in checks, loop and sensor; elsewhere write steps.NAME.output",
     "error": "it exists in catch; elsewhere write steps.NAME.error",
 }
 

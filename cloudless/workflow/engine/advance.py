@@ -14,6 +14,7 @@ _HANDLERS: Final[Mapping[type[events.Event], Callable[[RunDraft, Any], None]]] =
     events.Start: handlers.start,
     events.Release: handlers.release,
     events.Tick: handlers.tick,
+    events.Grant: handlers.grant,
     events.Lease: handlers.lease,
     events.Begin: handlers.begin,
     events.Renew: handlers.renew,

@@ -37,6 +37,13 @@ class Tick(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class Grant(Event):
+    """A task gets the slots of its pool, for one attempt."""
+
+    token: int
+
+
+@dataclass(frozen=True, slots=True)
 class Lease(Event):
     token: int
     worker: str

@@ -169,6 +169,19 @@ class Retry(Stored, frozen=True):
     max_delay_ms: int = 3_600_000
 
 
+class Sensor(Stored, frozen=True):
+    every_ms: int = 60_000
+    timeout_ms: int = 7 * 86_400_000
+    until: Value | None = None
+
+
+class Pool(Stored, frozen=True):
+    """Each attempt holds `slots` of the namespace's pool while it is queued or running."""
+
+    name: str
+    slots: int = 1
+
+
 class OnError(StrEnum):
     """What a failure does that is neither retried nor caught."""
 
@@ -256,6 +269,8 @@ class Node(Stored, frozen=True):
     skip_on: Annotated[tuple[str, ...], Since(17)] = ()  # error codes
     start_timeout_ms: Annotated[int, Since(17)] = 0  # see `timeouts`
     last_steps_decide: Annotated[bool, Since(17)] = False  # of a `dag`: only a step that none needs can fail it
+    sensor: Annotated[Sensor | None, Since(17)] = None
+    pool: Annotated[Pool | None, Since(17)] = None
 
     @property
     def targets(self) -> tuple[str, ...]:
@@ -271,13 +286,17 @@ class StartEvent(Stored, frozen=True):
 
 
 class Schedule(Stored, frozen=True):
-    """The fields and values are those of a cron's schedule."""
+    """The first five fields and their values are those of a cron's schedule."""
 
     cron: str
     time_zone: str = "UTC"
     concurrency: str = "Forbid"
     missed: str = "RunOnce"
     suspend: bool = False
+    every_ms: Annotated[int, Since(17)] = 0  # instead of `cron`; it counts from `start_ms`
+    start_ms: Annotated[int, Since(17)] = 0
+    end_ms: Annotated[int, Since(17)] = 0  # inclusive; 0: never
+    input: Annotated[str, Since(17)] = ""  # JSON, or empty
 
 
 class Definition(Stored, frozen=True):
@@ -291,6 +310,9 @@ class Definition(Stored, frozen=True):
     due_ms: int = 0  # a run that is unfinished this long after its creation is overdue; 0: never
     freshness: Mapping[str, int] = {}  # by dataset: the age in ms at which it is stale
     mask: tuple[str, ...] = ()  # names of fields whose values the API does not show
+    redact: Annotated[tuple[str, ...], Since(17)] = ()  # keys of `redaction.PATTERNS`
+    start_datasets: Annotated[tuple[tuple[str, ...], ...], Since(17)] = ()  # a change of all of one group starts a run
+    input_defaults: Annotated[str, Since(17)] = ""  # a JSON object, or empty
 
 
 class Graph:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import events, limits, moves, outcomes, timeouts
+from cloudless.workflow.engine import events, inputs, limits, moves, outcomes, sensors, timeouts
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import EXIT, ROOT, Executor, Work
 from cloudless.workflow.engine.history import Type
@@ -38,13 +38,14 @@ def start(draft: RunDraft, event: events.Start) -> None:
     if not at and not root.dag and not root.starts:
         raise FailedPrecondition("only a message or a timer starts this workflow", reason="NoManualStart")
     own_entry = any(draft.graph.nodes[each].hidden for each in at)
-    if root.schema and not own_entry and (why := schemas.violation(root.schema, event.input)) is not None:
+    given = inputs.with_defaults(event.input, defaults="" if own_entry else draft.graph.definition.input_defaults)
+    if root.schema and not own_entry and (why := schemas.violation(root.schema, given)) is not None:
         raise InvalidArgument(f"the input does not match the workflow's schema: {why}", reason="InvalidInput")
     if root.merge and event.input != NULL and event.input[0] != "{":
         raise InvalidArgument("the input of a process must be an object of variables", reason="InvalidInput")
     draft.spawn(ROOT, 0, status=Status.QUEUED)
     draft.set_header(phase=Phase.QUEUED, created_ms=draft.now_ms)
-    draft.put(ROOT_TOKEN, INPUT, event.input)
+    draft.put(ROOT_TOKEN, INPUT, given)
     for node, output in event.previous.items():
         draft.put(ROOT_TOKEN, PREVIOUS + node, output)
     if event.queued:
@@ -84,6 +85,16 @@ def _task(draft: RunDraft, token_id: int, attempt: int, *, any_attempt: bool = F
     return token, work
 
 
+def grant(draft: RunDraft, event: events.Grant) -> None:
+    token = token_of(draft, event.token)
+    if token.status is not Status.POOLED:
+        raise FailedPrecondition(f"step {token.node} is not waiting for a pool", reason="NotWaiting")
+    try:
+        moves.start_attempt(draft, draft.update(token, status=Status.READY))
+    except Blocked as cause:
+        outcomes.blocked(draft, token, cause)
+
+
 def lease(draft: RunDraft, event: events.Lease) -> None:
     token, _ = _task(draft, event.token, 0)
     if token.status is not Status.QUEUED:
@@ -109,6 +120,9 @@ def renew(draft: RunDraft, event: events.Renew) -> None:
 
 def complete(draft: RunDraft, event: events.Complete) -> None:
     token, work = _task(draft, event.token, event.attempt, any_attempt=True)
+    if (rejection := sensors.rejection(draft, token, event.output)) is not None:
+        fail(draft, events.Fail(event.token, event.attempt, rejection, info=event.info))
+        return
     schema = draft.node(token).schema
     if schema and (why := schemas.violation(schema, event.output)) is not None:
         message = f"the output does not match its schema: {why}"
@@ -155,6 +169,9 @@ def fail(draft: RunDraft, event: events.Fail) -> None:
         token.node,
     )
     draft.record(Type.ATTEMPT_FAILED, token, holder=_holder(token), info=event.info, error=error_json(failure))
+    if failure.code == sensors.NOT_READY and (sensor := draft.node(token).sensor) is not None:
+        sensors.wait(draft, token, sensor, failure, event.delay_ms)
+        return
     token = draft.update(token, child=0, retries=token.retries if event.retries is None else event.retries)
     if event.incident and token.role is not Role.HOOK:
         outcomes.raise_incident(draft, token, failure)

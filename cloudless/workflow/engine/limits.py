@@ -17,6 +17,9 @@ ITEMS_MAX: Final = 10_000  # of one fan-out
 CALL_DEPTH_MAX: Final = 16
 NAME_CHARS_MAX: Final = 256  # task types, message names, correlation keys, error codes and variable names
 MESSAGE_CHARS_MAX: Final = 2000  # of an error; a longer one is cut
+POOL_SLOTS_MAX: Final = 10_000
+POOL_NAME: Final = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
+POOL_NAME_REMEDY: Final = "use up to 128 letters, digits, _, . and -"
 CANDIDATES_MAX: Final = 100
 LOSSES_MAX: Final = 100  # lost attempts of one step, which use no retry
 

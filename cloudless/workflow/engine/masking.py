@@ -1,4 +1,5 @@
-"""Hides the values of the fields that `Definition.mask` names, also where a step has copied them into other text."""
+"""Hides the values of the fields that `Definition.mask` names, also where a step has copied them into other text,
+and text that matches a pattern of `Definition.redact`."""
 
 from __future__ import annotations
 
@@ -8,11 +9,12 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from cloudless.core import allowance
+from cloudless.workflow.engine import redaction
 from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.run import STEP_STATE, VARIABLE, Run
 from cloudless.workflow.engine.values import json_values
 
-MASKED: Final = "***"
+MASKED: Final = redaction.MASKED
 COPY_CHARS_MIN: Final = 4  # a shorter value would match unrelated text
 _COPIES_BYTES_MAX: Final = 128 * 2**10  # above it, all text is masked
 _PATTERN_BYTES_MAX: Final = 64 * 2**20
@@ -21,14 +23,15 @@ _PATTERN_BYTES_MAX: Final = 64 * 2**20
 class Mask:
     """Field names match at any depth, in any case. Call `learn` with all values before masking any."""
 
-    def __init__(self, names: Iterable[str]) -> None:
+    def __init__(self, names: Iterable[str], patterns: Iterable[str] = ()) -> None:
+        self._redacted = tuple(patterns)
         self._names = frozenset(name.casefold() for name in names)
         self._copies: set[str] = set()
         self._copies_bytes = 0
         self._pattern: Any = None
 
     def __bool__(self) -> bool:
-        return bool(self._names)
+        return bool(self._names or self._redacted)
 
     def learn(self, text: str, *, name: str = "") -> None:
         """Notes the masked values in JSON text, which is the value of the field `name`."""
@@ -52,6 +55,13 @@ class Mask:
             yield str(value)
 
     def text(self, text: str) -> str:
+        return self._redact(self._without_copies(text))
+
+    def _redact(self, text: str) -> str:
+        allowance.spend(len(self._redacted) * len(text) // 4)
+        return redaction.redact(text, self._redacted)
+
+    def _without_copies(self, text: str) -> str:
         if not self._copies or len(text) < COPY_CHARS_MIN:
             return text
         if self._copies_bytes > _COPIES_BYTES_MAX:
@@ -62,7 +72,7 @@ class Mask:
         return str(self._pattern.sub(MASKED, text))
 
     def json(self, text: str) -> str:
-        return json_values.encode(self.value(json_values.decode(text))) if self._names and text else text
+        return json_values.encode(self.value(json_values.decode(text))) if self and text else text
 
     def value(self, value: Any) -> Any:
         allowance.spend(1)
@@ -75,6 +85,8 @@ class Mask:
             return [self.value(each) for each in value]
         if isinstance(value, str):
             return self.text(value)
+        if self._redacted and isinstance(value, int) and self._redact(str(value)) == MASKED:
+            return MASKED
         return MASKED if value is not None and not isinstance(value, bool) and str(value) in self._copies else value
 
 
@@ -90,7 +102,7 @@ def _any_of(values: Iterable[str]) -> Any:
 
 def mask_of(graph: Graph, run: Run) -> Mask:
     """It knows the values that the run holds now."""
-    mask = Mask(graph.definition.mask)
+    mask = Mask(graph.definition.mask, graph.definition.redact)
     for values in run.values.values() if mask else ():
         for name, text in values.items():
             if not name.startswith(STEP_STATE):

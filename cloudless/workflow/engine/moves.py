@@ -139,6 +139,13 @@ def _begin(draft: RunDraft, token: Token) -> None:
 
 
 def _attempt(draft: RunDraft, token: Token) -> None:
+    if (pool := draft.node(token).pool) is not None:
+        draft.update(token, status=Status.POOLED, task_type=pool.name, holder="")
+    else:
+        start_attempt(draft, token)
+
+
+def start_attempt(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
     if token.attempt and token.role is not Role.HOOK:
         require_budget(draft)

@@ -16,7 +16,7 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import msgspec
 
-from cloudless.core.since import Since
+from cloudless.core.since import Since, members_since
 from cloudless.workflow.engine.graph import Stored
 from cloudless.workflow.engine.values import json_values
 
@@ -66,12 +66,14 @@ class Role(StrEnum):
     HOOK = "hook"  # beside the run; it has no parent
 
 
+@members_since(17, "POOLED")
 class Status(StrEnum):
     READY = "ready"  # the engine will move it
     QUEUED = "queued"  # a worker may lease it; for the root: the run waits for its turn
     RUNNING = "running"  # it is leased, or its job or child run is wanted
     WAITING = "waiting"  # for a timer, a message or a person
-    BACKOFF = "backoff"  # for its retry
+    BACKOFF = "backoff"  # for its retry, or a sensor's next attempt
+    POOLED = "pooled"  # for a slot of the pool that `task_type` names
     OPEN = "open"  # for its children
     JOINING = "joining"
     INCIDENT = "incident"
@@ -148,7 +150,7 @@ class Origin(Stored, frozen=True):
     version: int  # `WorkflowVersion.uid`
     generation: int
     actor: str = ""
-    cause: str = "manual"  # or schedule, backfill, message, timer, call, inference
+    cause: str = "manual"  # or schedule, backfill, message, dataset, timer, call, inference
     key: str = ""  # the idempotency key
     date_ms: int = 0  # `run.time`: the scheduled time, or else the start
     correlation_key: str = ""  # of the message that started it
@@ -156,6 +158,7 @@ class Origin(Stored, frozen=True):
     traceparent: str = ""
     at: tuple[str, ...] = ()  # nodes of the root where it begins; empty: the usual start
     utc_offset_ms: Annotated[int, Since(17)] = 0  # of the schedule's time zone at `date_ms`
+    interval_ms: Annotated[tuple[int, ...], Since(17)] = ()  # start and end of its data interval; empty: `date_ms`
 
 
 class Ending(Stored, frozen=True):

@@ -100,7 +100,13 @@ class Scope:
         if name == "previous":
             return self._decode(draft.values(ROOT_TOKEN).get(PREVIOUS + token.node))
         if name == "step":
-            return {"name": draft.node(token).name, "key": step_key(draft.origin, token), "attempt": token.attempt}
+            return {
+                "name": draft.node(token).name,
+                "key": step_key(draft.origin, token),
+                "attempt": token.attempt,
+                "failures": token.failures,
+                "since": timestamp(token.since_ms),
+            }
         if name == "run":
             return run_facts(draft.origin) | _ending_facts(draft.header.ending)
         return self._of_item(name)
@@ -176,7 +182,9 @@ def run_facts(origin: Origin) -> dict[str, Any]:
     """The value of `run` in expressions."""
     date, time = timestamp(origin.date_ms + origin.utc_offset_ms)[:10], timestamp(origin.date_ms)
     same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
-    return {"id": str(origin.id), "version": origin.generation, "date": date, "time": time, **same}
+    start, end = map(timestamp, origin.interval_ms) if origin.interval_ms else (time, time)
+    times = {"date": date, "time": time, "intervalStart": start, "intervalEnd": end}
+    return {"id": str(origin.id), "version": origin.generation, **times, **same}
 
 
 def _ending_facts(ending: Ending | None) -> dict[str, Any]:

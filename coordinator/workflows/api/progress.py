@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.workflow.engine import sensors
 from cloudless.workflow.engine.graph import ROOT, Graph, Node
 from cloudless.workflow.engine.history import HistoryRecord, Type
 from cloudless.workflow.engine.run import Failure, Role, Run, Status, StepState, Token
@@ -25,6 +26,7 @@ _LIVE: Final = {
     Status.READY: "running",
     Status.JOINING: "waiting",
     Status.WAITING: "waiting",
+    Status.POOLED: "queued",
     Status.QUEUED: "queued",
     Status.BACKOFF: "retrying",
     Status.RUNNING: "running",
@@ -96,7 +98,7 @@ class Progress:
         for node in self.graph.definition.nodes:
             if node.id != ROOT and (not node.hidden or node.id in run.header.origin.at):
                 step = self._steps.get(node.id) or Step()
-                yield node, _with_tokens(step, tokens[node.id]) if node.id in tokens else step
+                yield node, _with_tokens(node, step, tokens[node.id]) if node.id in tokens else step
 
 
 def _add_detail(step: Step, record: HistoryRecord, detail: dict[str, Any]) -> None:
@@ -115,11 +117,11 @@ def failure_in(detail: dict[str, Any]) -> Failure | None:
     return None if error is None else Failure(error["code"], error["message"], node=error["step"])
 
 
-def _with_tokens(step: Step, tokens: list[Token]) -> Step:
+def _with_tokens(node: Node, step: Step, tokens: list[Token]) -> Step:
     token = max(tokens, key=lambda each: _RANK[each.status])
     return dataclasses.replace(
         step,
-        state=_LIVE[token.status],
+        state="waiting" if sensors.is_waiting(node, token) else _LIVE[token.status],
         started_ms=step.started_ms or token.since_ms,
         ended_ms=0,
         due_ms=token.due_ms,

@@ -196,7 +196,8 @@ def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWo
         scope = run.tokens.get(owner) or Token(ROOT_TOKEN, ROOT)
         if scope.role is not Role.BODY and graph.nodes[scope.node].keeps_steps:
             for node in graph.members.get(scope.node, ()):
-                steps.setdefault(node.name, _result(run, owner, node, mask))
+                if node.name:  # an interrupt has none
+                    steps.setdefault(node.name, _result(run, owner, node, mask))
     token = run.tokens.get(token_id)
     at_task = token is not None and token.attempt and token.role is not Role.BODY and graph.nodes[token.node].work
     return run_pb2.GetWorkflowRunContextResponse(

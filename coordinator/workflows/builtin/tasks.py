@@ -174,7 +174,7 @@ def _to_proto(leased: Leased, now_ms: int) -> pb.BuiltinTask:
     graph, text = graph_of(leased.version), task_input(run, token)
     work = graph.nodes[token.node].work
     assert work is not None
-    if token.task_type == "lineage" and graph.definition.mask:
+    if token.task_type == "lineage" and (graph.definition.mask or graph.definition.redact):
         text = _without_message(text)
     return pb.BuiltinTask(
         task=task_pb2.TaskAttempt(run_id=run.id, token=token.id, attempt=token.attempt, key=run.step_key(token)),

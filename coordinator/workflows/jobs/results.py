@@ -15,6 +15,7 @@ from cloudless.workflow.engine import events
 from cloudless.workflow.engine.run import Failure
 from cloudless.workflow.engine.values import json_values
 
+_RETRY_AFTER_S_MAX: Final = 366 * 86_400
 _JOB_FAILED: Final = "JobFailed"
 
 
@@ -60,7 +61,7 @@ def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.
     if status.phase is ReplicaPhase.SUCCEEDED and problem is not None:
         return events.Fail(*attempt, problem, incident=problem.code == step_jobs.OUTPUT_TOO_LARGE, info=info)
     if status.reason == "Error" and (raised := _business_error(output)) is not None:
-        return events.Fail(*attempt, raised, payload=output, info=info)
+        return events.Fail(*attempt, raised, delay_ms=_retry_after_ms(output), payload=output, info=info)
     code = _JOB_FAILED if status.reason in ("", "Error") else status.reason
     exited = f"container {failed.name} exited with status {failed.exit_code}" if failed else "the job failed"
     return events.Fail(
@@ -75,6 +76,12 @@ def _output(result: StepResult) -> tuple[str, Failure | None]:
         return step_jobs.canonical_output(result.output), None
     except InvalidArgument as error:
         return json_values.NULL, Failure(error.reason, error.message)
+
+
+def _retry_after_ms(output: str) -> int | None:
+    """A sensor's program may choose the time until its next attempt, in seconds."""
+    seconds = json_values.decode(output)["error"].get("retryAfter")
+    return round(min(seconds, _RETRY_AFTER_S_MAX) * 1000) if type(seconds) in (int, float) and seconds > 0 else None
 
 
 def _business_error(output: str) -> Failure | None:

@@ -49,6 +49,7 @@ def _start_child(transaction: Transaction, run: Run, effect: StartChild) -> int:
             cause="call",
             date_ms=origin.date_ms,
             utc_offset_ms=origin.utc_offset_ms,
+            interval_ms=origin.interval_ms,
             parent=parent,
             traceparent=origin.traceparent,
         )

@@ -29,6 +29,8 @@ JOB: Final = "job"  # attempts whose job is wanted
 HUMAN: Final = "human"  # namespace
 MESSAGE: Final = "message"  # namespace, name, correlation key: subscriptions
 INCIDENT: Final = "incident"  # namespace
+POOL_WAITER: Final = "pool-waiter"  # namespace, pool
+POOL_HOLDER: Final = "pool-holder"  # namespace, pool; such a task is in its executor's bucket too
 PHASE: Final = "phase"  # namespace, workflow, phase: runs, with token 0
 OUTBOX: Final = "outbox"  # runs that have effects, with token 0
 PAUSED: Final = "paused"  # runs that used up their turn, with token 0
@@ -194,12 +196,16 @@ def _entries(graph: Graph, run: Run) -> Iterator[Entry]:
     for token in run.tokens.values():
         if (bucket := bucket_of(graph, origin.namespace, token)) is not None:
             yield bucket, token.id
+        if (pool := graph.nodes[token.node].pool) is not None and token.status in (Status.QUEUED, Status.RUNNING):
+            yield (POOL_HOLDER, origin.namespace, pool.name), token.id
 
 
 def bucket_of(graph: Graph, namespace: str, token: Token) -> Bucket | None:
     node, status = graph.nodes[token.node], token.status
     if status is Status.INCIDENT:
         return INCIDENT, namespace
+    if status is Status.POOLED:  # after a migration, its step may have no pool
+        return POOL_WAITER, namespace, node.pool.name if node.pool else ""
     if node.work is None:
         subscribed = status is Status.WAITING and node.wait is not None and node.wait.message is not None
         return (MESSAGE, namespace, token.task_type, token.key) if subscribed else None

@@ -14,7 +14,7 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.syntax import cron
 from cloudless.errors import NotFound
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine import events, timetable
 from cloudless.workflow.engine.run import Origin, Parent, Run
 from cloudless.workflow.engine.values import json_values
 
@@ -37,6 +37,7 @@ class StartRequest:
     traceparent: str = ""
     at: tuple[str, ...] = ()
     utc_offset_ms: int | None = None  # None: that of the workflow's schedule
+    interval_ms: tuple[int, ...] = ()  # empty: the same
 
 
 def start(transaction: Transaction, request: StartRequest) -> Run:
@@ -61,6 +62,7 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
         traceparent=request.traceparent,
         at=request.at,
         utc_offset_ms=_utc_offset_ms(transaction.state, version, date_ms) if offset_ms is None else offset_ms,
+        interval_ms=request.interval_ms or _interval_ms(transaction.state, version, date_ms),
     )
     # Only the leader releases queued runs, so starts on different coordinators cannot exceed the limit together.
     queued = bool(graph_of(version).definition.max_active_runs) and request.cause != "inference"
@@ -74,6 +76,14 @@ def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
     if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
         return 0
     return cron.utc_offset_ms(schedule.time_zone, date_ms)
+
+
+def _interval_ms(state: State, version: WorkflowVersion, date_ms: int) -> tuple[int, ...]:
+    """Empty during an upgrade, for the same reason."""
+    schedule = graph_of(version).definition.schedule
+    if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
+        return ()
+    return timetable.interval(schedule, date_ms)
 
 
 def version_in(state: State, namespace: str, workflow: str) -> WorkflowVersion:

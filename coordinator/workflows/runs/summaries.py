@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Final
 
 from cloudless.coordinator.workflows.runs.commands import RunEvent, StoredRun
+from cloudless.workflow.engine import sensors
 from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.history import HistoryRecord, Type
-from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.run import Role, Run, Status
 from cloudless.workflow.engine.values import json_values
 
 NOT_DELIVERED: Final = "NotDelivered"  # in a row, as the error code of a run that has no error of its own
 _EVENTS_MAX: Final = 4  # of one change: a fan-out can raise a thousand incidents at once
 _EVENTS: Final[dict[str, tuple[str, str, bool]]] = {
+    Type.RUN_STARTED: ("workflow.run_started", "started", False),
+    Type.RUN_RERUN: ("workflow.run_started", "started again", False),
     Type.RUN_SUCCEEDED: ("workflow.run_succeeded", "succeeded", False),
     Type.RUN_FAILED: ("workflow.run_failed", "failed", True),
     Type.RUN_CANCELLED: ("workflow.run_cancelled", "was cancelled", False),
@@ -50,12 +54,32 @@ def events(run: Run, history: Sequence[HistoryRecord]) -> tuple[RunEvent, ...]:
     for record in history:
         if record.type in _EVENTS:
             type_, what, warning = _EVENTS[record.type]
-            step = record.node or (run.header.failure.node if run.header.failure else "")
+            starts = record.type in (Type.RUN_STARTED, Type.RUN_RERUN)
+            step = record.node or (run.header.failure.node if run.header.failure and not starts else "")
             found.append(RunEvent(type_, f"run {run.id} {what}" + (f" at step {step}" if step else ""), warning))
     steps = dict.fromkeys(undelivered_step(record) for record in history if record.type == Type.HOOK_FAILED)
     names = [f"the notification of step {step}" if step else "a lineage event" for step in list(steps)[:_EVENTS_MAX]]
     missed = (RunEvent("workflow.not_delivered", f"run {run.id} could not deliver {each}", True) for each in names)
     return (*missed, *found[-_EVENTS_MAX:])
+
+
+def waiting_events(graph: Graph, before: Run | None, run: Run) -> tuple[RunEvent, ...]:
+    """Only a step's first visit and attempt is reported, so that loops and sensors cannot flood the event log."""
+    waits = islice(_new_waits(graph, before, run), _EVENTS_MAX)
+    return tuple(RunEvent("workflow.run_waiting", f"run {run.id} waits for {each}") for each in waits)
+
+
+def _new_waits(graph: Graph, before: Run | None, run: Run) -> Iterator[str]:
+    for token in run.tokens.values():
+        first = token.visit == (2 if token.role is Role.ITEM else 1) and token.attempt <= 1  # an item follows its body
+        if not first or (before is not None and (old := before.tokens.get(token.id)) and old.status is token.status):
+            continue
+        node = graph.nodes[token.node]
+        if sensors.is_waiting(node, token):
+            yield f"a sensor at step {node.id}"
+        elif token.status is Status.WAITING:
+            what = "a user" if node.wait is None else "a timer" if node.wait.message is None else "a message"
+            yield f"{what} at step {node.id}"
 
 
 def undelivered_step(record: HistoryRecord) -> str:

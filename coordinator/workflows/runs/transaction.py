@@ -356,5 +356,5 @@ def _change(pending: PendingRun) -> RunChange:
         summary=summary if pending.before is None or summary != summaries.summary(graph, pending.before) else None,
         archive=run.done,
         restored=version if pending.restored else None,
-        events=summaries.events(run, pending.history),
+        events=summaries.events(run, pending.history) + summaries.waiting_events(graph, pending.before, run),
     )

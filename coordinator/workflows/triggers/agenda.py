@@ -6,7 +6,8 @@ import asyncio
 import heapq
 from typing import Final, NamedTuple
 
-# Kinds of subject, besides the kinds of record that have one: SCHEDULE, TIMERS, QUEUE, BACKFILL and DUE.
+# Kinds of subject, besides the kinds of record that have one: SCHEDULE, TIMERS, QUEUE, BACKFILL, DUE, CONSUMED
+# and POOL, whose `name` is that of a pool.
 FRESHNESS: Final = "freshness"
 CLEANUP: Final = "cleanup"
 TOPIC: Final = "topic"  # `name` is that of a message, and `item` a correlation key

@@ -15,7 +15,7 @@ from cloudless.api.v1 import lineage_pb2
 from cloudless.api.v1 import trigger_pb2 as pb
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import in_filter, in_namespace, namespace_or_default, operate, view, view_visible
-from cloudless.coordinator.rpc.backend import Backend, derived_id, required
+from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.workflows.api import callers
@@ -32,17 +32,20 @@ from cloudless.coordinator.workflows.triggers import (
     loop,
     metrics,
     pipelines,
+    pools,
     records,
     schedules,
     timers,
 )
-from cloudless.coordinator.workflows.triggers.declarations import no_input
+from cloudless.coordinator.workflows.triggers.declarations import scheduled_input
 from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.coordinator.workflows.triggers.records import Backfill, Receipt, Reprocess
 from cloudless.core.model import Role
-from cloudless.core.syntax import cron
+from cloudless.core.rules.validation import validate_metadata
+from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.observe import tracing
+from cloudless.workflow.engine import inputs, timetable
 from cloudless.workflow.engine.values import json_values, schemas
 
 _DATASETS_BYTES_MAX: Final = 2 * 2**20  # in one response
@@ -109,9 +112,10 @@ class Triggers:
         version, options = await self._version_for_write(request), await _backfill_options(request)
         namespace = version.namespace
         if options["input"] == json_values.NULL:
-            options["input"] = await work_pool.compute(namespace, no_input, version)
+            options["input"] = await work_pool.compute(namespace, scheduled_input, version)
         schema = graph_of(version).root.schema
-        if schema and (why := await work_pool.compute(namespace, schemas.violation, schema, options["input"])):
+        filled = inputs.with_defaults(options["input"], defaults=graph_of(version).definition.input_defaults)
+        if schema and (why := await work_pool.compute(namespace, schemas.violation, schema, filled)):
             raise InvalidArgument(f"the input does not match the workflow's schema: {why}", reason="InvalidInput")
         start, end, store = required(request.start, "start"), required(request.end, "end"), self._backend.store
         planned, due = await work_pool.run(
@@ -142,6 +146,29 @@ class Triggers:
         )
         return pb.CancelBackfillResponse(backfill=_backfill(known, cancelled))
 
+    async def ListPools(self, request: pb.ListPoolsRequest, context: Any) -> pb.ListPoolsResponse:
+        await self._engine.index.settle()
+        namespace = namespace_or_default(request.namespace)
+        return pb.ListPoolsResponse(pools=pools.listed(self._backend.state, self._catalog, namespace))
+
+    async def PutPool(self, request: pb.PutPoolRequest, context: Any) -> pb.PutPoolResponse:
+        if not request.HasField("slots"):  # 0 would stop the pool's tasks
+            raise InvalidArgument("slots is required", reason="FieldRequired")
+        note_for_audit(detail=f"slots={request.slots}")
+        return pb.PutPoolResponse(changed=await self._resize(request, request.slots))
+
+    async def DeletePool(self, request: pb.DeletePoolRequest, context: Any) -> pb.DeletePoolResponse:
+        return pb.DeletePoolResponse(changed=await self._resize(request, None))
+
+    async def _resize(self, request: pb.PutPoolRequest | pb.DeletePoolRequest, slots: int | None) -> bool:
+        namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
+        refuse_violations(validate_metadata(Metadata("pool", namespace)))
+        changed = await self._engine.transact(
+            lambda transaction: pools.resize(transaction, self._catalog, namespace, name, slots), namespace=namespace
+        )
+        note_for_audit(resource=f"pool/{name}")
+        return changed
+
     async def PublishMessage(self, request: pb.PublishMessageRequest, context: Any) -> pb.PublishMessageResponse:
         message = await _message(request, ttl_ms=request.ttl_ms, id=request.id)
         receipt, duplicate = await self._publish(message)
@@ -170,7 +197,7 @@ def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTrigge
     position = schedules.for_version(schedules.stored_state(state, version), version)
     times = []
     if schedule is not None and position.timing:
-        times.append(cron.next_due(schedule, position.until_ms))
+        times.append(timetable.next_due(schedule, position.until_ms))
     if data := records.data_of(state, version, records.TIMERS):
         times.append(timers.next_ms(records.decode(data, records.TimerStates)))
     workflow = loop.catalog_of(engine_of(backend)).workflow(version.namespace, version.name)
@@ -301,6 +328,9 @@ SERVICERS: Final = (
             Method("CreateBackfill", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/backfills"),
             Method("ListBackfills", _VIEW, READ, "GET /v1/workflows/{workflow}/backfills"),
             Method("CancelBackfill", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/backfills/{id}/cancel"),
+            Method("ListPools", _VIEW, READ, "GET /v1/pools"),
+            Method("PutPool", _OPERATE, WRITE, "PUT /v1/pools/{name}"),
+            Method("DeletePool", _OPERATE, WRITE, "DELETE /v1/pools/{name}"),
             Method("PublishMessage", _OPERATE, WRITE, "POST /v1/messages"),
             Method("CorrelateMessage", _OPERATE, WRITE, "POST /v1/messages:correlate"),
         ),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator, Mapping
-from datetime import date, datetime, time, timedelta
 from typing import Final
 
 from msgspec.structs import replace
@@ -27,10 +26,9 @@ from cloudless.coordinator.workflows.triggers.records import (
     Records,
     Reprocess,
 )
-from cloudless.core.spec import Schedule
-from cloudless.core.syntax import cron
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine import events, timetable
+from cloudless.workflow.engine.graph import Schedule
 from cloudless.workflow.engine.run import Phase
 
 DATES_MAX: Final = 10_000
@@ -50,42 +48,25 @@ def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tupl
             reason="NoSchedule",
             remedy="add spec.schedule; with `suspend: true` it starts no runs automatically",
         )
-    from_ms, to_ms = _instant(start, schedule, last=False), _instant(end, schedule, last=True)
+    from_ms, to_ms = timetable.instant(start, schedule.time_zone), timetable.instant(end, schedule.time_zone, last=True)
     if from_ms > to_ms:
         raise InvalidArgument("the range ends before it starts", reason="InvalidRange")
-    to_ms = min(to_ms, now_ms)
-    due = list(itertools.islice(_due_times(schedule, cron.next_due(schedule, from_ms - 1), to_ms), DATES_MAX + 1))
+    to_ms = min(to_ms, now_ms, schedule.end_ms or now_ms)
+    due = list(itertools.islice(timetable.due_times(schedule, after_ms=from_ms - 1, until_ms=to_ms), DATES_MAX + 1))
     if not due:
-        raise InvalidArgument(f"{schedule.cron!r} has no past due time in this range", reason="InvalidRange")
+        raise InvalidArgument("the schedule has no past due time in this range", reason="InvalidRange")
     if len(due) > DATES_MAX:
         cause = f"the range has more than {DATES_MAX:,} due times"
         raise InvalidArgument(cause, reason="InvalidRange", remedy="split it into several backfills")
-    return Backfill(0, schedule.cron, schedule.time_zone, from_ms, to_ms, due[0], len(due)), due
-
-
-def _instant(text: str, schedule: Schedule, *, last: bool) -> int:
-    try:
-        whole_day = len(text) <= len("2026-01-31")
-        found = datetime.combine(date.fromisoformat(text), time()) if whole_day else datetime.fromisoformat(text)
-        found += timedelta(days=whole_day and last)
-        found = found if found.tzinfo else found.replace(tzinfo=cron.zone_of(schedule.time_zone or "UTC"))
-        time_ms = round(found.timestamp() * 1000) - (whole_day and last)
-    except (ValueError, OverflowError):
-        time_ms = 0
-    if time_ms <= 0:
-        cause = f"{text[:40]!r} is not a date or a time after 1970-01-01"
-        raise InvalidArgument(cause, reason="InvalidRange", remedy="write 2026-01-31 or 2026-01-31T03:00:00Z")
-    return time_ms
-
-
-def _due_times(schedule: Schedule, next_ms: int | None, to_ms: int) -> Iterator[int]:
-    while next_ms and next_ms <= to_ms:
-        yield next_ms
-        next_ms = cron.next_due(schedule, next_ms)
+    planned = Backfill(0, schedule.cron, schedule.time_zone, from_ms, to_ms, due[0], len(due))
+    return replace(planned, every_ms=schedule.every_ms), due
 
 
 def _remaining(backfill: Backfill) -> Iterator[int]:
-    return _due_times(Schedule(backfill.cron, backfill.time_zone), backfill.next_ms, backfill.to_ms)
+    if backfill.next_ms:
+        schedule = Schedule(backfill.cron, backfill.time_zone, every_ms=backfill.every_ms, start_ms=backfill.next_ms)
+        yield backfill.next_ms
+        yield from timetable.due_times(schedule, after_ms=backfill.next_ms, until_ms=backfill.to_ms)
 
 
 def gets_run(reprocess: Reprocess, phases: set[Phase]) -> bool:

@@ -19,7 +19,7 @@ from cloudless.coordinator.workflows.core.records import (
 from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
-from cloudless.coordinator.workflows.runs.index import MESSAGE, PHASE, Entry
+from cloudless.coordinator.workflows.runs.index import MESSAGE, PHASE, POOL_HOLDER, POOL_WAITER, Entry
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import metrics, records
 from cloudless.coordinator.workflows.triggers.agenda import CLEANUP, EXPIRY, FRESHNESS, TOPIC, Agenda, Subject
@@ -30,7 +30,15 @@ from cloudless.workflow.engine.run import Phase
 K = TypeVar("K")
 V = TypeVar("V")
 
-_OF_WORKFLOW: Final = (records.SCHEDULE, records.TIMERS, records.QUEUE, records.BACKFILL, FRESHNESS, CLEANUP)
+_OF_WORKFLOW: Final = (
+    records.SCHEDULE,
+    records.TIMERS,
+    records.QUEUE,
+    records.BACKFILL,
+    records.CONSUMED,
+    FRESHNESS,
+    CLEANUP,
+)
 _COMPETING: Final = ("schedule", "manual")  # the causes of the runs that `concurrency` is about
 _EXPIRY_STEP_MS: Final = 5000  # records that expire within one step go in one entry
 
@@ -52,7 +60,7 @@ def is_needed(current: WorkflowVersion | None, name: records.Name) -> bool:
         return False
     if name.kind == previous.KIND:
         return name.item in previous.nodes_of(graph_of(current))
-    if name.kind in (records.WRITE, records.FAILURE):
+    if name.kind in (records.WRITE, records.FAILURE, records.CHANGE):
         return name.item in declared(current).writers
     return name.kind not in (records.WATCHED, records.STALE) or name.item in graph_of(current).definition.freshness
 
@@ -64,6 +72,8 @@ class Catalog:
         self.agenda, self.buffer, self.index = Agenda(), Buffer(), engine.index
         self.started_by: dict[tuple[str, str], set[str]] = {}  # by namespace and message name: workflows
         self.datasets: dict[str, set[Key]] = {}  # the workflows that declare each
+        self.pools: dict[str, set[str]] = {}  # by namespace: those that have a size
+        self._pools_of: dict[tuple[str, int], set[str]] = {}  # by live run: those that it has used
         self._store = engine.store
         self._workflows: dict[Key, Workflow] = {}
         self._runs: dict[tuple[str, int], tuple[str, int]] = {}  # unfinished: workflow, and log index if it is queued
@@ -77,6 +87,9 @@ class Catalog:
             self._on_record(*key)
         for namespace, run_id in sorted(self._state.table(LiveRun)):
             self._track(namespace, int(run_id))
+        for bucket in (*self.index.buckets(POOL_HOLDER), *self.index.buckets(POOL_WAITER)):
+            for namespace, run_id, token in self.index.members(bucket):
+                self._wake_pools(namespace, run_id, [(bucket, token)])
 
     @property
     def _state(self) -> State:
@@ -93,7 +106,7 @@ class Catalog:
     def recheck_times(self) -> None:
         """After a jump of the clock, the times on the agenda may be too late."""
         for key in self._workflows:
-            self._wake(key, records.SCHEDULE, records.TIMERS, FRESHNESS)
+            self._wake(key, records.SCHEDULE, records.TIMERS, records.CONSUMED, FRESHNESS)
 
     def _wake(self, key: Key, *kinds: str) -> None:
         for kind in kinds:
@@ -126,6 +139,17 @@ class Catalog:
                 self.agenda.add(Subject(TOPIC, *bucket[1:]))
         if any(bucket[0] == PHASE for bucket, _ in added) or live_run(self._state, namespace, run_id) is None:
             self._track(namespace, run_id)
+        self._wake_pools(namespace, run_id, added)
+
+    def _wake_pools(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
+        """Any change of a run may have freed a slot."""
+        names = self._pools_of.pop((namespace, run_id), set())
+        names.update(bucket[2] for bucket, _ in added if bucket[0] in (POOL_HOLDER, POOL_WAITER))
+        for name in sorted(names):
+            if self.index.members((POOL_WAITER, namespace, name)):
+                self._wake((namespace, name), records.POOL)
+        if names and live_run(self._state, namespace, run_id) is not None:
+            self._pools_of[namespace, run_id] = names
 
     def _track(self, namespace: str, run_id: int) -> None:
         if (before := self._runs.pop((namespace, run_id), None)) is not None:
@@ -155,8 +179,7 @@ class Catalog:
             self._wake(key, records.QUEUE)
         if records.SCHEDULE in workflow.records and not workflow.competing:
             self._wake(key, records.SCHEDULE)
-        if records.BACKFILL in workflow.records:
-            self._wake(key, records.BACKFILL)
+        self._wake(key, *(kind for kind in (records.BACKFILL, records.CONSUMED) if kind in workflow.records))
         self._forget_if_unused(key)
 
     def _on_record(self, namespace: str, name: str) -> None:
@@ -176,10 +199,19 @@ class Catalog:
                     self.agenda.discard(Subject(TOPIC, *topic))
                 elif envelope.starts or self.index.members((MESSAGE, *topic)):
                     self.agenda.add(Subject(TOPIC, *topic))
+        elif name.startswith(records.POOL):
+            self._on_pool(namespace, name.removeprefix(records.POOL), exists=record is not None)
         elif name.startswith(records.RECEIPT):
             self.buffer.update_receipt(namespace, name, exists=record is not None)
             receipt = None if record is None else records.decode(record.data, records.Receipt)
             self._expire(namespace, name, None if receipt is None else receipt.expires_ms)
+
+    def _on_pool(self, namespace: str, name: str, *, exists: bool) -> None:
+        self.pools.setdefault(namespace, set()).add(name)
+        if not exists:
+            _unlist(self.pools, [namespace], name)
+        if self.index.members((POOL_WAITER, namespace, name)):
+            self._wake((namespace, name), records.POOL)
 
     def _expire(self, namespace: str, name: str, time_ms: int | None) -> None:
         if time_ms is None:
@@ -201,8 +233,8 @@ class Catalog:
             del workflow.records[kind]
         metrics.count_records(kind, *key, len(names))
         if kind == records.SCHEDULE:
-            self._wake(key, records.SCHEDULE, records.TIMERS)  # it holds the pause of both
-        elif kind in (records.TIMERS, records.QUEUE, records.BACKFILL):
+            self._wake(key, records.SCHEDULE, records.TIMERS, records.CONSUMED)  # it holds the pause of all
+        elif kind in (records.TIMERS, records.QUEUE, records.BACKFILL, records.CONSUMED):
             self._wake(key, kind)
         elif kind in (records.WATCHED, records.STALE):
             self._wake(key, FRESHNESS)
@@ -210,15 +242,20 @@ class Catalog:
             self.agenda.add(Subject(kind, *key, item), int(record.data))
         elif kind == records.DUE:
             self.agenda.discard(Subject(kind, *key, item))
-        elif kind == records.WRITE:
-            for watcher in self.datasets.get(item, ()):
-                if records.STALE in self._workflows[watcher].records:
-                    self._wake(watcher, FRESHNESS)
+        elif kind in (records.WRITE, records.CHANGE):
+            self._on_dataset(item)
         elif kind == records.KEY and record is None and workflow.declarations is not None:
             for message in workflow.declarations.messages:
                 if (namespace, message, item) in self.buffer:
                     self.agenda.add(Subject(TOPIC, namespace, message, item))
         self._forget_if_unused(key)
+
+    def _on_dataset(self, dataset: str) -> None:
+        for watcher in sorted(self.datasets.get(dataset, ())):
+            if records.STALE in self._workflows[watcher].records:
+                self._wake(watcher, FRESHNESS)
+            if records.CONSUMED in self._workflows[watcher].records:
+                self._wake(watcher, records.CONSUMED)
 
     def workflow_of(self, namespace: str, run_id: int) -> str:
         """Empty unless the run is unfinished."""

@@ -14,6 +14,7 @@ from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import declared
 from cloudless.coordinator.workflows.triggers.records import (
+    CHANGE,
     FAILURE,
     STALE,
     WATCHED,
@@ -40,22 +41,24 @@ def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced
     if not noted or (current := successor(transaction.state, transaction.runs[run.id].version)) is None:
         return
     checks: dict[int, dict[str, Any]] = {}
-    writes: dict[tuple[str, str], Write | None] = {}
+    writes: dict[tuple[str, str], Write | int | None] = {}
     for record in noted:
         detail = json_values.decode(record.detail or "{}")
         if record.type == Type.CHECKS_EVALUATED:
             checks[record.token] = detail
             continue
         good = record.type == Type.STEP_SUCCEEDED and "error" not in detail
+        datasets = [each for each in graph.nodes[record.node].writes if each in declared(current).writers]
+        if good and detail.get("role") != Role.ITEM:  # a consumer must not start on half of a fan-out
+            writes |= {(CHANGE, dataset): run.id for dataset in datasets}
         if detail.get("role") == Role.BODY:
             continue  # each item is a write of its own, with its own checks
         earlier = None if before is None else before.value(record.token, hooks.CHECKS)
         results = checks.get(record.token) or json_values.decode(earlier or "{}")
         names = (tuple(results.get(result, ())) for result in ("passed", "warned", "failed"))
         write = Write(record.node, run.id, record.time_ms, run.header.origin.date_ms, *names)
-        for dataset in graph.nodes[record.node].writes:
-            if dataset in declared(current).writers:
-                writes |= {(WRITE, dataset): write, (FAILURE, dataset): None} if good else {(FAILURE, dataset): write}
+        for dataset in datasets:
+            writes |= {(WRITE, dataset): write, (FAILURE, dataset): None} if good else {(FAILURE, dataset): write}
     for (kind, dataset), value in writes.items():
         Records(transaction, current).put(kind, dataset, value)
 

@@ -54,6 +54,11 @@ def no_input(version: WorkflowVersion) -> str:
     return "{}" if schema and schemas.violation(schema, json_values.NULL) is not None else json_values.NULL
 
 
+def scheduled_input(version: WorkflowVersion) -> str:
+    schedule = graph_of(version).definition.schedule
+    return schedule.input if schedule is not None and schedule.input else no_input(version)
+
+
 def entry_of(event: StartEvent) -> tuple[str, ...]:
     return (event.at,) if event.at else ()
 
@@ -80,4 +85,5 @@ def _declared(graph: Graph) -> Declarations:
             for dataset in dict.fromkeys(datasets):
                 steps.setdefault(dataset, []).append(node)
     timers = tuple(event for event in definition.start_events if event.wait.timer is not None)
-    return Declarations(messages, timers, readers, writers, tuple(sorted({*readers, *writers, *definition.freshness})))
+    datasets = {*readers, *writers, *definition.freshness}.union(*definition.start_datasets)
+    return Declarations(messages, timers, readers, writers, tuple(sorted(datasets)))

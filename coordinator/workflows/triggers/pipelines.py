@@ -8,6 +8,7 @@ from typing import Final
 from cloudless.api.v1 import trigger_pb2 as pb
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.triggers import records, schedules
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
@@ -21,7 +22,7 @@ STALE_LISTED_MAX: Final = 10
 _LAST_OUTCOME: Final = (
     "SELECT id, phase, error_code FROM (SELECT id, phase, error_code, cause, version, created_ms FROM workflow_runs "
     "WHERE namespace = ? AND workflow = ? ORDER BY created_ms DESC, id DESC LIMIT ?) WHERE version >= ? AND "
-    "cause IN ('schedule', 'timer', 'message', 'manual') AND "
+    "cause IN ('schedule', 'timer', 'message', 'dataset', 'manual') AND "
     "(phase = 'Succeeded' OR phase = 'Failed' AND cause != 'manual') "
     "ORDER BY created_ms DESC, id DESC LIMIT 1"
 )
@@ -32,8 +33,8 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
     state = schedules.stored_state(engine.store.snapshot.state, current)
     schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
     stale = sorted(catalog.items(current, records.STALE))[:STALE_LISTED_MAX]
-    starts = declared(current)
-    triggered = bool(starts.messages or (starts.timers and not state.paused_by))
+    starts, on_datasets = declared(current), graph_of(current).definition.start_datasets
+    triggered = bool(starts.messages or ((starts.timers or on_datasets) and not state.paused_by))
     if schedule is None and not triggered and not stale:
         return None
     status = pb.Pipeline(
@@ -46,7 +47,7 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
     if schedule is None:
         return status
     competing = catalog.workflow(current.namespace, current.name).competing
-    if competing and schedule.concurrency is ConcurrencyPolicy.FORBID:
+    if competing and schedule.concurrency == ConcurrencyPolicy.FORBID:
         live = engine.live(current.namespace, min(competing))
         if live is not None and live[1].header.created_ms < state.last_due_ms:
             status.blocking_run, status.blocking_since_ms = live[1].id, live[1].header.created_ms

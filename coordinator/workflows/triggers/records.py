@@ -2,6 +2,7 @@
 
     workflow/NAME/FIRST_UID/KIND/ITEM   belongs to a workflow; the kinds are below
     message/NUMBER, payload/NUMBER      a buffered message, and its payload as canonical JSON
+    pool/NAME                           the number of a pool's slots
     receipt/DIGEST                      the answer to a publication, for its repeats
 
 Add fields with defaults. Any other change needs a new FORMAT, which each structured record begins with.
@@ -10,13 +11,14 @@ Add fields with defaults. Any other change needs a new FORMAT, which each struct
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final, NamedTuple, TypeVar
+from typing import Annotated, Final, NamedTuple, TypeVar
 
 import msgspec
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, record_name
 from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.core.since import Since
 from cloudless.workflow.engine.graph import Stored
 
 S = TypeVar("S", bound=Stored)
@@ -34,11 +36,14 @@ DUE: Final = "due"  # by run id: the time at which it will be overdue
 OVERDUE: Final = "overdue"  # by run id: the time at which it became so
 WRITE: Final = "write"  # by dataset: Write
 FAILURE: Final = "failure"  # by dataset: Write, until a later one succeeds
+CHANGE: Final = "change"  # by dataset: the id of the last run in which a whole step has written it
+CONSUMED: Final = "consumed"  # Consumed
 WATCHED: Final = "watched"  # by dataset: since when it has a freshness limit
 STALE: Final = "stale"  # by dataset: since when it is stale
 
 MESSAGE: Final = "message/"
 PAYLOAD: Final = "payload/"
+POOL: Final = "pool/"
 RECEIPT: Final = "receipt/"
 
 
@@ -98,6 +103,14 @@ class Backfill(Stored, frozen=True):
     skipped: int = 0
     failed: int = 0
     message: str = ""
+    every_ms: Annotated[int, Since(17)] = 0  # instead of `cron`
+
+
+class Consumed(Stored, frozen=True):
+    revisions: Annotated[
+        dict[str, int], Since(17)
+    ] = {}  # by dataset: changes up to this log index start no further run
+    started_ms: Annotated[int, Since(17)] = 0
 
 
 class Write(Stored, frozen=True):

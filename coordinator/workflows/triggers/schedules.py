@@ -6,6 +6,8 @@ its note. Both check the record's revision, so a due time gets one run, whoever 
 
 from __future__ import annotations
 
+import itertools
+from collections.abc import Collection
 from typing import Final
 
 from msgspec.structs import replace
@@ -20,25 +22,21 @@ from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import dates
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
-from cloudless.coordinator.workflows.triggers.declarations import no_input
+from cloudless.coordinator.workflows.triggers.declarations import scheduled_input
 from cloudless.coordinator.workflows.triggers.records import SCHEDULE, Records, ScheduleState, data_of, decode
 from cloudless.coordinator.workloads.core.reconcile import cron as rules
 from cloudless.coordinator.workloads.core.records.runs import UNFINISHED_MAX
-from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
-from cloudless.core.syntax import cron
+from cloudless.core.spec import ConcurrencyPolicy, MissedRuns
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine import events, timetable
+from cloudless.workflow.engine.graph import Schedule
 
 ACTOR: Final = "system/schedule"
 RECHECK_MS: Final = 60_000  # while a stored time is so far ahead that a clock must be wrong
 
 
 def schedule_of(version: WorkflowVersion) -> Schedule | None:
-    found = graph_of(version).definition.schedule
-    if found is None:
-        return None
-    concurrency, missed = ConcurrencyPolicy(found.concurrency), MissedRuns(found.missed)
-    return Schedule(found.cron, found.time_zone, concurrency, missed, suspend=found.suspend)
+    return graph_of(version).definition.schedule
 
 
 def state_of(transaction: Transaction, current: WorkflowVersion) -> ScheduleState:
@@ -51,13 +49,25 @@ def stored_state(state: State, current: WorkflowVersion) -> ScheduleState:
 
 
 def for_version(state: ScheduleState, current: WorkflowVersion) -> ScheduleState:
-    """A new or changed schedule counts from the version that brought it."""
+    """A new or changed schedule counts from the version that brought it; a new one that catches up, from its start."""
     schedule = schedule_of(current)
-    timing = "" if schedule is None or schedule.suspend else f"{schedule.cron} {schedule.time_zone}"
+    timing = "" if schedule is None or schedule.suspend else _timing(schedule)
     if timing == state.timing:
         return state
     until_ms = max(state.until_ms, current.created_at_ms)
+    if schedule is not None and _has_no_gaps(schedule) and not state.last_due_ms:
+        until_ms = state.resumed_ms
     return replace(state, timing=timing, until_ms=until_ms, waiting=state.waiting if timing else ())
+
+
+def _timing(schedule: Schedule) -> str:
+    more = (schedule.every_ms, schedule.start_ms)
+    return " ".join(map(str, (schedule.cron, schedule.time_zone, *(more if any(more) else ()))))
+
+
+def _has_no_gaps(schedule: Schedule) -> bool:
+    """Whether every due time since its start gets a run, however many there are."""
+    return bool(schedule.start_ms) and schedule.missed == MissedRuns.RUN_ALL
 
 
 def set_paused(transaction: Transaction, current: WorkflowVersion, actor: str, *, paused: bool) -> bool:
@@ -107,10 +117,10 @@ def _decide(
     if schedule is not None and state.timing and not state.paused_by:
         if clock_was_wrong(state.until_ms, now_ms, clock_stability):
             state = replace(state, until_ms=now_ms)
-        state = _with_due(transaction, current, schedule, state, len(competing))
+        state = _with_due(transaction, current, schedule, state, competing)
         far = state.until_ms > now_ms + FAR_MS
-        wake_ms = now_ms + RECHECK_MS if far else cron.next_due(schedule, max(state.until_ms, now_ms))
-        if state.waiting and schedule.concurrency is ConcurrencyPolicy.REPLACE and competing:
+        wake_ms = now_ms + RECHECK_MS if far else timetable.next_due(schedule, max(state.until_ms, now_ms))
+        if state.waiting and schedule.concurrency == ConcurrencyPolicy.REPLACE and competing:
             _replace_runs(transaction, current, list(competing))
             wake_ms = now_ms
     if state != before:
@@ -119,30 +129,56 @@ def _decide(
 
 
 def _with_due(
-    transaction: Transaction, current: WorkflowVersion, schedule: Schedule, state: ScheduleState, competing: int
+    transaction: Transaction,
+    current: WorkflowVersion,
+    schedule: Schedule,
+    state: ScheduleState,
+    competing: Collection[int],
 ) -> ScheduleState:
-    now_ms, next_ms = transaction.now_ms, cron.next_due(schedule, state.until_ms)
+    now_ms, next_ms = transaction.now_ms, timetable.next_due(schedule, state.until_ms)
     if next_ms is None or next_ms > now_ms:
         return state
-    due = cron.due_between(schedule, state.until_ms, now_ms, UNFINISHED_MAX)
-    replaces = schedule.concurrency is ConcurrencyPolicy.REPLACE
-    unfinished = 0 if replaces else competing + len(state.waiting)
-    starting, skipped = rules.choose(schedule, due, unfinished=unfinished, now_ms=now_ms)
+    replaces = schedule.concurrency == ConcurrencyPolicy.REPLACE
+    unfinished = 0 if replaces else len(competing) + len(state.waiting)
+    behind = _has_no_gaps(schedule) or _is_catching_up(transaction, current, schedule, state, competing)
+    # Without capacity the cursor waits, so that catching up makes no new gap.
+    limit = max(UNFINISHED_MAX - unfinished, 0) if behind else UNFINISHED_MAX
+    if not (due := _due_times(schedule, after_ms=state.until_ms, now_ms=now_ms, limit=limit)):
+        return state
+    starting, skipped = rules.choose(
+        timetable.as_cron(schedule), due, unfinished=unfinished, now_ms=now_ms, behind=behind
+    )
     waiting = tuple(starting) if replaces and starting else (*state.waiting, *starting)
     if count := len(due) + len(state.waiting) - len(waiting):
         last_ms = max({*due, *state.waiting} - {*waiting}, default=due[-1])
         state = _skip(transaction, current, state, last_ms, skipped[-1][1] if skipped else "Missed", count)
     if starting and (refusal := transaction.refusal(current.namespace)) is not None:
-        text = f"the run for {cron.in_words(schedule, starting[-1])} waits: {refusal.message}"
+        text = f"the run for {timetable.in_words(schedule, starting[-1])} waits: {refusal.message}"
         transaction.emit(current, "workflow.run_delayed", text, warning=True)
     return replace(state, until_ms=due[-1], last_due_ms=due[-1], waiting=waiting)
+
+
+def _due_times(schedule: Schedule, *, after_ms: int, now_ms: int, limit: int) -> tuple[int, ...]:
+    if _has_no_gaps(schedule):
+        return tuple(itertools.islice(timetable.due_times(schedule, after_ms=after_ms, until_ms=now_ms), limit))
+    return timetable.newest_due(schedule, after_ms=after_ms, until_ms=now_ms, limit=UNFINISHED_MAX)[:limit]
+
+
+def _is_catching_up(
+    transaction: Transaction, current: WorkflowVersion, schedule: Schedule, state: ScheduleState, live: Collection[int]
+) -> bool:
+    if (schedule.missed, schedule.concurrency) != (MissedRuns.RUN_ALL, ConcurrencyPolicy.FORBID):
+        return False
+    runs = (transaction.run(current.namespace, run_id) for run_id in itertools.islice(live, UNFINISHED_MAX))
+    headers = (run.header for run in runs if run is not None and run.header.origin.cause == "schedule")
+    return bool(state.waiting) or any(each.created_ms - each.origin.date_ms > rules.ON_TIME_MS for each in headers)
 
 
 def _skip(
     transaction: Transaction, current: WorkflowVersion, state: ScheduleState, at_ms: int, reason: str, count: int = 1
 ) -> ScheduleState:
     earlier = f" and {count - 1} earlier due times" if count > 1 else ""
-    text = f"no run for {cron.in_words(schedule_of(current) or Schedule(), at_ms)}{earlier}: {reason}"
+    text = f"no run for {timetable.in_words(schedule_of(current) or Schedule(''), at_ms)}{earlier}: {reason}"
     transaction.emit(current, "workflow.run_skipped", text, warning=True)
     return replace(state, skipped=state.skipped + count, skip_reason=reason)
 
@@ -160,7 +196,7 @@ def _startable(catalog: Catalog, current: WorkflowVersion, state: ScheduleState)
     schedule = schedule_of(current)
     if schedule is None or schedule.suspend or state.paused_by:
         return ()
-    if schedule.concurrency is ConcurrencyPolicy.ALLOW:
+    if schedule.concurrency == ConcurrencyPolicy.ALLOW:
         return state.waiting
     return () if catalog.workflow(current.namespace, current.name).competing else state.waiting[:1]
 
@@ -182,7 +218,13 @@ def _start(transaction: Transaction, catalog: Catalog, current: WorkflowVersion,
             continue
         key = dates.start_key("scheduled", date_ms)
         request = starts.StartRequest(
-            current.namespace, current.name, transaction.compute(no_input, current), ACTOR, "schedule", key, date_ms
+            current.namespace,
+            current.name,
+            transaction.compute(scheduled_input, current),
+            ACTOR,
+            "schedule",
+            key,
+            date_ms,
         )
         try:
             starts.start(transaction, request)

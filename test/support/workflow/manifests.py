@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import textwrap
 from typing import Any, Final
 
 from cloudless.manifest import Source, parse
@@ -10,6 +11,7 @@ from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.workflow.random_workflows import compiled
 from cloudless.workflow.engine.graph import Definition
 
+_HEAD: Final = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: main}\nspec:\n"
 WORKER: Final = "worker: {type: t}"
 JOB: Final = "job: {containers: [{name: main, image: etl}]}"
 
@@ -21,7 +23,7 @@ def listed(*steps: str) -> str:
 def manifest_text(*steps: str, **fields: str) -> str:
     """Each step begins with its name. `fields` are others of the spec."""
     spec = "".join(f"  {key}: {text}\n" for key, text in {"steps": listed(*steps), **fields}.items())
-    return f"apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {{name: main}}\nspec:\n{spec}"
+    return _HEAD + spec
 
 
 def parsed(*steps: str, **fields: str) -> Any:
@@ -37,3 +39,18 @@ def spec_of(*steps: str, **fields: str) -> WorkflowSpec:
 
 def workflow(*steps: str, **fields: str) -> Definition:
     return compiled(spec_of(*steps, **fields))
+
+
+def _parsed_yaml(spec: str) -> Any:
+    return parse([Source("main.yaml", _HEAD + textwrap.indent(textwrap.dedent(spec), "  "))])
+
+
+def problems(spec: str) -> list[str]:
+    return [f"{each.path}: {each.message}" for each in _parsed_yaml(spec).problems]
+
+
+def from_yaml(spec: str) -> Definition:
+    """Takes the text of a whole spec."""
+    found = _parsed_yaml(spec)
+    assert found.problems == (), found.problems
+    return compiled(found.of(WorkflowManifest)[0].spec)

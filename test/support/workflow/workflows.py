@@ -19,7 +19,7 @@ from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.workflows.core.records import SCHEMA, LiveRun, WorkflowVersion
 from cloudless.coordinator.workflows.runs import apply, effects, starts, versions
 from cloudless.coordinator.workflows.runs.admission import RunCounts
-from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns
+from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns, RunEvent
 from cloudless.coordinator.workflows.runs.decoding import RunCache
 from cloudless.coordinator.workflows.runs.transaction import Batch, Transaction
 from cloudless.testing.checkers.run_invariants import validate
@@ -98,6 +98,7 @@ class Runs:
         self.state = State.empty("test.local")
         self.by_id: dict[int, DrivenRun] = {}
         self.published: list[PublishMessage] = []
+        self.events: list[RunEvent] = []
         self.entry_bytes_max = 0  # of the log entries that it would have written
         self._index = 0
         self._cache, self._rng = RunCache(), random.Random(0)
@@ -134,6 +135,7 @@ class Runs:
             entry = log_entry.encode(log_entry.Entry(SCHEMA, "request", self.now_ms, "test", command))
             self.entry_bytes_max = max(self.entry_bytes_max, len(entry))
             assert apply.change_runs(t, command).changed == APPLIED
+            self.events += [each for change in command.transactions[0].runs for each in change.events]
             self.state = t.state
         for version, found, before, advanced in seen:
             run = advanced.run

@@ -28,6 +28,7 @@ _STATES: Final = {
     "upstreamFailed": "upstream_failed",
 }
 _LIVE: Final = {
+    Status.POOLED: "queued",
     Status.QUEUED: "queued",
     Status.WAITING: "waiting",
     Status.BACKOFF: "retrying",

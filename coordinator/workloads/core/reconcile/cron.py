@@ -8,7 +8,7 @@ first, then `concurrency` if another run is unfinished:
                  RunOnce   one run, for the newest due time, replaces all of them
                  RunAll    one run per due time, oldest first, for at most the newest hundred
     concurrency  Allow     the run starts alongside the others
-                 Forbid    the run is skipped; with RunAll and several due times, each waits for the previous one
+                 Forbid    the run is skipped; while RunAll catches up, each run waits for the previous one
                  Replace   the others are terminated, and the run starts once they are gone
 
 A decided time that is further in the future than clock skew can explain came from a wrong clock. The current clock is
@@ -54,9 +54,12 @@ def due_runs(record: WorkloadRecord, deadlines: Deadlines) -> tuple[list[JobRun]
 
 
 def choose(
-    schedule: Schedule, due: tuple[int, ...], *, unfinished: int, now_ms: int
+    schedule: Schedule, due: tuple[int, ...], *, unfinished: int, now_ms: int, behind: bool = False
 ) -> tuple[list[int], list[tuple[int, str]]]:
-    """The due times that get a run, and the latest skipped times with their reasons. Workflows use it too."""
+    """The due times that get a run, and the latest skipped times with their reasons. Workflows use it too.
+
+    `behind`: earlier due times are still being made up.
+    """
     newest = due[-1]
     missed = due[:-1] if now_ms - newest <= ON_TIME_MS else due
     made_up = schedule.missed is MissedRuns.RUN_ALL and schedule.concurrency is not ConcurrencyPolicy.REPLACE
@@ -68,7 +71,7 @@ def choose(
         starting = [at_ms for at_ms in due if at_ms not in missed]
     else:
         starting = [newest]
-    waits = made_up and bool(missed)
+    waits = made_up and (behind or bool(missed))
     if unfinished and schedule.concurrency in (None, ConcurrencyPolicy.FORBID) and not waits:
         skipped += [(at_ms, "Forbidden") for at_ms in starting]
         starting = []
@@ -81,7 +84,9 @@ def choose(
 
 
 def _decide(record: WorkloadRecord, schedule: Schedule, due: tuple[int, ...], now_ms: int) -> list[JobRun]:
-    starting, skipped = choose(schedule, due, unfinished=sum(map(runs.is_unfinished, record.runs)), now_ms=now_ms)
+    unfinished = list(filter(runs.is_unfinished, record.runs))
+    behind = any(0 < run.scheduled_at_ms < (run.started_at_ms or now_ms) - ON_TIME_MS for run in unfinished)
+    starting, skipped = choose(schedule, due, unfinished=len(unfinished), now_ms=now_ms, behind=behind)
     decided = sorted([*skipped, *((at_ms, "") for at_ms in starting)])
     return [
         JobRun(

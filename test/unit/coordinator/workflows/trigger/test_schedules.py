@@ -15,9 +15,11 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, WorkflowStep
+from cloudless.testing.workflow.manifests import from_yaml
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, const, dag, flow, step, task
 from cloudless.workflow.engine.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
+from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN
 from cloudless.workflow.engine.variables import timestamp
 
 INSTANT, SLOW = dag(step("a", Kind.SET)), dag(task("a"))
@@ -229,3 +231,43 @@ def test_a_schedule_whose_runs_could_never_start_is_refused(suspend: bool, refus
         steps=(WorkflowStep(name="a", set_json='{"a":1}'),),
     )
     assert [each.path for each in compile_workflow(Metadata("w", NAMESPACE), spec).violations] == refused
+
+
+@triggered
+async def test_catching_up_under_forbid_makes_no_new_gap(fabric: Triggered) -> None:
+    await fabric.put("w", scheduled(SLOW, missed="RunAll"))
+    await fabric.outage(5.5 * 60)
+    await asyncio.sleep(60)  # 08:06 comes while a due time waits
+    for position in range(3):
+        await asyncio.sleep(50)  # 08:08 comes while the last late run is live
+        await fabric.end((await fabric.runs())[position].id, "a")
+    assert await times(fabric) == ["08:02", "08:04", "08:06", "08:08"]
+    assert fabric.events("run_skipped") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("concurrency", ["Forbid", "Allow"])
+@triggered
+async def test_a_new_schedule_catches_up_from_its_start_to_its_end(fabric: Triggered, concurrency: str) -> None:
+    fields = f"cron: '@hourly', start: 2027-01-01, end: 2027-01-05, missed: RunAll, concurrency: {concurrency}"
+    await fabric.put("w", from_yaml(f"schedule: {{{fields}}}\nsteps: [{{name: a, set: {{a: 1}}}}]"))
+    await fabric.outage(3600)
+    await asyncio.sleep(60)
+    expected = [f"2027-01-0{day}T{hour:02}:00:00Z" for day in range(1, 6) for hour in range(24)]
+    assert sorted(timestamp(run.date_ms) for run in await fabric.runs()) == expected
+
+
+@triggered
+async def test_a_period_counts_from_its_start_and_runs_get_input_from_schedule_and_schema(fabric: Triggered) -> None:
+    spec = """
+    schedule: {every: 7m, start: 2027-01-15T07:40:00Z, input: {a: 1}}
+    inputSchema: {required: [a, b], properties: {a: {default: 0}, b: {default: 2}, c: {type: string, default: null}}}
+    steps: [{name: a, worker: {type: t}}]
+    """
+    await fabric.put("w", from_yaml(spec))
+    await asyncio.sleep(70)
+    (run,) = await fabric.runs()
+    assert fabric.live(run.id).value(ROOT_TOKEN, INPUT) == '{"a":1,"b":2}'
+    await backfill(fabric, "2027-01-15", "2027-01-15", max_active_runs=9)
+    await asyncio.sleep(5)
+    assert await times(fabric) == ["08:01", "07:40", "07:47", "07:54"]

@@ -1,0 +1,145 @@
+"""Compiles what starts a workflow's runs, and checks that those runs get a valid input."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from cloudless.core import spec as workloads
+from cloudless.core.rules import defaults
+from cloudless.core.rules import job as job_rules
+from cloudless.errors import InvalidArgument
+from cloudless.resources.workflow.checker import Checker, TooLarge
+from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec
+from cloudless.workflow.engine import inputs, limits, timetable
+from cloudless.workflow.engine.graph import Definition, Schedule, StartEvent, Wait
+from cloudless.workflow.engine.values import json_values, schemas, templates
+
+_DATASETS_MAX: Final = 100
+_INPUT_BYTES_MAX: Final = 16 * 2**10  # as for a backfill, which uses it too
+_EVERY_MS: Final = range(60_000, 3660 * 86_400_000 + 1, 1000)
+
+
+def with_triggers(c: Checker, spec: WorkflowSpec, definition: Definition) -> Definition:
+    schema = definition.nodes[0].schema
+    fields = inputs.defaults_of(json_values.decode(schema)) if schema else {}
+    definition = replace(
+        definition,
+        start_events=(*definition.start_events, *_messages(c, spec)),
+        start_datasets=_datasets(c, spec, definition),
+        schedule=_schedule(c, spec.schedule) if spec.schedule else None,
+        # A `default` that its own schema refuses, such as null for a string, stays the annotation that it always was.
+        input_defaults=_valid_defaults(schema, fields),
+    )
+    schedule = definition.schedule
+    if schedule is not None and schedule.input:
+        if why := _refusal(definition, schedule.input):
+            c.report("spec.schedule.input", f"it does not match inputSchema: {why}", "correct one of the two")
+    elif schedule is not None and not schedule.suspend and _needs_input(definition):
+        remedy = "set schedule.input, or give its required fields a default"
+        c.report("spec.inputSchema", "it requires an input, and scheduled runs have none", remedy)
+    if definition.start_datasets and _needs_input(definition):
+        remedy = "give its required fields a default"
+        c.report("spec.inputSchema", "it requires an input, and runs that a dataset starts have none", remedy)
+    return definition
+
+
+def _valid_defaults(schema: str, fields: dict[str, object]) -> str:
+    if not fields:
+        return ""
+    whole = json_values.decode(schema)
+    properties = json_values.encode({key: whole[key] for key in ("properties", "$defs", "definitions") if key in whole})
+    valid, costs = {}, list[int]()
+    for name, value in fields.items():
+        if schemas.violation(properties, json_values.encode({name: value}), costs.append) is None:
+            valid[name] = value
+        if sum(costs) + len(costs) ** 2 > limits.COST_MAX:  # each check passes over all properties
+            raise TooLarge("spec.inputSchema", "checking its defaults needs too much work")
+    return json_values.encode(valid) if valid else ""
+
+
+def _refusal(definition: Definition, given: str) -> str | None:
+    schema = definition.nodes[0].schema
+    try:
+        return schema and schemas.violation(schema, inputs.with_defaults(given, defaults=definition.input_defaults))
+    except InvalidArgument as error:
+        return error.message
+
+
+def _needs_input(definition: Definition) -> bool:
+    return all(_refusal(definition, text) for text in (json_values.NULL, "{}"))
+
+
+def _messages(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:
+    names = [
+        c.literal(f"spec.startOn[{at}].message", each.message, "the name")
+        for at, each in enumerate(spec.start_on)
+        if c.one_of(f"spec.startOn[{at}]", message=each.message, datasets=each.datasets) == "message"
+    ]
+    return [StartEvent(Wait(message=c.assembled(name))) for name in dict.fromkeys(names)]
+
+
+def _datasets(c: Checker, spec: WorkflowSpec, definition: Definition) -> tuple[tuple[str, ...], ...]:
+    groups = tuple(
+        tuple(sorted({c.literal(f"spec.startOn[{at}].datasets", name, "the dataset") for name in each.datasets}))
+        for at, each in enumerate(spec.start_on)
+        if each.datasets
+    )
+    names = {name for group in groups for name in group}
+    if len(names) > _DATASETS_MAX:
+        c.report("spec.startOn", f"{len(names)} datasets are too many", f"name at most {_DATASETS_MAX}")
+    for name in sorted(names.intersection(name for node in definition.nodes for name in node.writes)):
+        c.warnings.append(f"the workflow starts on {name} and writes it; only writes of other workflows start it")
+    return groups
+
+
+def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
+    path, default = "spec.schedule", defaults.SCHEDULE
+    filled = workloads.Schedule(
+        schedule.cron,
+        schedule.time_zone or default.time_zone,
+        schedule.concurrency or default.concurrency,
+        schedule.missed or default.missed,
+    )
+    violations = list(job_rules.schedule_violations(filled, path))
+    if schedule.every_ms:
+        violations = [each for each in violations if each.path != f"{path}.cron"]
+        c.one_of(path, cron=schedule.cron, every=schedule.every_ms)
+        if schedule.every_ms not in _EVERY_MS:
+            c.report(f"{path}.every", "the period is out of range", "use whole seconds, from 1m to 3660d")
+    c.violations += violations
+    zone = "UTC" if violations else filled.time_zone
+    start_ms, end_ms = _bound(c, "start", schedule.start, zone), _bound(c, "end", schedule.end, zone)
+    if 0 < end_ms < start_ms:
+        c.report(f"{path}.end", "the schedule ends before it starts", "correct start or end")
+    return Schedule(
+        filled.cron,
+        filled.time_zone,
+        str(filled.concurrency),
+        str(filled.missed),
+        schedule.suspend,
+        every_ms=schedule.every_ms,
+        start_ms=start_ms,
+        end_ms=end_ms,
+        input=_input(c, f"{path}.input", schedule.input_json),
+    )
+
+
+def _bound(c: Checker, key: str, text: str, time_zone: str) -> int:
+    try:
+        return timetable.instant(text, time_zone, last=key == "end") if text else 0
+    except InvalidArgument as error:
+        c.report(f"spec.schedule.{key}", error.message, error.remedy)
+        return 0
+
+
+def _input(c: Checker, path: str, written: str) -> str:
+    if (value := c.decoded(path, written)) is None:
+        return ""
+    text = json_values.encode(value)
+    if json_values.size(text) > _INPUT_BYTES_MAX:
+        c.report(path, "the input is too large", "use at most 16 KiB")
+    if templates.has_expression(text):
+        c.report(path, "the input cannot contain an expression", "compute the value in spec.vars")
+    return text

@@ -1,0 +1,20 @@
+"""The defaults of a run's input."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.workflow.engine.values import json_values
+
+
+def defaults_of(schema: Any) -> dict[str, Any]:
+    """The `default` of each top-level property of a JSON Schema."""
+    properties = schema.get("properties", {}) if isinstance(schema, dict) else {}
+    return {name: each["default"] for name, each in properties.items() if isinstance(each, dict) and "default" in each}
+
+
+def with_defaults(given: str, *, defaults: str) -> str:
+    """Adds the missing fields to null or an object. `defaults` is JSON or empty. Raises InvalidArgument (too large)."""
+    if not defaults or not (given == json_values.NULL or given.startswith("{")):
+        return given
+    return json_values.checked(json_values.decode(defaults) | (json_values.decode(given) or {}), "the input")

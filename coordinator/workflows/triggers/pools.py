@@ -1,0 +1,96 @@
+"""Pools: limits on the tasks that run at a time, shared by the workflows of a namespace.
+
+Only a pool's size is stored. Its use is derived from the live tokens, so no slot can leak. Each grant rewrites the
+size, so that of two leaders who saw the same free slot only one succeeds.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.core.records import EngineRecord, live_run
+from cloudless.coordinator.workflows.runs.decoding import graph_of, version_of
+from cloudless.coordinator.workflows.runs.index import POOL_HOLDER, POOL_WAITER, RunIndex
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.triggers.agenda import Subject
+from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.coordinator.workflows.triggers.records import POOL
+from cloudless.errors import InvalidArgument, ResourceExhausted
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.run import Status, Token
+
+POOLS_MAX: Final = 1000  # of one namespace
+
+
+def size_of(state: State, namespace: str, name: str) -> int | None:
+    """None: the pool has no limit."""
+    found = state.table(EngineRecord).get((namespace, POOL + name))
+    return None if found is None else int(found.data)
+
+
+def resize(transaction: Transaction, catalog: Catalog, namespace: str, name: str, slots: int | None) -> bool:
+    """None removes the limit. Returns whether that is a change. Running tasks keep their slots."""
+    if not re.fullmatch(limits.POOL_NAME, name):
+        cause = f"{name[:70]!r} is not the name of a pool"
+        raise InvalidArgument(cause, reason="InvalidPool", remedy=limits.POOL_NAME_REMEDY)
+    if not 0 <= (slots or 0) <= limits.POOL_SLOTS_MAX:
+        raise InvalidArgument(f"a pool has 0 to {limits.POOL_SLOTS_MAX:,} slots", reason="InvalidPool")
+    before, after = transaction.record(namespace, POOL + name), "" if slots is None else str(slots)
+    if before == after:
+        return False
+    if not before and len(catalog.pools.get(namespace, ())) >= POOLS_MAX:
+        cause = f"namespace {namespace} has {POOLS_MAX:,} pools"
+        raise ResourceExhausted(cause, reason="TooManyPools", remedy="delete one")
+    transaction.put_record(namespace, POOL + name, after)
+    return True
+
+
+def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
+    """Grants slots in the order of arrival. A task that needs more than the pool has runs alone."""
+    namespace, name = subject.namespace, subject.name
+    size = transaction.record(namespace, POOL + name)
+    used = used_slots(transaction.state, catalog.index, namespace, name) if size else 0
+    for _, run_id, token_id in catalog.index.members((POOL_WAITER, namespace, name)):
+        run = transaction.run(namespace, run_id)
+        if run is None or (token := run.tokens.get(token_id)) is None or token.status is not Status.POOLED:
+            continue
+        slots = _slots(transaction.graph(run), token)
+        if transaction.full or (size and used + max(min(slots, int(size)), 1) > int(size)):
+            break
+        transaction.send(namespace, run_id, events.Grant(token_id))
+        used += slots
+    if size and transaction.writes:
+        transaction.put_record(namespace, POOL + name, size)
+    return None  # each change of a run that uses the pool puts it on the agenda again
+
+
+def _slots(graph: Graph, token: Token) -> int:
+    pool = graph.nodes[token.node].pool
+    return 0 if pool is None else pool.slots
+
+
+def used_slots(state: State, index: RunIndex, namespace: str, name: str) -> int:
+    used = 0
+    for _, run_id, token_id in index.members((POOL_HOLDER, namespace, name)):
+        live = live_run(state, namespace, run_id)
+        assert live is not None, "the index matches the state"
+        used += _slots(graph_of(version_of(state, live)), index.cache.decode(live).tokens[token_id])
+    return used
+
+
+def listed(state: State, catalog: Catalog, namespace: str) -> Iterable[pb.Pool]:
+    """The pools that have a size or a task."""
+    index = catalog.index
+    in_use = (each[2] for kind in (POOL_HOLDER, POOL_WAITER) for each in index.buckets(kind) if each[1] == namespace)
+    for name in sorted({*catalog.pools.get(namespace, ()), *in_use}):
+        yield pb.Pool(
+            name=name,
+            slots=size_of(state, namespace, name),
+            used_slots=used_slots(state, index, namespace, name),
+            waiting_tasks=len(index.members((POOL_WAITER, namespace, name))),
+        )
