@@ -48,7 +48,11 @@ def helpful_event(run):
             return events.Resolve(token.id, "fail")
         if node.work and node.work.executor != "call" and token.status in ("queued", "running", "waiting"):
             return events.Complete(token.id, token.attempt, "1")
-        if token.status is Status.WAITING and not token.due_ms and not (token.role is Role.WATCH and node.host):
+        if (
+            token.status is Status.WAITING
+            and not token.due_ms
+            and not (token.role is Role.WATCH and (node.host or node.opens_scope))
+        ):
             return events.Deliver(token.id)
     return None
 

@@ -33,6 +33,16 @@ def test_bpmn_processes_run_under_faults_and_a_seed_gives_the_same_run():
     assert run_seed(1, profile=profile) == outcome
 
 
+def test_each_kind_of_bpmn_event_occurs_under_faults():
+    missing = {"event subprocesses", "escalations caught", "signals caught", "compensations"}
+    for seed in range(30):
+        outcome = run_seed(seed, profile=Profile(bpmn=True, fault_phase_s=15.0))
+        assert outcome.violation == ""
+        if not (missing := missing - set(dict(outcome.counts))):
+            break
+    assert not missing
+
+
 def test_only_greedy_and_quota_limited_namespaces_are_refused():
     outcome = run_seed(0, profile=Profile(neighbours=True, fault_phase_s=15.0, stalls=0.0, start_pause_s=4.0))
     assert outcome.violation == ""

@@ -169,12 +169,25 @@ class ScenarioRunner:
         elif isinstance(effect, NotifyParent):
             parent = run.header.origin.parent
             assert parent is not None
-            if token := calls.calling(self._runs[parent.run], parent.token, parent.attempt):
-                self._send(parent.run, calls.result_of(run, token))
+            token = calls.calling(self._runs[parent.run], parent.token, parent.attempt)
+            if token is not None and (event := calls.notice(run, token, effect)) is not None:
+                self._send(parent.run, event)
+        elif effect.signal:
+            self._published.append({"name": effect.name, "key": "", "payload": json.loads(effect.payload)})
+            self._broadcast(run, effect.name, effect.payload)
         else:
             self._published.append({"name": effect.name, "key": effect.key, "payload": json.loads(effect.payload)})
             self._messages.append(_Message(effect.name, effect.key, effect.payload, 0, self._now_ms + effect.ttl_ms))
         return 0
+
+    def _broadcast(self, sender: Run, name: str, payload: str) -> None:
+        for run in [self._runs[number] for number in self._live]:
+            last = next(iter(sender.outbox)) if run is sender else run.header.last_id
+            for token in run.tokens.values():
+                wait = self._graphs[run.header.origin.workflow].nodes[token.node].wait
+                subscribed = wait and wait.signal and (token.status, token.task_type) == (Status.WAITING, name)
+                if subscribed and token.id <= last and token.id in self._runs[run.id].tokens:
+                    self._send(run.id, events.Deliver(token.id, payload))
 
     def _start_child(self, run: Run, effect: StartChild) -> int:
         token, workflow = calls.calling(run, effect.token, effect.attempt), run.header.origin.workflow

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cloudless.workflow.engine import events, handlers, interventions, limits, moves, outcomes
+from cloudless.workflow.engine import escalations, events, handlers, interventions, limits, moves, outcomes
 from cloudless.workflow.engine.draft import Advanced, RunDraft
 from cloudless.workflow.engine.graph import Graph, Join
 from cloudless.workflow.engine.run import Failure, Header, Role, Run, Stage, Status, Token
@@ -24,6 +24,7 @@ _HANDLERS: Final[Mapping[type[events.Event], Callable[[RunDraft, Any], None]]] =
     events.SetRetries: handlers.set_retries,
     events.Assign: handlers.assign,
     events.Deliver: handlers.deliver,
+    events.Escalate: escalations.from_child,
     events.EffectDone: handlers.effect_done,
     events.Cancel: interventions.cancel,
     events.Resolve: interventions.resolve,

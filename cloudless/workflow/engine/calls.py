@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
-from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine import escalations, events, limits
 from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.run import (
     OUTPUT,
     ROOT_TOKEN,
     Failure,
+    NotifyParent,
     Parent,
     Phase,
     Run,
@@ -33,8 +34,12 @@ def parent_of(graph: Graph, run: Run, token: Token) -> Parent:
     if above.depth >= limits.CALL_DEPTH_MAX:
         raise ResourceExhausted(f"calls are nested more than {limits.CALL_DEPTH_MAX} deep", reason="CallTooDeep")
     catches = (catch for each in ancestry(run.tokens, token.id) for catch in graph.nodes[run.tokens[each].node].catches)
-    caught = tuple(sorted({*above.caught, *(code for catch in catches for code in catch.codes)}))
-    return Parent(run.id, token.id, token.attempt, above.depth + 1, caught)
+    scopes = graph.scopes_of(graph.nodes[token.node])
+    inside = {start.caught_error for each in scopes for start in graph.event_starts.get(each.id, ())} - {""}
+    caught = tuple(sorted({*above.caught, *inside, *(code for catch in catches for code in catch.codes)}))
+    own = ((each.caught_escalation, each.interrupting) for _, each in escalations.catchers(graph, run.tokens, token.id))
+    escalated = tuple(dict.fromkeys((*own, *above.escalations)))
+    return Parent(run.id, token.id, token.attempt, above.depth + 1, caught, escalated)
 
 
 def input_of(run: Run, token: Token) -> str:
@@ -45,6 +50,13 @@ def input_of(run: Run, token: Token) -> str:
 def refusal(token: Token, error: CloudlessError) -> events.Fail:
     limit = isinstance(error, ResourceExhausted) or error.reason in ("ValueTooLarge", "ValueTooDeep")
     return events.Fail(token.id, token.attempt, Failure(error.reason, error.message), incident=limit)
+
+
+def notice(child: Run, token: Token, effect: NotifyParent) -> events.Event | None:
+    """The event for the calling token. None after a rerun, which notifies when it ends."""
+    if effect.escalation:
+        return events.Escalate(token.id, effect.escalation)
+    return result_of(child, token) if child.header.phase.finished else None
 
 
 def result_of(child: Run, token: Token) -> events.Event:

@@ -121,6 +121,14 @@ class Deliver(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class Escalate(Event):
+    """The run that a token has called throws an escalation."""
+
+    token: int
+    code: str
+
+
+@dataclass(frozen=True, slots=True)
 class EffectDone(Event):
     effect: int
     child: int = 0  # the run that `StartChild` started

@@ -86,6 +86,7 @@ class Wait(Stored, frozen=True):
     time: Value | None = None
     message: Value | None = None
     key: Value | None = None
+    signal: Annotated[bool, Since(17)] = False  # `message` names a signal
 
 
 class Publish(Stored, frozen=True):
@@ -93,6 +94,7 @@ class Publish(Stored, frozen=True):
     key: Value | None = None
     payload: Value | None = None
     ttl_ms: int = 0
+    signal: Annotated[bool, Since(17)] = False
 
 
 class Join(StrEnum):
@@ -247,6 +249,12 @@ class Node(Stored, frozen=True):
 
     host: str = ""  # makes a wait node a boundary event of that node
     interrupting: bool = True
+    opens_scope: Annotated[bool, Since(17)] = False  # the start event of an event subprocess, which is its `scope`
+    caught_error: Annotated[str, Since(17)] = ""  # the code that fires such a start event
+    caught_escalation: Annotated[str, Since(17)] = ""  # the same, also for a boundary event
+    escalation: Annotated[Value | None, Since(17)] = None  # the code that it throws
+    undone_by: Annotated[str, Since(17)] = ""  # its compensation handler
+    compensates: Annotated[str | None, Since(17)] = None  # an activity with all that is inside it; ROOT: all
 
     schema: str = ""  # JSON Schema of the output; for the root, of the run's input
     checks: tuple[Check, ...] = ()
@@ -325,6 +333,7 @@ class Graph:
         self.members: dict[str, list[Node]] = {}  # by scope, without hidden nodes
         self.dependents: dict[str, list[Node]] = {}
         self.boundaries: dict[str, list[Node]] = {}  # by host
+        self.event_starts: dict[str, list[Node]] = {}  # by scope: the start events of its event subprocesses
         self.incoming: dict[str, dict[str, str]] = {}  # by target: the source of each `edge_key`
         self._sources: dict[str, list[str]] = {}
         self._upstream: dict[tuple[str, str], frozenset[str]] = {}
@@ -338,6 +347,8 @@ class Graph:
             self.members.setdefault(node.scope, []).append(node)
         for need in node.needs:
             self.dependents.setdefault(need, []).append(node)
+        if node.opens_scope:
+            self.event_starts.setdefault(self.nodes[node.scope].scope, []).append(node)
         if node.host:
             self.boundaries.setdefault(node.host, []).append(node)
             self._sources.setdefault(node.id, []).append(node.host)
@@ -372,7 +383,9 @@ class Graph:
                 self.width(each) + bool(each.each or each.loop) + len(self.boundaries.get(each.id, ()))
                 for each in members
             )
-            self._widths[node.id] = 1 + sum(sorted(widths, reverse=True)[:branches])
+            self._widths[node.id] = (
+                1 + len(self.event_starts.get(node.id, ())) + sum(sorted(widths, reverse=True)[:branches])
+            )
         return self._widths[node.id]
 
     def is_exit(self, node: Node) -> bool:

@@ -288,6 +288,10 @@ def _fire(draft: RunDraft, token: Token, payload: str) -> None:
         failure = Failure(node.error, f"interrupted by {node.name or node.id}", business=True)
         outcomes.fail_attempt(draft, host, failure, payload=payload)
         return
+    if node.opens_scope:
+        draft.update(token, status=Status.READY, due_ms=0, count=token.count + 1)
+        outcomes.start_event_subprocess(draft, host, node, payload)
+        return
     if not node.host:
         outcomes.discard(draft, host, StepState.SUCCEEDED)  # the race is decided
     elif node.interrupting:

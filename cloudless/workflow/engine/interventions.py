@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import events, limits, moves, outcomes
+from cloudless.workflow.engine import event_subprocesses, events, limits, moves, outcomes
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ROOT, Node, OnError
 from cloudless.workflow.engine.handlers import token_of
@@ -149,6 +149,7 @@ def _scope_for(draft: RunDraft, node: Node, chosen: int) -> Token:
         )
     token = draft.spawn(scope.id, _scope_for(draft, scope, chosen).id, status=Status.OPEN, stage=Stage.ATTEMPT)
     moves.arm_boundaries(draft, token)
+    event_subprocesses.arm(draft, token)
     return moves.visit(draft, draft.update(token, attempt=1, attempt_ms=draft.now_ms))
 
 
@@ -198,6 +199,7 @@ def rerun(draft: RunDraft, event: events.Rerun) -> None:
     else:
         for node in nodes:
             draft.spawn(node.id, ROOT_TOKEN)
+        event_subprocesses.arm(draft, token)
         outcomes.close_if_empty(draft, token)
 
 

@@ -8,7 +8,18 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from cloudless.workflow.engine import hooks, joins, limits, outcomes, repetition, timeouts, timers
+from cloudless.workflow.engine import (
+    compensation,
+    escalations,
+    event_subprocesses,
+    hooks,
+    joins,
+    limits,
+    outcomes,
+    repetition,
+    timeouts,
+    timers,
+)
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Executor, Join, Kind, Node, OnError, Split, Value, Wait, Work, edge_key
 from cloudless.workflow.engine.history import Type
@@ -152,7 +163,7 @@ def start_attempt(draft: RunDraft, token: Token) -> None:
         draft.steps += 1
     if node.work is not None:
         token = _offer(draft, token, node.work)
-    elif node.wait is not None:
+    elif node.wait is not None and (token.role is Role.WATCH or not node.opens_scope):
         token = arm(draft, token, node.wait)
     elif node.kind is Kind.SCOPE:
         token = _open(draft, token, node)
@@ -161,6 +172,9 @@ def start_attempt(draft: RunDraft, token: Token) -> None:
         for edge in node.edges:
             draft.spawn(edge.to, token.id, role=Role.WATCH, stage=Stage.ATTEMPT)
         token = draft.update(token, status=Status.OPEN)
+    elif node.escalation is not None or node.compensates is not None:
+        (escalations.throw if node.escalation else compensation.throw)(draft, token)
+        return
     elif node.error:
         message = "" if node.error_message is None else Scope(draft, token).value(node.error_message, "message")
         text = message if isinstance(message, str) else encode(message)
@@ -228,7 +242,7 @@ def arm(draft: RunDraft, token: Token, wait: Wait) -> Token:
         raise Blocked("ExpressionFailed", f"timer: {error}") from None
     if due_ms is not None:
         return draft.update(token, status=Status.WAITING, due_ms=max(due_ms, 1))
-    if not draft.node(token).host:
+    if not draft.node(token).host and not draft.node(token).opens_scope:
         raise Blocked("ExpressionFailed", "timer: it would never be due")
     draft.remove(token)
     return token
@@ -236,12 +250,14 @@ def arm(draft: RunDraft, token: Token, wait: Wait) -> Token:
 
 def _open(draft: RunDraft, token: Token, node: Node) -> Token:
     starts = (token.id == ROOT_TOKEN and draft.origin.at) or node.starts
-    draft.require_tokens(len(starts))
+    draft.require_tokens(len(starts) + len(draft.graph.event_starts.get(node.id, ())))
     members = draft.graph.members.get(node.id, ())
     forget_steps(draft, token.id, members if token.attempt else ())
     token = draft.update(token, status=Status.OPEN, attempt=token.attempt + 1, attempt_ms=draft.now_ms, failure=None)
     for start in starts:
-        draft.spawn(start, token.id)
+        event_subprocesses.pass_payload(draft, draft.spawn(start, token.id))
+    if not draft.hidden_entry:
+        event_subprocesses.arm(draft, token)
     if node.dag and not starts:
         outcomes.start_triggered(draft, token, members)
     outcomes.close_if_empty(draft, token)
@@ -300,7 +316,7 @@ def _complete(draft: RunDraft, token: Token) -> None:
     message, message_bytes = None, 0
     if (publish := node.publish) is not None:
         name, key = scope.name(publish.name, "message name"), scope.name(publish.key, "correlation key")
-        message = PublishMessage(name, key, scope.json(publish.payload, "payload"), publish.ttl_ms)
+        message = PublishMessage(name, key, scope.json(publish.payload, "payload"), publish.ttl_ms, publish.signal)
         message_bytes = size(encode_part(message))
         waiting = [len(each.payload) for each in draft.outbox.values() if isinstance(each, PublishMessage)]
         draft.cost += len(waiting) // 8
@@ -354,6 +370,8 @@ def _leave(draft: RunDraft, token: Token) -> None:
     outcomes.keep_result(draft, token, state, output, token.failure)  # conditions may read it
     taken = _taken(draft, token, node)
     draft.require_tokens(len(taken) - 1)
+    if state is StepState.SUCCEEDED:
+        compensation.note_completion(draft, token)
     for position in taken:
         target = draft.graph.nodes[node.edges[position].to]
         if target.join is Join.ANY:

@@ -7,12 +7,13 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from cloudless.workflow.engine import hooks, joins, limits
+from cloudless.workflow.engine import event_subprocesses, hooks, joins, limits
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ANY_CODE, EXIT, Catch, Join, Node, OnError, Retry, catch_key
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.hooks import error_json
 from cloudless.workflow.engine.run import (
+    INPUT,
     OUTPUT,
     ROOT_TOKEN,
     STEP_ERROR,
@@ -101,7 +102,16 @@ def finish(draft: RunDraft, token: Token, state: StepState, failure: Failure | N
 
 def close_if_empty(draft: RunDraft, scope: Token) -> None:
     if draft.tokens[scope.id].status is Status.OPEN and draft.is_empty(scope.id):
+        event_subprocesses.disarm(draft, scope)
         draft.update(scope, status=Status.READY, stage=Stage.CLOSE)
+
+
+def start_event_subprocess(draft: RunDraft, scope: Token, start: Node, payload: str) -> None:
+    """An interrupting one ends all else in the scope. The scope's own boundary events stay armed."""
+    for child in draft.children(scope.id) if start.interrupting else ():
+        if child.role is not Role.WATCH or not draft.node(child).host:
+            discard(draft, child, StepState.CANCELLED)
+    draft.put(draft.spawn(start.scope, scope.id).id, INPUT, payload)
 
 
 def start_triggered(draft: RunDraft, scope: Token, nodes: Iterable[Node]) -> None:
@@ -206,7 +216,10 @@ def give_up(draft: RunDraft, token: Token, failure: Failure, payload: str = json
         draft.put(token.id, OUTPUT, None)
         draft.update(stop_attempt(draft, token), status=Status.READY, stage=Stage.LEAVE, failure=failure)
     elif node.on_error is not OnError.INCIDENT:
-        propagate(draft, token, failure, payload)
+        # A failed scope can no longer start its event subprocess, so look for one first.
+        catchable = failure.business and draft.graph.event_starts and draft.header.ending is None
+        if not (catchable and _throw(draft, token, failure, payload)):
+            propagate(draft, token, failure, payload)
     elif not (failure.business and _throw(draft, token, failure, payload)):
         raise_incident(draft, token, failure)
 
@@ -261,6 +274,10 @@ def _take(draft: RunDraft, token: Token, catch: Catch, failure: Failure, payload
 def _throw(draft: RunDraft, token: Token, failure: Failure, payload: str) -> bool:
     """Passes a business error to the nearest scope or caller that catches it. False: there is none."""
     for outer in [draft.tokens[each] for each in ancestry(draft.tokens, token.parent)]:
+        if (start := event_subprocesses.for_error(draft, outer, failure.code)) is not None:
+            discard(draft, token, StepState.FAILED, failure)
+            start_event_subprocess(draft, outer, start, payload)
+            return True
         if (catch := _catch_of(draft, outer, failure)) is not None:
             discard(draft, token, StepState.FAILED, failure)
             _take(draft, outer, catch, failure, payload)

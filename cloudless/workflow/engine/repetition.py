@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.workflow.engine import limits, outcomes
+from cloudless.workflow.engine import compensation, limits, outcomes
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Each, Loop
 from cloudless.workflow.engine.run import (
@@ -128,6 +128,8 @@ def leave(draft: RunDraft, item: Token, state: StepState) -> None:
         if output != json_values.NULL:
             draft.require_room([(body.id, f"{ITEM_OUTPUT}{item.index}", output)])
         draft.put(body.id, f"{ITEM_OUTPUT}{item.index}", None if output == json_values.NULL else output)
+    if state is StepState.SUCCEEDED:
+        compensation.note_completion(draft, item)
     outcomes.finish(draft, item, state, item.failure)
     if enough:
         draft.update(outcomes.stop_attempt(draft, draft.tokens[body.id]), count=body.total)

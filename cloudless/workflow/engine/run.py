@@ -138,6 +138,8 @@ class Parent(Stored, frozen=True):
     attempt: int
     depth: int = 1
     caught: tuple[str, ...] = ()  # the business errors that callers catch
+    # The escalations that they catch, in order of precedence, and whether each interrupts.
+    escalations: Annotated[tuple[tuple[str, bool], ...], Since(17)] = ()
 
 
 class Origin(Stored, frozen=True):
@@ -210,7 +212,7 @@ class CancelChild(_Effect, frozen=True):
 
 
 class NotifyParent(_Effect, frozen=True):
-    pass
+    escalation: Annotated[str, Since(17)] = ""  # its code; empty: the run has ended
 
 
 class PublishMessage(_Effect, frozen=True):
@@ -218,6 +220,7 @@ class PublishMessage(_Effect, frozen=True):
     key: str
     payload: str
     ttl_ms: int
+    signal: Annotated[bool, Since(17)] = False
 
 
 # What a run asks of other runs. It stays in the outbox until one entry both does it and removes it.

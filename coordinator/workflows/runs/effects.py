@@ -26,7 +26,7 @@ def deliver(transaction: Transaction, namespace: str, run_id: int, publish: Publ
         elif isinstance(effect, CancelChild):
             _cancel_child(transaction, namespace, effect.run)
         elif isinstance(effect, NotifyParent):
-            _notify_parent(transaction, run)
+            _notify_parent(transaction, run, effect)
         elif transaction.writes:
             return  # a refusal of the message must not undo the other effects
         else:
@@ -65,10 +65,9 @@ def _cancel_child(transaction: Transaction, namespace: str, run_id: int) -> None
         transaction.send(namespace, run_id, events.Cancel("the step that called it has ended"))
 
 
-def _notify_parent(transaction: Transaction, run: Run) -> None:
-    header, namespace, parent = run.header, run.header.origin.namespace, run.header.origin.parent
+def _notify_parent(transaction: Transaction, run: Run, effect: NotifyParent) -> None:
+    namespace, parent = run.header.origin.namespace, run.header.origin.parent
     assert parent is not None
     token = calls.calling(transaction.run(namespace, parent.run), parent.token, parent.attempt)
-    if token is None or not header.phase.finished:  # the latter after a rerun, which notifies when it ends
-        return
-    transaction.send(namespace, parent.run, calls.result_of(run, token))
+    if token is not None and (event := calls.notice(run, token, effect)) is not None:
+        transaction.send(namespace, parent.run, event)

@@ -39,6 +39,8 @@ Bucket: TypeAlias = tuple[str, ...]
 Member: TypeAlias = tuple[str, int, int]  # namespace, run, token
 Entry: TypeAlias = tuple[Bucket, int]  # with the token
 
+SIGNAL: Final = "\0"  # the correlation key of signals, which no message can have
+
 _UPDATES_PER_TURN: Final = 200
 _BYTES_PER_UPDATE: Final = 4096  # a large graph or run takes long to decode, and counts as several
 _PARTS_PER_UPDATE: Final = 20
@@ -208,7 +210,8 @@ def bucket_of(graph: Graph, namespace: str, token: Token) -> Bucket | None:
         return POOL_WAITER, namespace, node.pool.name if node.pool else ""
     if node.work is None:
         subscribed = status is Status.WAITING and node.wait is not None and node.wait.message is not None
-        return (MESSAGE, namespace, token.task_type, token.key) if subscribed else None
+        key = SIGNAL if node.wait is not None and node.wait.signal else token.key
+        return (MESSAGE, namespace, token.task_type, key) if subscribed else None
     executor = node.work.executor
     if executor is Executor.BUILTIN and token.task_type == CHANNEL_TASK:
         return (CHANNEL, namespace) if status is Status.QUEUED else None

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, successor
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.index import MESSAGE, bucket_of
+from cloudless.coordinator.workflows.runs.index import MESSAGE, SIGNAL, bucket_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import records
 from cloudless.coordinator.workflows.triggers.agenda import Subject
@@ -24,6 +24,7 @@ from cloudless.coordinator.workflows.triggers.buffer import Topic
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import declared
 from cloudless.coordinator.workflows.triggers.records import KEY, Envelope, Receiver, Records
+from cloudless.coordinator.workflows.triggers.signals import Broadcaster
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.draft import Advanced
@@ -150,8 +151,12 @@ class Correlation:
         return run.id
 
 
+def delivery_of(transaction: Transaction, catalog: Catalog, topic: Topic) -> Correlation | Broadcaster:
+    return (Broadcaster if topic[2] == SIGNAL else Correlation)(transaction, catalog, topic)
+
+
 def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
-    correlation = Correlation(transaction, catalog, (subject.namespace, subject.name, subject.item))
+    correlation = delivery_of(transaction, catalog, (subject.namespace, subject.name, subject.item))
     correlation.drain()
     if correlation.cut_short:
         return transaction.now_ms

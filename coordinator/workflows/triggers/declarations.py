@@ -9,6 +9,7 @@ from typing import Any
 
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.index import SIGNAL
 from cloudless.workflow.engine import evaluation
 from cloudless.workflow.engine.graph import Graph, Node, StartEvent, Value
 from cloudless.workflow.engine.values import json_values, schemas
@@ -77,7 +78,7 @@ def _declared(graph: Graph) -> Declarations:
         except ExpressionError:  # the compilers refuse such a name; it must not stop the index
             continue
         if name is not None:
-            messages.setdefault(str(name), entry_of(event))
+            messages.setdefault(f"{SIGNAL}{name}" if event.wait.signal else str(name), entry_of(event))
     readers: dict[str, list[Node]] = {}
     writers: dict[str, list[Node]] = {}
     for node in definition.nodes:

@@ -9,12 +9,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cloudless.coordinator.workflows.runs.index import SIGNAL
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.coordinator.workflows.triggers import records
+from cloudless.coordinator.workflows.triggers import records, signals
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.buffer import FABRIC
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
-from cloudless.coordinator.workflows.triggers.correlation import Correlation
+from cloudless.coordinator.workflows.triggers.correlation import delivery_of
 from cloudless.coordinator.workflows.triggers.records import Envelope, Receipt
 from cloudless.core import shares
 from cloudless.core.syntax.labels import is_dns_label
@@ -50,6 +51,8 @@ class Message:
     actor: str = ""
     traceparent: str = ""
     must_correlate: bool = False
+    signal: bool = False
+    sender: tuple[int, int] = (0, 0)  # as in `records.Broadcast`
 
 
 def validate(message: Message) -> None:
@@ -61,6 +64,8 @@ def validate(message: Message) -> None:
         if len(text) > limits.NAME_CHARS_MAX or not text.isprintable():
             cause = f"a message's {what} has at most {limits.NAME_CHARS_MAX} printable characters"
             raise InvalidArgument(cause, reason="InvalidMessage")
+    if message.signal and (message.key or message.ttl_ms):
+        raise InvalidArgument("a signal has no correlation key and no time to live", reason="InvalidMessage")
     if not 0 <= message.ttl_ms <= TTL_MAX_MS:
         raise InvalidArgument("a message's time to live is between 0 and 30 days", reason="InvalidMessage")
 
@@ -74,17 +79,17 @@ def publish(transaction: Transaction, catalog: Catalog, message: Message) -> tup
             return earlier, True
     if name:
         _require_room(catalog.buffer.receipts, namespace, 1, RECEIPTS_MAX, f"{RECEIPTS_MAX:,} ids of recent messages")
-    correlation = Correlation(transaction, catalog, (namespace, message.name, message.key))
+    envelope = _envelope(catalog, message, now_ms)
+    correlation = delivery_of(transaction, catalog, (namespace, envelope.name, envelope.key))
     correlation.drain()  # this message must not overtake an older one
-    workflows = tuple(sorted(catalog.started_by.get((namespace, message.name), ())))
-    envelope = Envelope(message.name, message.key, 0, message.actor, message.traceparent, starts=workflows)
     envelope, receivers = correlation.offer(envelope, message.payload)
     if message.must_correlate and not receivers:
         if correlation.cut_short:
             raise ResourceExhausted("older messages are being delivered", reason="SlowDown", remedy="retry")
         raise correlation.refusal or _no_subscription(message, held=bool(envelope.starts))
     number = transaction.batch.rng.randrange(1, 2**53)  # exact in every JSON parser
-    if ttl_ms := max(message.ttl_ms, OVERFLOW_KEPT_MS if correlation.cut_short else 0):
+    overflow_ms = signals.KEPT_MS if message.signal else OVERFLOW_KEPT_MS
+    if ttl_ms := max(message.ttl_ms, overflow_ms if correlation.cut_short else 0):
         _require_room(catalog.buffer.messages, namespace, 1, MESSAGES_MAX, f"{MESSAGES_MAX:,} buffered messages")
         size = json_values.size(message.payload)
         _require_room(catalog.buffer.bytes, namespace, size, BYTES_MAX, "32 MiB of buffered messages")
@@ -99,6 +104,19 @@ def publish(transaction: Transaction, catalog: Catalog, message: Message) -> tup
     return receipt, False
 
 
+def _envelope(catalog: Catalog, message: Message, now_ms: int) -> Envelope:
+    mark = SIGNAL if message.signal else ""
+    return Envelope(
+        message.name,
+        mark or message.key,
+        0,
+        message.actor,
+        message.traceparent,
+        starts=tuple(sorted(catalog.started_by.get((message.namespace, mark + message.name), ()))),
+        broadcast=records.Broadcast(now_ms, message.sender) if message.signal else None,
+    )
+
+
 def publish_effect(catalog: Catalog, transaction: Transaction, run: Run, effect: PublishMessage) -> None:
     """It needs no id: the same transaction removes it from the run's outbox."""
     origin, ttl_ms = run.header.origin, min(effect.ttl_ms, TTL_MAX_MS)
@@ -110,6 +128,8 @@ def publish_effect(catalog: Catalog, transaction: Transaction, run: Run, effect:
         ttl_ms,
         actor=origin.actor,
         traceparent=origin.traceparent,
+        signal=effect.signal,
+        sender=(run.id, next(iter(run.outbox))),
     )
     publish(transaction, catalog, message)
 
@@ -117,7 +137,8 @@ def publish_effect(catalog: Catalog, transaction: Transaction, run: Run, effect:
 def _receipt_name(message: Message) -> str:
     if not message.id and not message.request:
         return ""
-    identity = json_values.encode([message.name, message.key, message.id, "" if message.id else message.request])
+    key = SIGNAL if message.signal else message.key
+    identity = json_values.encode([message.name, key, message.id, "" if message.id else message.request])
     return records.RECEIPT + hashlib.blake2b(identity.encode(), digest_size=16).hexdigest()
 
 

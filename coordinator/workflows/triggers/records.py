@@ -123,6 +123,16 @@ class Write(Stored, frozen=True):
     failed: tuple[str, ...] = ()
 
 
+class Broadcast(Stored, frozen=True):
+    """How far a signal has come. It goes through runs, and through the tokens of each, in the order of their ids."""
+
+    sent_ms: int
+    sender: tuple[int, int] = (0, 0)  # the run that threw it, and its last id at that moment
+    run: int = 0
+    token: int = 0
+    last_token: int = 0  # a later token of `run` may be a result of this signal
+
+
 class Envelope(Stored, frozen=True):
     """A message without its payload."""
 
@@ -134,6 +144,7 @@ class Envelope(Stored, frozen=True):
     position: tuple[int, int] = (0, 0)  # orders the messages of one log entry
     taken: tuple[str, ...] = ()  # the workflows that have received it
     starts: tuple[str, ...] = ()  # the workflows that it may still start
+    broadcast: Annotated[Broadcast | None, Since(17)] = None
 
 
 class Receiver(Stored, frozen=True):

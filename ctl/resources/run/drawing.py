@@ -156,7 +156,11 @@ def _doing(node: Node) -> Iterator[str]:
 
 
 def _wait(wait: Wait) -> str:
-    return f"{wait.timer} {_text(wait.time)}" if wait.timer else f"message {_text(wait.message)}"
+    return (
+        f"{wait.timer} {_text(wait.time)}"
+        if wait.timer
+        else f"{'signal' if wait.signal else 'message'} {_text(wait.message)}"
+    )
 
 
 def _leaving(graph: Graph, node: Node, forward: Sequence[str]) -> Iterator[str]:

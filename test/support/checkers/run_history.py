@@ -48,6 +48,7 @@ class _Checker:
         self.technical = {*technical, "Timeout", "InvalidOutput"}
         self.open: dict[int, _Visit] = {}
         self.ended: set[int] = set()
+        self.interrupted: set[int] = set()  # the tokens of scopes
         self.keys: set[str] = set()
         self.running = False
         self.redirected = False  # an operator has moved tokens, or run steps again
@@ -90,6 +91,7 @@ class _Checker:
         self.keys.add(detail["key"])
         item = detail.get("role") == "item"
         if not item:
+            self._check_events(record, node)
             self._arrive(record, node)
         elif node.each is not None and node.each.parallelism:
             others = sum(each.start.parent == record.parent for each in self.open.values())
@@ -112,12 +114,26 @@ class _Checker:
             self._gives_up(visit, detail)
         elif state == "succeeded" and detail.get("role") != "body":
             assert node.work is None or visit.has_result, "a step succeeds without a result"
-            if (after_ms := _duration_ms(node)) is not None and not node.host and not self._in_race(node):
+            if (after_ms := _duration_ms(node)) is not None and not self._waited_before_start(node):
                 assert record.time_ms >= visit.start.time_ms + after_ms, "a timer fires early"
         if detail.get("role") != "item":
             self.states[record.parent, node.id].append(state)
 
-    def _in_race(self, node: Node) -> bool:
+    def _check_events(self, record: HistoryRecord, node: Node) -> None:
+        if self.redirected:
+            return
+        assert record.parent not in self.interrupted, "a step starts in a scope that was interrupted"
+        if any(self.nodes[each].opens_scope and self.nodes[each].interrupting for each in node.starts):
+            assert all(each.start.parent != record.parent for each in self.open.values()), "a step is not interrupted"
+            self.interrupted.add(record.parent)
+        if undone := {each.id for each in self.nodes.values() if each.undone_by == node.id}:
+            completions = sum(states.count("succeeded") for (_, at), states in self.states.items() if at in undone)
+            earlier = sum(count for (_, at), count in self.starts.items() if at == node.id)
+            assert earlier < completions, "an activity is undone more often than it completed"
+
+    def _waited_before_start(self, node: Node) -> bool:
+        if node.host or node.opens_scope:
+            return True
         return any(each.split == "race" and node.id in _successors(each) for each in self.nodes.values())
 
     # Retries

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from cloudless.coordinator.core.state import State
@@ -19,7 +19,8 @@ from cloudless.testing.sim_workflow.executors import Executors
 from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.users import BRIEF, Users
 from cloudless.testing.workflow.random_workflows import TECHNICAL_ERROR
-from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.graph import Definition
+from cloudless.workflow.engine.history import HistoryRecord, Type
 
 LATE_MS: Final = 2000
 
@@ -46,12 +47,25 @@ def check_runs(fabric: Fabric, users: Users, executors: Executors) -> None:
             raise AssertionError(f"run {run.id}: {error}") from None
         counts.update((f"runs {run.phase.lower()}", f"runs by {run.cause}"))
         counts["runs of BPMN processes"] += definition.nodes[0].element != "workflow"
+        counts.update(_events(definition, ledger.history[run.id]))
         counts["steps"] += sum(each.type == Type.STEP_STARTED for each in ledger.history[run.id])
     counts["runs deleted"] += len(ledger.deleted)
     _check_starts(fabric, users)
     _check_results(fabric, executors)
     _check_messages(fabric)
     assert not any(each.live_runs or each.retired for each in ledger.state.table(WorkflowVersion).values())
+
+
+def _events(definition: Definition, history: Iterable[HistoryRecord]) -> Iterator[str]:
+    nodes, handlers = {each.id: each for each in definition.nodes}, {each.undone_by for each in definition.nodes}
+    for node in (nodes[each.node] for each in history if each.type == Type.STEP_STARTED and each.node in nodes):
+        kinds = {
+            "event subprocesses": node.opens_scope,
+            "escalations caught": node.caught_escalation,
+            "signals caught": node.wait and node.wait.signal,
+            "compensations": node.id in handlers,
+        }
+        yield from (kind for kind, applies in kinds.items() if applies)
 
 
 def _once(found: Iterable[Any], what: str) -> None:

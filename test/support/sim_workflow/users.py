@@ -79,7 +79,12 @@ class Users:
             if token.status is Status.INCIDENT:
                 again = (run.id, token.id) in self._resolved or token.role is Role.ITEM
                 work.append(self._resolve(run.id, token.id, "fail" if again else self._rng.choice(("retry", "skip"))))
-            elif token.status is Status.WAITING and node.wait and node.wait.message and not node.host:
+            elif (
+                token.status is Status.WAITING
+                and node.wait
+                and node.wait.message
+                and not (node.host or node.opens_scope)
+            ):
                 work.append(self._publish(token.task_type, token.key))
         await asyncio.gather(*work)
 

@@ -49,6 +49,16 @@ def timer(time: str, kind: str = "timeDuration") -> str:
     return element("timerEventDefinition", "", text(kind, time))
 
 
+def undone(activity: str) -> str:
+    """The compensation handler undo-ACTIVITY, with its boundary event."""
+    event, handler = f"on-undo-{activity}", f"undo-{activity}"
+    return (
+        element("boundaryEvent", event, element("compensateEventDefinition"), attachedToRef=activity)
+        + service(handler, isForCompensation="true")
+        + element("association", sourceRef=event, targetRef=handler)
+    )
+
+
 def definitions(*contents: str, roots: Sequence[str] = (), process_id: str = PROCESS) -> str:
     """A file with one executable process. `roots` are messages, errors and further processes."""
     return element(
@@ -81,14 +91,18 @@ def generate(seed: int, *, depth: int = 2, python: bool = False, races: bool = F
     """A block-structured process. With `python`, the same process has SpiffWorkflow's expressions instead of FEEL.
 
     Without `races`, the elements that complete and the final variables do not depend on the order of events. With it,
-    timers of some seconds may interrupt activities, and terminate events may cancel other branches."""
+    timers of some seconds may interrupt activities, and terminate events may cancel other branches. It then also has
+    event subprocesses, escalations, signals and compensation."""
     rng = random.Random(seed)
     start = {name: rng.randrange(10) for name in ("a", "b", "c")}
     generator = _Generator(rng, python, races)
     body = generator.scope(list(start), depth)
-    return Generated(definitions(body, roots=[element("error", "error", errorCode="E", name="E")]), start)
+    roots = [element("error", "error", errorCode="E", name="E"), element("signal", "signal", name="S")]
+    return Generated(definitions(body, roots=roots), start)
 
 
+_SIGNAL: Final = element("signalEventDefinition", signalRef="signal")
+_ESCALATION: Final = element("escalationEventDefinition")
 _Block = tuple[str, str]  # the ids of its first and its last element
 
 
@@ -114,8 +128,25 @@ class _Generator:
         if self._races and self._rng.random() < 0.2:
             wait, end = self._wait(known, 0)[0], self._add("endEvent", element("terminateEventDefinition"))
             self._parts.append(flows(start, wait, end))
+        if self._races and self._rng.random() < 0.4:
+            self._event_subprocess()
         contents, self._parts = "".join(self._parts), outer
         return contents
+
+    def _event_subprocess(self) -> None:
+        rng, error = self._rng, element("errorEventDefinition")
+        trigger = rng.choice((timer(f"PT{rng.randint(1, 9)}S"), _SIGNAL, _ESCALATION, error))
+        outer, self._parts = self._parts, []
+        start = self._add("startEvent", trigger, isInterrupting=str(trigger == error or rng.random() < 0.4).lower())
+        self._parts.append(flows(start, self._worker(), self._add("endEvent", element("compensateEventDefinition"))))
+        contents, self._parts = self._parts, outer
+        self._add("subProcess", *contents, triggeredByEvent="true")
+
+    def _throw(self, _known: list[str], _depth: int) -> _Block:
+        trigger = self._rng.choice((_SIGNAL, _ESCALATION, element("compensateEventDefinition")))
+        task, event = self._worker(), self._add("intermediateThrowEvent", trigger)
+        self._parts += [undone(task), flow(task, event)]
+        return task, event
 
     def _id(self, tag: str) -> str:
         self._count += 1
@@ -145,7 +176,7 @@ class _Generator:
 
     def _sequence(self, known: list[str], depth: int) -> _Block:
         simple: list[Callable[[list[str], int], _Block]] = [self._script, self._script, self._task, self._task]
-        simple += [self._wait, self._link, self._repeated]
+        simple += [self._wait, self._link, self._repeated, *[self._throw] * (3 * self._races)]
         nested = [self._exclusive, self._parallel, self._inclusive, self._loop, self._subprocess, self._guarded]
         choices = [*simple, *nested, *nested] if depth else simple
         blocks = [self._rng.choice(choices)(known, depth - 1) for _ in range(self._rng.randint(1, 2))]
@@ -240,6 +271,8 @@ class _Generator:
         seconds, beside = rng.randint(1, 9), rng.random() < 0.3
         time = f"PT{seconds}S" if self._races else "P1D"
         definition = timer(f'"{time}"' if self._python else time)
+        if self._races:
+            definition = rng.choice((definition, definition, _SIGNAL, _ESCALATION))
         if not beside:
             return self._diverted(activity, definition, known, depth)
         event = self._add("boundaryEvent", definition, attachedToRef=activity, cancelActivity="false")

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.resources.workflow.bpmn import tasks
+from cloudless.resources.workflow.bpmn import mappings, tasks
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
 from cloudless.workflow.engine import limits, timers
-from cloudless.workflow.engine.graph import ANY_CODE, Kind, Language, StartEvent, Timer, Wait
+from cloudless.workflow.engine.graph import ANY_CODE, Kind, Language, Publish, StartEvent, Timer, Value, Wait
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.context import ExpressionError
 
 NONE: Final = "none"
 SUPPORTED: Final = {
-    "startEvent": (NONE, "timer", "message"),
-    "endEvent": (NONE, "error", "terminate", "message"),
-    "intermediateCatchEvent": ("timer", "message", "link"),
-    "intermediateThrowEvent": (NONE, "message", "link"),
-    "boundaryEvent": ("timer", "error", "message"),
+    "startEvent": (NONE, "timer", "message", "signal"),
+    "endEvent": (NONE, "error", "terminate", "message", "signal", "escalation", "compensate"),
+    "intermediateCatchEvent": ("timer", "message", "link", "signal"),
+    "intermediateThrowEvent": (NONE, "message", "link", "signal", "escalation", "compensate"),
+    "boundaryEvent": ("timer", "error", "message", "signal", "escalation", "compensate"),
 }
+THROWING: Final = ("endEvent", "intermediateThrowEvent")
+_OF_EVENT_SUBPROCESS: Final = ("timer", "message", "signal", "error", "escalation")
 _SUFFIX: Final = "EventDefinition"
 _TIMERS: Final = {"timeDuration": Timer.AFTER, "timeDate": Timer.UNTIL, "timeCycle": Timer.CYCLE}
 
@@ -39,26 +41,80 @@ def _trigger(source: Source, event: Element) -> tuple[str, Element]:
     return (found[0].tag.removesuffix(_SUFFIX), found[0]) if found else (NONE, event)
 
 
-def fields_of(source: Source, event: Element) -> dict[str, Any]:
+def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = False) -> dict[str, Any]:
     trigger, definition = trigger_of(source, event)
-    supported = SUPPORTED[event.tag]
+    opens_scope = in_event_subprocess and event.tag == "startEvent"
+    supported = _OF_EVENT_SUBPROCESS if opens_scope else SUPPORTED[event.tag]
     if trigger not in supported:
         what = "it has no trigger" if trigger == NONE else f"a {trigger[:40]} trigger is not supported here"
         source.refuse(event, what, f"use one of: {', '.join(supported)}")
         return {"kind": Kind.SET}
-    if event.tag == "startEvent" or trigger == "link":
-        return {"kind": Kind.SET}
+    if event.tag in THROWING:
+        return _throwing(source, event, trigger, definition)
+    if not opens_scope:
+        return {"kind": Kind.SET} if event.tag == "startEvent" else _catching(source, event, trigger, definition)
+    fields = {"opens_scope": True, "interrupting": event.flag("isInterrupting", default=True)}
+    if trigger != "error":
+        return _catching(source, event, trigger, definition) | fields
+    if not fields["interrupting"]:
+        source.refuse(event, "an error always interrupts its scope", 'remove isInterrupting="false"')
+    return {"kind": Kind.SET, "caught_error": error_code(source, event, definition), **fields}
+
+
+def _catching(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, Any]:
     if trigger == "timer":
         return {"kind": Kind.WAIT, "wait": _timer(source, event, definition)}
     if trigger == "message":
-        throws = event.tag in ("endEvent", "intermediateThrowEvent")
-        return (tasks.send if throws else tasks.receive)(source, event, definition)
+        return tasks.receive(source, event, definition)
+    if trigger == "signal":
+        return {"kind": Kind.WAIT, "wait": Wait(message=_signal(source, event, definition), signal=True)}
+    if trigger == "escalation":
+        code = _escalation(source, event, definition) or constant(ANY_CODE)
+        return {"kind": Kind.SET, "caught_escalation": str(source.fixed(event, "the code of a catch event", code))}
+    return {"kind": Kind.SET}
+
+
+def _throwing(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, Any]:
+    if trigger == "message":
+        return tasks.send(source, event, definition)
+    if trigger == "signal":
+        payload = mappings.object_of(mappings.mappings(source, event, "input"))
+        return {"kind": Kind.SET, "publish": Publish(_signal(source, event, definition), None, payload, signal=True)}
+    if trigger == "escalation":
+        return {"kind": Kind.SET, "escalation": _escalation(source, event, definition) or constant(event.id)}
+    if trigger == "compensate":
+        if not definition.flag("waitForCompletion", default=True):
+            source.warn(event, "it always waits for the compensation handlers", "use a parallel gateway")
+        return {"kind": Kind.SET, "compensates": definition.reference("activityRef")}
     if event.tag != "endEvent":
         return {"kind": Kind.SET}
     if trigger == "error":
         code = error_code(source, event, definition)
         return {"kind": Kind.END, "error": event.id if code == ANY_CODE else code, "error_message": _label(event)}
     return {"kind": Kind.END, "terminate": trigger == "terminate"}
+
+
+def _signal(source: Source, event: Element, definition: Element) -> Value:
+    signal = source.root_element(definition.reference("signalRef"))
+    if signal is None or signal.tag != "signal":
+        source.refuse(event, "it refers to no signal", "choose a signal with a name")
+        return constant("")
+    if "processInstance" in (signal.get("camunda:scope"), signal.get("other:scope")):
+        source.refuse(event, "a signal that stays within its run is not supported", "use a message or an escalation")
+    if definition.extension("camunda:in") is not None:
+        source.warn(event, "its camunda:in variables are not sent", "use input mappings")
+    return source.name(event, "the signal name", signal.get("name") or signal.id, signal)
+
+
+def _escalation(source: Source, event: Element, definition: Element) -> Value | None:
+    """Its code, if it has one."""
+    if definition.get("camunda:escalationCodeVariable"):
+        source.warn(event, "the variable for the escalation's code is not set", "use one catch event for each code")
+    found = source.root_element(definition.reference("escalationRef"))
+    if definition.get("escalationRef") and (found is None or found.tag != "escalation"):
+        source.refuse(event, "it refers to an escalation that the file does not define", "choose an escalation")
+    code = found.get("escalationCode") if found else ""
+    return source.name(event, "the escalation code", code, found) if code else None
 
 
 def _label(event: Element) -> Any:
@@ -81,11 +137,13 @@ def error_code(source: Source, event: Element, definition: Element) -> str:
 def start_event(source: Source, event: Element) -> StartEvent | None:
     """For a start event of the process. None if it has no trigger."""
     trigger, definition = trigger_of(source, event)
-    if trigger == "message":
-        name = source.fixed(event, "the name of a start message", tasks.message_of(source, event, definition)[0])
+    if trigger in ("message", "signal"):
+        signal = trigger == "signal"
+        value = _signal(source, event, definition) if signal else tasks.message_of(source, event, definition)[0]
+        name = source.fixed(event, f"the name of a start {trigger}", value)
         if len(str(name)) > limits.NAME_CHARS_MAX:
-            source.refuse(event, "the message name is not valid", "use 1 to 256 characters")
-        return StartEvent(Wait(message=constant(str(name))), event.id)
+            source.refuse(event, f"the {trigger} name is not valid", "use 1 to 256 characters")
+        return StartEvent(Wait(message=constant(str(name)), signal=signal), event.id)
     if trigger != "timer":
         return None
     wait = _timer(source, event, definition)

@@ -19,7 +19,8 @@ def requirements(definition: Definition) -> Iterator[str]:
         "apply the called workflows": [
             workflow_name(_shown(each)) if each.language is Language.JSON else _shown(each) for each in called
         ],
-        "publish the messages": [_shown(each.message) for each in waits],
+        "publish the messages": [_shown(each.message) for each in waits if not each.signal],
+        "broadcast the signals": [_shown(each.message) for each in waits if each.signal],
         "create the users": [_shown(user) for each in work for user in (each.assignee, *each.candidates)],
         "put users into the groups": [_shown(group) for each in work for group in each.candidate_groups],
     }

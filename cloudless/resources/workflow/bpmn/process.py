@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from cloudless.resources.workflow.bpmn import document, events, mappings, tasks
+from cloudless.resources.workflow.bpmn import compensation, document, events, mappings, tasks
 from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
 from cloudless.resources.workflow.bpmn.source import Source
 from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX
@@ -111,16 +111,18 @@ class _Compiler:
                 raise Unreadable(element.line, what, "split it into processes that call each other")
             members[element.id] = element
             self._nodes[element.id] = Node(element.id, Kind.SET)  # reserves its id, and its place before its contents
-            node = self._nodes[element.id] = self._node(element, scope, depth)
+            node = self._nodes[element.id] = self._node(element, container, scope, depth)
             self._bytes += len(msgspec.json.encode(node))
         edges = self._flows(container, members)
         self._links(members, edges)
         incoming = Counter(edge.to for each in edges.values() for edge in each)
         for element in members.values():
             self._connect(element, members, edges.get(element.id, []), incoming[element.id])
+        for activity, handler in compensation.handlers(source, container, members).items():
+            self._nodes[activity] = replace(self._nodes[activity], undone_by=handler)
         return self._starts(container, members, incoming)
 
-    def _node(self, element: Element, scope: str, depth: int) -> Node:
+    def _node(self, element: Element, container: Element, scope: str, depth: int) -> Node:
         source = self._source
         common: dict[str, Any] = {"scope": scope, "element": element.tag, "line": element.line}
         if refused := _unsupported(element):
@@ -139,7 +141,7 @@ class _Compiler:
         if element.tag in _GATEWAYS:
             fields |= {"kind": Kind.ROUTE, "split": _GATEWAYS[element.tag][1]}
         elif element.tag in events.SUPPORTED:
-            fields |= events.fields_of(source, element)
+            fields |= events.fields_of(source, element, in_event_subprocess=_by_event(container))
         elif element.tag == "subProcess":
             fields |= {"kind": Kind.SCOPE, "starts": self._scope(element, element.id, depth + 1)}
         else:
@@ -163,6 +165,9 @@ class _Compiler:
             if start.tag == "endEvent" or end.tag in ("startEvent", "boundaryEvent"):
                 what = "it leaves an end event" if start.tag == "endEvent" else f"it leads to a {end.tag}"
                 source.refuse(flow, what, "reconnect it")
+                continue
+            if _by_event(start) or _by_event(end):
+                source.refuse(flow, "it connects an event subprocess", "remove it")
                 continue
             source.check_extensions(flow)
             default, condition = bool(flow.id) and start.get("default") == flow.id, flow.child("conditionExpression")
@@ -204,12 +209,14 @@ class _Compiler:
 
     def _attach(self, event: Element, members: Mapping[str, Element]) -> None:
         source, host = self._source, members.get(event.reference("attachedToRef"))
-        if host is None or (host.tag in _NODES and host.tag not in _ACTIVITIES):
+        if host is None or (host.tag in _NODES and host.tag not in _ACTIVITIES) or _by_event(host):
             source.refuse(event, "it is not attached to an activity of its scope", "attach it to a task or subprocess")
             return
         interrupting = event.flag("cancelActivity", default=True)
         self._nodes[event.id] = replace(self._nodes[event.id], host=host.id, interrupting=interrupting)
         trigger, definition = events.trigger_of(source, event)
+        if trigger == "escalation" and host.tag not in ("subProcess", "callActivity"):
+            source.warn(event, "a task throws no escalation, so it never fires", "attach it to a subprocess or a call")
         if trigger != "error":
             return
         if not interrupting:
@@ -237,28 +244,35 @@ class _Compiler:
             for each in members.values()
             if not incoming[each.id]
             and each.tag not in ("startEvent", "boundaryEvent")
+            and not (_by_event(each) or each.flag("isForCompensation"))
             and not (each.tag == "intermediateCatchEvent" and events.trigger_of(source, each)[0] == "link")
         ]
+        if _by_event(container) and (len(starts) != 1 or mappings.repetition(source, container)):
+            source.refuse(
+                container, "an event subprocess needs exactly one start event, and cannot repeat", "correct it"
+            )
         if not starts:  # then every element without an incoming flow starts
             return tuple(each.id for each in loose)
         for each in loose:
             source.warn(each, "no sequence flow leads to it, so it never runs", "connect or remove it")
+        if _by_event(container):
+            return (starts[0].id,)
         plain = [each for each in starts if events.trigger_of(source, each)[0] == events.NONE]
         for each in plain[1:]:
             source.refuse(each, "its scope has another start event without a trigger", "keep one of them")
         for each in starts if container.tag == "subProcess" else ():
-            if events.trigger_of(source, each)[0] in ("timer", "message"):
+            if events.trigger_of(source, each)[0] in ("timer", "message", "signal"):
                 source.refuse(each, "the start event of a subprocess cannot have a trigger", "use a boundary event")
         return tuple(each.id for each in plain[:1])
+
+
+def _by_event(element: Element) -> bool:
+    return element.tag == "subProcess" and element.flag("triggeredByEvent")
 
 
 def _unsupported(element: Element) -> str:
     if element.tag not in _NODES:
         return "this element"
-    if element.flag("triggeredByEvent"):
-        return "an event subprocess"
-    if element.flag("isForCompensation"):
-        return "compensation"
     if element.tag == "eventBasedGateway" and (
         element.flag("instantiate") or element.get("eventGatewayType") == "Parallel"
     ):

@@ -52,6 +52,9 @@ class Source:
         self._roots = {each.id: each for each in definitions.children if each.id}
         tags = {name.partition(":")[0] for each in definitions.walk() for name in (each.tag, *each.attributes)}
         self.camunda7 = "camunda" in tags and "zeebe" not in tags
+        self.associated: dict[str, set[str]] = {}  # by element id; modelling tools put associations in any scope
+        for each in (each for each in definitions.walk() if each.tag == "association"):
+            self.associated.setdefault(each.reference("sourceRef"), set()).add(each.reference("targetRef"))
         self._checked: dict[Value, str] = {}  # many events may share one message
         self._budget = Budget()
         self._costs: dict[Element, int] = {}
