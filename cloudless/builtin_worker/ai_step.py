@@ -37,9 +37,11 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
     while True:
         text, usage, ending = await _ask(task, outside, given, talk)
         counts = _count(usage.get("prompt_tokens")), _count(usage.get("completion_tokens"))
+        answer = _REASONING.sub("", text).strip()
+        text = text if talk.schema is None else answer
         ended = talk.add_answer(task.redacted(text), prompt_tokens=counts[0], completion_tokens=counts[1])
         _require_whole(task, ending)
-        if talk.schema is None and not _REASONING.sub("", text).strip():
+        if talk.schema is None and not answer:
             raise Failed(_NO_ANSWER, "the model's answer is empty")
         if ended:
             break
@@ -84,6 +86,8 @@ async def _ask(
             code = inference.UNAVAILABLE if answer.transient else "ProviderRefused"
             # An authentication error may quote part of the key.
             detail = "" if answer.status in (401, 403) else task.redacted(_error_of(answer))[:_DETAIL_CHARS_MAX]
+            if b'"insufficient_quota"' in answer.body:  # comes with status 429, but waiting does not help
+                raise Failed("ProviderRefused", f"the quota at {who} is used up: {detail}".rstrip(": "), permanent=True)
             raise answer.failure(who, code=code, detail=detail)
 
 
@@ -107,15 +111,25 @@ def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[st
             raise Failed(_NO_ANSWER, f"{who} returned no answer" + (f": {detail}" if detail else ""))
         choice, usage = document["choices"][0], document.get("usage")
         ending = "refusal" if choice["message"].get("refusal") else str(choice.get("finish_reason")).lower()
-        if isinstance(text := choice["message"].get("content") or "", str):
+        if isinstance(text := _text_of(choice["message"].get("content") or ""), str):
             return text, usage if isinstance(usage, dict) else {}, ending
     raise Failed("InvalidResponse", f"{who} did not answer with a chat completion; check that its url ends in /v1")
 
 
+def _text_of(content: Any) -> Any:
+    """Some servers send a list of parts, among which may be the model's reasoning."""
+    if not isinstance(content, list):
+        return content
+    return "".join(part["text"] for part in content if part.get("type", "text") in ("text", "output_text"))
+
+
 def _error_of(answer: Response) -> str:
-    with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
-        error = json.loads(answer.body)["error"]
-        return str(error if isinstance(error, str) else error["message"])
+    """Gemini puts OpenAI's error object into a list. vLLM has `message` at the top, and its framework `detail`."""
+    with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        document = json.loads(answer.body)
+        document = document[0] if isinstance(document, list) else document
+        error = document.get("error") or document
+        return str(error if isinstance(error, str) else error.get("message") or error["detail"])
     return ""
 
 

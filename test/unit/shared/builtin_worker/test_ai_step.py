@@ -146,3 +146,32 @@ def test_the_modes_of_the_mock() -> None:
 def test_the_mock_bounds_its_output_for_any_schema() -> None:
     huge = {"type": "array", "minItems": 10**9, "items": {"type": "array", "minItems": 10**9}}
     assert len(mock_ai.reply("good", "p", huge, attempt=1).text) < 200_000
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        {"object": "error", "message": "no such model", "code": 404},
+        [{"error": {"code": 404, "message": "no such model", "status": "NOT_FOUND"}}],
+        {"detail": "no such model"},
+    ],
+)
+async def test_the_error_bodies_of_other_servers_keep_their_message(body: Any) -> None:
+    failure, _, _ = await ask(Reply(status=404, body=body))
+    assert failure.message.endswith(": no such model")
+
+
+async def test_content_may_be_a_list_of_parts() -> None:
+    parts = [{"type": "thinking", "thinking": []}, {"type": "text", "text": "o"}, {"type": "text", "text": "ne"}]
+    assert (await ask(choice(content=parts)))[0] == {"text": "one"}
+
+
+async def test_reasoning_before_the_answer_does_not_fail_the_schema() -> None:
+    reply = completion('<think>Is it {"n": 2}?</think>\n```json\n{"n": 3}\n```')
+    assert (await ask(reply, schema=SCHEMA))[0] == {"n": 3}
+
+
+@pytest.mark.parametrize(("code", "permanent"), [("insufficient_quota", True), ("rate_limit_exceeded", False)])
+async def test_an_exhausted_quota_is_not_retried_but_a_rate_limit_is(code: str, permanent: bool) -> None:
+    failure, _, _ = await ask(Reply(status=429, body={"error": {"message": "see your plan", "code": code}}))
+    assert (failure.permanent, "see your plan" in failure.message) == (permanent, True)
