@@ -107,7 +107,7 @@ class TriggerServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListPipelines(self, request, context):
-        """The health of each workflow that has an active schedule or a stale dataset.
+        """The health of each workflow that has an active schedule, a stale dataset or a check that warned.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

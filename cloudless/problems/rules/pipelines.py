@@ -1,4 +1,4 @@
-"""Problems of pipelines: scheduled runs that fail or do not start, and stale datasets."""
+"""Problems of pipelines: scheduled runs that fail or do not start, stale datasets, and checks that warned."""
 
 from __future__ import annotations
 
@@ -21,6 +21,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
             cause = f"not written within its freshness limit: {', '.join(pipeline.stale_datasets)}"
             step = f"`cloudlessctl lineage -n {namespace}` shows the last writes; run the workflow that writes it"
             yield Problem(Severity.WARNING, "workflow", name, "DatasetStale", cause, step, namespace)
+        if pipeline.warned_checks:
+            cause = f"a check warned at the last write: {', '.join(pipeline.warned_checks)}"
+            step = f"`cloudlessctl lineage DATASET -n {namespace}` shows the run, and the datasets that are affected"
+            yield Problem(Severity.WARNING, "workflow", name, "CheckWarned", cause, step, namespace)
 
 
 def _of_schedule(pipeline: Any, now_ms: int) -> Iterator[tuple[str, str, str]]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Final
 
 from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -16,7 +18,7 @@ from cloudless.coordinator.workflows.triggers.declarations import declared
 from cloudless.core.spec import ConcurrencyPolicy
 
 RUNS_SEARCHED_MAX: Final = 2000  # of one workflow, newest first
-STALE_LISTED_MAX: Final = 10
+LISTED_MAX: Final = 10
 
 # A manual run counts only if it succeeded: that shows a repair, while a failed one may be an experiment.
 _LAST_OUTCOME: Final = (
@@ -29,13 +31,14 @@ _LAST_OUTCOME: Final = (
 
 
 def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> pb.Pipeline | None:
-    """All but the failed run, which is on disk. None without an active trigger or a stale dataset."""
+    """All but the failed run, which is on disk. None without an active trigger, a stale dataset or a warning."""
     state = schedules.stored_state(engine.store.snapshot.state, current)
     schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
-    stale = sorted(catalog.items(current, records.STALE))[:STALE_LISTED_MAX]
+    stale = sorted(catalog.items(current, records.STALE))[:LISTED_MAX]
     starts, on_datasets = declared(current), graph_of(current).definition.start_datasets
     triggered = bool(starts.messages or ((starts.timers or on_datasets) and not state.paused_by))
-    if schedule is None and not triggered and not stale:
+    warned = list(islice(_warned_checks(engine.store.snapshot.state, current), LISTED_MAX))
+    if schedule is None and not triggered and not stale and not warned:
         return None
     status = pb.Pipeline(
         namespace=current.namespace,
@@ -43,6 +46,7 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
         scheduled=schedule is not None,
         triggered=triggered,
         stale_datasets=stale,
+        warned_checks=warned,
     )
     if schedule is None:
         return status
@@ -54,6 +58,12 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
     elif state.waiting:
         status.delayed_since_ms = state.waiting[0]
     return status
+
+
+def _warned_checks(state: State, current: WorkflowVersion) -> Iterator[str]:
+    for dataset in sorted(declared(current).writers):
+        if data := records.data_of(state, current, records.WRITE, dataset):
+            yield from (f"{check} of {dataset}" for check in records.decode(data, records.Write).warned)
 
 
 def failed_runs(view: View, versions: Iterable[WorkflowVersion]) -> dict[int, tuple[int, str]]:

@@ -104,6 +104,7 @@ def test_a_service_whose_target_port_no_replica_has(targets: list[int], *, missi
         ({"delayed_since_ms": NOW_MS - 1000}, None),
         ({"delayed_since_ms": NOW_MS - HOUR_MS}, "RunDelayed"),
         ({"stale_datasets": ["s3://lake/orders"]}, "DatasetStale"),
+        ({"warned_checks": ["same-schema of s3://lake/orders"]}, "CheckWarned"),
     ],
 )
 def test_pipelines(status: Any, expected: str | None) -> None:

@@ -43,6 +43,7 @@ async def test_a_check_sees_the_last_good_output_even_in_a_queued_run(fabric: Tr
     found = lineage(fabric).dataset("s3://lake/orders")
     assert (found.last_write.run, found.last_write.passed, found.last_write.warned) == (runs[0], ["stable"], ["small"])
     assert (found.last_failure.run, found.last_failure.failed) == (runs[2], ["stable"])
+    assert pipeline(fabric).warned_checks == ["small of s3://lake/orders"]
     await fabric.end(runs[3], "load", 10)
     assert not lineage(fabric).dataset("s3://lake/orders").HasField("last_failure")
     await fabric.put("w", dag(task("other")))
