@@ -23,7 +23,7 @@ from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, dotenv,
 
 # Edited like a file: the variables that came from the shell of `compose up`. They take precedence over .env.
 SHELL: Final = "(shell variables)"
-_SUFFIXES: Final = (".yaml", ".yml", ".json", ".bpmn", ".form")
+_SUFFIXES: Final = (".yaml", ".yml", ".json", ".bpmn", ".dmn", ".form")
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.core.spec import Metadata
-from cloudless.resources.workflow.bpmn import files
+from cloudless.resources.workflow.bpmn import files, links
 from cloudless.resources.workflow.bpmn.document import Finding, Unreadable
 from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.resources.workflow.manifest import WorkflowManifest
@@ -15,21 +15,24 @@ from cloudless.yamlfile.problem import Problem
 def read_bpmn(
     sources: Iterable[tuple[str, bytes | str]], namespace: str
 ) -> tuple[list[WorkflowManifest], list[Problem]]:
-    """`sources` are the names and contents of BPMN files, and of the forms that they link to."""
+    """`sources` are the names and contents of BPMN files, and of the forms and DMN files that they link to."""
     manifests: dict[str, WorkflowManifest] = {}
     problems: list[Problem] = []
-    forms: dict[str, str] = {}
-    form_files: dict[str, str] = {}
-    for file, data in sorted(sources, key=lambda source: not source[0].endswith(".form")):
+    resources: dict[links.Link, links.Resource] = {}
+    linked: set[links.Link] = set()
+    for file, data in sorted(sources, key=lambda source: not links.is_resource(*source)):
         findings: list[Finding] = []
         try:
-            if file.endswith(".form"):
-                form_id, text = files.read_form(data)
-                forms[form_id], form_files[form_id] = text, file
+            if links.is_resource(file, data):
+                others = {link: each for link, each in resources.items() if each.file != file}
+                resources |= links.read_resource(file, data, others)
                 continue
-            for name, spec in files.workflows_of(data, forms):
-                assert spec.bpmn is not None
-                findings += compile_process(spec.bpmn.xml, spec.bpmn.process_id, spec.bpmn.forms).refusals
+            for name, plain in files.workflows_of(data):
+                linked |= (wanted := links.links_of(plain))
+                spec = links.attach(plain, resources, wanted)
+                bpmn = spec.bpmn
+                assert bpmn is not None
+                findings += compile_process(bpmn.xml, bpmn.process_id, bpmn.forms, decisions=bpmn.decisions).refusals
                 if name in manifests:
                     what = f"workflow/{name} is already defined in {manifests[name].file}"
                     findings.append(Finding(0, "", what, "change the id of one of the two processes"))
@@ -37,8 +40,15 @@ def read_bpmn(
         except Unreadable as error:
             findings.append(error.finding)
         problems += [Problem(file, each.line, 0, each.element, each.message, each.remedy) for each in findings]
-    linked = {form_id for each in manifests.values() if each.spec.bpmn for form_id in each.spec.bpmn.forms}
-    for form_id in sorted(forms.keys() - linked) if not problems else ():
-        what = f"no user task of these files links to the form {form_id[:100]}"
-        problems.append(Problem(form_files[form_id], 0, 0, "", what, "apply it together with its process"))
-    return list(manifests.values()), problems
+    return list(manifests.values()), problems or _unused(resources, linked)
+
+
+def _unused(resources: dict[links.Link, links.Resource], linked: set[links.Link]) -> list[Problem]:
+    used = {each.file for link, each in resources.items() if link in linked}
+    problems: dict[str, Problem] = {}
+    for link, (file, _) in resources.items():
+        if file not in used:
+            task = "user task" if link.kind == "form" else "business rule task"
+            what = f"no {task} of these files links to the {link.kind} {link.id[:100]}"
+            problems.setdefault(file, Problem(file, 0, 0, "", what, "apply it together with its process"))
+    return list(problems.values())

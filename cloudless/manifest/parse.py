@@ -86,9 +86,9 @@ def parse(
 
 
 def _is_bpmn(source: Source) -> bool:
-    """Whether it is XML, or by its name a BPMN file or a form."""
+    """Whether it is XML, or by its name a BPMN file, a DMN file or a form."""
     start = source.data[:64] if isinstance(source.data, bytes) else source.data[:64].encode(errors="replace")
-    return source.name.endswith((".bpmn", ".form")) or _XML.match(start.replace(b"\0", b"")) is not None
+    return source.name.endswith((".bpmn", ".dmn", ".form")) or _XML.match(start.replace(b"\0", b"")) is not None
 
 
 def _load(source: Source) -> tuple[list[Node], list[Problem]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import itertools
 import json
 import os
@@ -17,6 +18,7 @@ from cloudless.coordinator.rpc.interceptors import failure_limit
 from cloudless.coordinator.workflows.compat.camunda.routes import API
 from cloudless.core.model import Role
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.workflow import dmn
 from cloudless.testing.workflow.workflow_api import without_certificate, workflow_api
 
 BASE = "/camunda/shop/v2"
@@ -246,11 +248,61 @@ async def test_a_deployment_with_odd_headers_or_a_repeated_form_is_refused(c):
             ("boundary=b", part("filename*=idna''%ff.bpmn", ""), "multipart"),
             ("boundary=b", part("filename*0*=x; filename*=y", ""), "multipart"),
             ("boundary*0*=b; boundary*=b", "", "multipart"),
-            ("boundary=b", part("filename=g.form", FORM), "g.form has the id of the form f.form"),
+            ("boundary=b", part("filename=g.form", FORM), "g.form: the form f is already defined in f.form"),
         ):
             body, kind = f"{good}{more}--b--\r\n".encode(), f"multipart/form-data; {boundary}"
             answer = await api.ask("POST", BASE + "/deployments", body, Content_Type=kind)
             assert (answer.status, words in answer.json["detail"]) == (400, True), answer.text
+
+
+async def test_decisions_forms_and_processes_are_deployed_in_any_order(sdk, tmp_path):
+    async def deploy(name, text):
+        (tmp_path / name).write_text(text, encoding="utf-8")
+        return await sdk.deploy_resources_from_files([tmp_path / name])
+
+    async def decide(expression):
+        (decision,) = (await deploy("d.dmn", dmn.file(dmn.decision("d", dmn.literal(expression))))).decisions
+        return decision.version
+
+    async def result(process):
+        request = {"processDefinitionId": process, "awaitCompletion": True, "requestTimeout": 60_000}
+        return (await sdk.create_process_instance(data=m.ProcessCreationById.from_dict(request))).variables["r"]
+
+    await deploy("early.bpmn", dmn.process("early"))
+    assert [await decide("1"), await decide("1")] == [1, 1]
+    await deploy("late.bpmn", dmn.process("late"))
+    await deploy("pinned.bpmn", dmn.process("pinned", bindingType="deployment"))
+    assert [await result("early"), await result("late")] == [1, 1]
+    assert await decide("20") == 2
+    with pytest.raises(errors.ApiError) as refused:
+        await decide("3 +")
+    assert refused.value.status_code == 400
+    assert [await result(each) for each in ("early", "late", "pinned")] == [20, 20, 1]
+
+    assert [each.form_id for each in (await deploy("f.form", FORM)).forms] == ["f"]
+    await deploy("order.bpmn", ORDER.replace('targetRef="charge"', 'targetRef="check"'))
+    await sdk.create_process_instance(data=m.ProcessCreationById.from_dict({"processDefinitionId": "Order_Process"}))
+    (task,) = (await sdk.search_user_tasks(data=m.UserTaskSearchQuery())).items
+    assert (await sdk.get_user_task_form(task.user_task_key)).schema == FORM
+
+
+async def test_the_defaults_of_the_javascript_sdk_work_with_a_token_as_the_password(c):
+    def basic(text):
+        return f"Basic {base64.b64encode(text.encode()).decode()}"
+
+    token, search = await c.api_token((Role.VIEWER, "shop")), f"{BASE}/user-tasks/search"
+    query = {"page": {"from": 0, "limit": 100}, "sort": [{"field": "creationDate", "order": "asc"}]}
+    async with c.http(tls=without_certificate(c)) as session:
+        for header, path, status in (
+            (basic(f"jörg:{token}"), search, 200),
+            (basic(f"demo:{token}"), f"{BASE}/deployments", 403),
+            (basic(f"demo:{token}"), "/v1/workflows", 401),
+            (basic("demo:demo"), search, 401),
+            (basic(token), search, 401),
+            ("Basic !", search, 401),
+        ):
+            async with session.post(path, json=query, headers={"Authorization": header}, timeout=120) as response:
+                assert response.status == status, await response.text()
 
 
 async def test_the_tasks_role_sees_and_answers_only_its_own_tasks(c):

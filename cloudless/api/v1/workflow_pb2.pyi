@@ -145,8 +145,15 @@ class WorkflowLineage(_message.Message):
     def __init__(self, url: _Optional[str] = ..., namespace: _Optional[str] = ..., api_key: _Optional[_Union[_spec_pb2.SecretKeyReference, _Mapping]] = ...) -> None: ...
 
 class WorkflowBpmn(_message.Message):
-    __slots__ = ("xml", "process_id", "forms")
+    __slots__ = ("xml", "process_id", "forms", "decisions")
     class FormsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class DecisionsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -156,10 +163,12 @@ class WorkflowBpmn(_message.Message):
     XML_FIELD_NUMBER: _ClassVar[int]
     PROCESS_ID_FIELD_NUMBER: _ClassVar[int]
     FORMS_FIELD_NUMBER: _ClassVar[int]
+    DECISIONS_FIELD_NUMBER: _ClassVar[int]
     xml: str
     process_id: str
     forms: _containers.ScalarMap[str, str]
-    def __init__(self, xml: _Optional[str] = ..., process_id: _Optional[str] = ..., forms: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    decisions: _containers.ScalarMap[str, str]
+    def __init__(self, xml: _Optional[str] = ..., process_id: _Optional[str] = ..., forms: _Optional[_Mapping[str, str]] = ..., decisions: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class WorkerStep(_message.Message):
     __slots__ = ("type", "headers")

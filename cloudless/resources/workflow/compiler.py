@@ -112,7 +112,7 @@ def _process(c: Checker, spec: WorkflowSpec, bpmn: WorkflowBpmn) -> Definition |
     from cloudless.resources.workflow.bpmn import document, files, process  # only BPMN needs an XML parser
 
     on_error = OnError.FAIL if spec.on_error is WorkflowOnError.FAIL else OnError.INCIDENT
-    compiled = process.compile_process(bpmn.xml, bpmn.process_id, bpmn.forms, on_error)
+    compiled = process.compile_process(bpmn.xml, bpmn.process_id, bpmn.forms, on_error, bpmn.decisions)
     c.warnings += map(str, compiled.warnings)
     for each in compiled.refusals:
         c.report("spec.bpmn.xml", each.located, each.remedy)

@@ -50,6 +50,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "xml": "Text of the BPMN file.",
         "process_id": "Id of the process; needed if the file has several executable ones.",
         "forms": "Camunda forms that user tasks link to, as JSON text by form id.",
+        "decisions": "DMN files that business rule tasks call, as XML text by decision id.",
     },
     model.WorkerStep: {
         "type": "Task type; a template.",

@@ -124,6 +124,7 @@ class WorkflowBpmn:
     xml: str = ""
     process_id: str = ""
     forms: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    decisions: Annotated[Mapping[str, str], Since(17)] = dataclasses.field(default_factory=dict)
 
 
 @quick_frozen

@@ -13,6 +13,7 @@ from cloudless.workflow.expressions.cel import compiler, syntax
 from cloudless.workflow.expressions.cel.interpreter import Interpreter
 from cloudless.workflow.expressions.cel.values import to_json
 from cloudless.workflow.expressions.context import Context, ExpressionError, References
+from cloudless.workflow.expressions.feel import decisions
 from cloudless.workflow.expressions.feel import interpreter as feel
 from cloudless.workflow.expressions.feel import parser as feel_parser
 from cloudless.workflow.expressions.meter import COST_MAX, Meter
@@ -36,7 +37,7 @@ def check(value: Value, budget: Budget | None = None) -> References:
     """For compilers. Raises ExpressionError if the value can never be evaluated, and OverBudget."""
     budget = budget or Budget()
     match value.language:
-        case Language.JSON:
+        case Language.JSON | Language.DMN:  # the DMN compiler checks each cell
             return References()
         case Language.CEL:
             return _check_cel(value.text, budget)
@@ -50,9 +51,13 @@ def check(value: Value, budget: Budget | None = None) -> References:
                 )
             return References.union(_check_cel(each, budget) for each in expressions)
         case Language.FEEL | Language.SIMPLE:
-            budget.spend(_PARSE_COST + _FEEL_CHAR_COST * min(len(value.text), tokens.CHARS_MAX))
+            budget.spend(parse_cost(value.text))
             parse = feel_parser.parse if value.language is Language.FEEL else simple.parse
             return parse(value.text).references
+
+
+def parse_cost(feel_text: str) -> int:
+    return _PARSE_COST + _FEEL_CHAR_COST * min(len(feel_text), tokens.CHARS_MAX)
 
 
 def _check_cel(text: str, budget: Budget) -> References:
@@ -75,6 +80,9 @@ def evaluate(value: Value, context: Context) -> Any:
     if value.language in (Language.FEEL, Language.SIMPLE) and len(value.text) > tokens.SHORT_CHARS_MAX:
         allowance.spend(4 * len(value.text))
         context.charge(_FEEL_CHAR_COST * len(value.text))  # it may have left the cache
+    if value.language is Language.DMN:  # its cells, about a third of the text, may have left the cache
+        allowance.spend(len(value.text))
+        context.charge(_FEEL_CHAR_COST * len(value.text) // 3)
     meter = Meter()
     try:
         match value.language:
@@ -84,6 +92,8 @@ def evaluate(value: Value, context: Context) -> Any:
                 return templates.fill(json_values.decode(value.text), Interpreter(context, meter), meter)
             case Language.FEEL:
                 return feel.evaluate(value.text, context, meter)
+            case Language.DMN:
+                return decisions.evaluate(value.text, context, meter)
             case Language.SIMPLE:
                 return simple.evaluate(value.text, context, meter)
     finally:

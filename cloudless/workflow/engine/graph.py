@@ -26,12 +26,14 @@ class Stored(msgspec.Struct, frozen=True, omit_defaults=True):
     """The base of what is stored as JSON."""
 
 
+@members_since(17, "DMN")
 class Language(StrEnum):
     JSON = "json"  # a constant
     TEMPLATE = "template"  # JSON whose strings may contain ${{ CEL }}
     CEL = "cel"
     FEEL = "feel"
     SIMPLE = "simple"  # the ${...} conditions of Camunda 7
+    DMN = "dmn"  # a `feel.decisions.Model` as JSON
 
 
 class Value(Stored, frozen=True):

@@ -6,6 +6,7 @@ pipeline with the request's credentials, so authentication, roles, limits, metri
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import importlib
 import json
@@ -77,6 +78,7 @@ class ForeignApi:
     prefix: str
     routes: tuple[ForeignRoute, ...]
     refusal: Callable[[CloudlessError, int, str], Reply]
+    basic_auth: bool = False  # whether a token is also taken as the password of Basic authentication
 
 
 def api_at(path: str) -> ForeignApi | None:
@@ -157,6 +159,7 @@ class ForeignGateway:
 
     async def serve(self, api: ForeignApi, request: web.BaseRequest, context: HttpContext) -> web.Response:
         path = request.rel_url.raw_path
+        context = _password_as_token(context) if api.basic_auth else context
         try:
             found = [
                 (route, match) for route in api.routes if (match := _pattern(api.prefix + route.path).fullmatch(path))
@@ -202,6 +205,17 @@ class ForeignGateway:
             if isinstance(error, Unauthenticated) or status_of(error) in _NOT_ADMITTED:
                 raise
             self._authentication.caller(context)
+
+
+def _password_as_token(context: HttpContext) -> HttpContext:
+    """RFC 7617. The user name is ignored: the token says who calls. Authentication refuses a malformed header."""
+    metadata = dict(context.invocation_metadata())
+    scheme, _, encoded = metadata.get(AUTHORIZATION_METADATA, "").partition(" ")
+    if scheme.lower() == "basic":
+        with suppress(ValueError):
+            password = base64.b64decode(encoded.strip(), validate=True).partition(b":")[2].decode("ascii")
+            return context.another({**metadata, AUTHORIZATION_METADATA: f"Bearer {password}"})
+    return context
 
 
 def _in_namespace(request: Any, namespace: str) -> Any:

@@ -25,6 +25,7 @@ _PREFIXES: Final = {
     "http://activiti.org/bpmn": "camunda:",  # its former name, which Camunda 7 still reads
 }
 _OTHER: Final = "other:"
+_DMN: Final = re.compile(r"https?://www\.omg\.org/spec/DMN/\d{8}/(MODEL/?|dmn(11)?\.xsd)")  # has the prefix `dmn:`
 _STARTS: Final = (
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -121,8 +122,8 @@ def decode(data: bytes) -> str:
         raise Unreadable(line, f"the file is not valid {name}", "save it as UTF-8, and declare that") from None
 
 
-def parse(text: str) -> Element:
-    """The `definitions` element. Raises Unreadable."""
+def parse(text: str, *, dmn: bool = False) -> Element:
+    """The `definitions` element of a BPMN or DMN file. Raises Unreadable."""
     _check_size(len(text.encode(errors="replace")))
     parser = create_parser(forbid_dtd=True)
     builder = _Builder(parser)
@@ -137,8 +138,9 @@ def parse(text: str) -> Element:
         raise Unreadable(parser.getLineNumber(), "DTDs and entities are not allowed", "remove the DOCTYPE") from None
     except UnicodeEncodeError:
         raise Unreadable(0, "the text contains an unpaired surrogate", "save it as UTF-8") from None
-    if builder.root is None or builder.root.tag != "definitions":
-        raise Unreadable(builder.root.line if builder.root else 0, "this is not BPMN 2.0", "export it as BPMN 2.0 XML")
+    if builder.root is None or builder.root.tag != ("dmn:definitions" if dmn else "definitions"):
+        kind = "DMN" if dmn else "BPMN 2.0"
+        raise Unreadable(builder.root.line if builder.root else 0, f"this is not {kind}", f"export it as {kind} XML")
     return builder.root
 
 
@@ -168,7 +170,7 @@ class _Builder(ContentHandler):
             raise Unreadable(line, f"elements are nested more than {DEPTH_MAX} levels deep", "use call activities")
         declared = {key[6:]: uri for key, uri in attrs.items() if key.partition(":")[0] == "xmlns"}
         for prefix, uri in declared.items():
-            self._prefixes.setdefault(prefix, []).append(_PREFIXES.get(uri, _OTHER))
+            self._prefixes.setdefault(prefix, []).append("dmn:" if _DMN.fullmatch(uri) else _PREFIXES.get(uri, _OTHER))
         attributes = {self._name(key) if ":" in key else key: value for key, value in attrs.items()}
         element = Element(self._name(name), line, attributes)
         if self._open:

@@ -17,9 +17,8 @@ PROCESSES_MAX: Final = 32  # each workflow holds, and parses, the whole file
 _EMBEDDED: Final = "camunda-forms:bpmn:"
 
 
-def workflows_of(data: bytes | str, forms: Mapping[str, str] | None = None) -> list[tuple[str, WorkflowSpec]]:
-    """The name and spec for each executable process, with those of `forms` that it links to. They are not compiled
-    yet. Raises Unreadable."""
+def workflows_of(data: bytes | str) -> list[tuple[str, WorkflowSpec]]:
+    """The name and spec for each executable process, neither linked nor compiled yet. Raises Unreadable."""
     xml = data if isinstance(data, str) else document.decode(data)
     found: dict[str, WorkflowSpec] = {}
     for process in executable(document.parse(xml)):
@@ -27,10 +26,8 @@ def workflows_of(data: bytes | str, forms: Mapping[str, str] | None = None) -> l
             raise Unreadable(process.line, f"two processes would both be workflow {name}", "change the id of one")
         if len(found) == PROCESSES_MAX:
             raise Unreadable(process.line, f"the file has more than {PROCESSES_MAX} executable processes", "split it")
-        linked = {each.get("formId") or each.get("camunda:formRef") for each in process.walk()}
-        used = {form_id: text for form_id, text in (forms or {}).items() if form_id in linked}
         description = " ".join(process.get("name").split())[:1000]
-        found[name] = WorkflowSpec(description=description, bpmn=WorkflowBpmn(xml, process.id, used))
+        found[name] = WorkflowSpec(description=description, bpmn=WorkflowBpmn(xml, process.id))
     return list(found.items())
 
 

@@ -56,7 +56,11 @@ def executable(definitions: Element) -> list[Element]:
 
 
 def compile_process(
-    xml: str, process_id: str = "", forms: Mapping[str, str] | None = None, on_error: OnError = OnError.INCIDENT
+    xml: str,
+    process_id: str = "",
+    forms: Mapping[str, str] | None = None,
+    on_error: OnError = OnError.INCIDENT,
+    decisions: Mapping[str, str] | None = None,
 ) -> CompiledProcess:
     """Without `process_id`, the file must have one executable process."""
     try:
@@ -65,7 +69,7 @@ def compile_process(
         if len(found) != 1:
             what = f"{len(found)} executable processes match the process id"
             raise Unreadable(definitions.line, what, "set processId to the id of one of them")
-        source = Source(definitions, forms or {})
+        source = Source(definitions, forms or {}, decisions or {})
         definition = _Compiler(source, on_error).process(found[0])
     except Unreadable as error:
         return CompiledProcess(None, (error.finding,))

@@ -6,7 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from cloudless.resources.workflow.bpmn.document import Element, Finding
+from cloudless.resources.workflow.bpmn.dmn import DecisionFile
+from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
 from cloudless.workflow.engine import evaluation, limits
 from cloudless.workflow.engine.graph import Language, Value
 from cloudless.workflow.engine.values import json_values
@@ -43,10 +44,11 @@ def constant(value: Any) -> Value:
 class Source:
     """`owner` is the flow element that a finding is about. After a refusal, a method returns a placeholder."""
 
-    def __init__(self, definitions: Element, forms: Mapping[str, str]) -> None:
+    def __init__(self, definitions: Element, forms: Mapping[str, str], decisions: Mapping[str, str]) -> None:
         self.refusals: list[Finding] = []
         self.warnings: list[Finding] = []
-        self.forms = forms
+        self.forms, self.decisions = forms, decisions
+        self._decision_files: dict[str, DecisionFile] = {}
         self.triggers: dict[Element, tuple[str, Element]] = {}  # a cache for `events`: each flow asks about its target
         self._language = definitions.get("expressionLanguage")
         self._roots = {each.id: each for each in definitions.children if each.id}
@@ -131,6 +133,17 @@ class Source:
         if not marked and "feel" not in (language or self._language).lower():
             self.warn(owner, f"{what} is read as FEEL", "begin it with = if that is intended", at=element)
         return self.expression(owner, what, element.text, element)
+
+    def decision(self, owner: Element, decision_id: str, result_variable: str) -> Value:
+        xml = self.decisions[decision_id]
+        try:
+            if xml not in self._decision_files:
+                self._decision_files[xml] = DecisionFile(xml, self._budget)
+            return self._decision_files[xml].compile(decision_id, result_variable)
+        except Unreadable as error:
+            self._budget.spend(len(xml))  # each task that calls it repeats the work
+            self.refuse(owner, f"in the DMN file of {decision_id[:100]}, {error.finding.located}", error.finding.remedy)
+            return constant(None)
 
     def fixed(self, owner: Element, what: str, value: Value) -> Any:
         """Evaluates a value that is needed before a run exists. None after a refusal."""

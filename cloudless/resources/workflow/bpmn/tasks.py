@@ -55,16 +55,28 @@ def service(source: Source, owner: Element) -> dict[str, Any]:
     return _job(source, owner, owner.id)
 
 
+def decision_id(called: Element) -> str:
+    """The id in a `zeebe:calledDecision`. Empty if there is none, or if a run computes it."""
+    found = re.fullmatch(r'=\s*"([^"\\]+)"|([^=].*)', called.get("decisionId"))
+    return (found[1] or found[2]) if found else ""
+
+
 def business_rule(source: Source, owner: Element) -> dict[str, Any]:
     called = owner.extension("zeebe:calledDecision") or owner
     decision = called.get("decisionId") or owner.get("camunda:decisionRef")
     if not decision:
         return service(source, owner)
     result = called.get("resultVariable") or owner.get("camunda:resultVariable")
-    remedy = (
-        f"run a worker for the task type {decision[:100]} that returns the variable {result[:100] or 'of the result'}"
-    )
-    source.warn(owner, "DMN decisions are not evaluated", remedy)
+    if (linked := decision_id(called)) in source.decisions:
+        if called.get("bindingType") == "versionTag":
+            source.warn(owner, "the version tag of the decision is not checked", "apply the DMN file of that version")
+        return {"kind": Kind.SET, "result": source.decision(owner, linked, mappings.variable(source, owner, result))}
+    remedy = f"run a worker for the task type {decision[:100]} that returns {result[:100] or 'the result'}"
+    if linked:
+        remedy = f"apply its .dmn file with the process, or {remedy}"
+        source.warn(owner, f"the decision {linked[:100]} is missing", remedy)
+    else:
+        source.warn(owner, "a decision of Camunda 7, or one with a computed id, is not evaluated", remedy)
     return _job(source, owner, decision, resultVariable=result)
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from cloudless.workflow.expressions.context import Context
 from cloudless.workflow.expressions.feel import functions, operators
-from cloudless.workflow.expressions.feel.parser import parse
+from cloudless.workflow.expressions.feel.parser import INPUT, parse
 from cloudless.workflow.expressions.feel.values import TYPE_NAMES, Function, Range, from_json, to_json
 from cloudless.workflow.expressions.iso8601 import EPOCH
 from cloudless.workflow.expressions.meter import LimitExceeded, Meter
@@ -18,7 +18,7 @@ from cloudless.workflow.expressions.tokens import Tree
 _DEPTH_MAX: Final = 120  # with the calls of functions; each level takes up to five of Python's 1,000 frames
 _LOOKUP_COST: Final = 20
 
-_Scopes = tuple[dict[str, Any], ...]  # the innermost first
+Scopes = tuple[dict[str, Any], ...]  # the innermost first
 
 
 class _NoList(Exception):
@@ -27,17 +27,17 @@ class _NoList(Exception):
 
 def evaluate(text: str, context: Context, meter: Meter) -> Any:
     """A JSON value. Raises ExpressionError."""
-    return meter.json(_Interpreter(context, meter).value(parse(text).tree, ()), to_json)
+    return meter.json(Interpreter(context, meter).value(parse(text).tree, ()), to_json)
 
 
-class _Interpreter:
+class Interpreter:
     def __init__(self, context: Context, meter: Meter) -> None:
         self._context, self._meter = context, meter
         self._variables: dict[str, Any] = {}
         self._paths: dict[tuple[str, ...], Any] = {}
         self._depth = 0
 
-    def value(self, tree: Tree, scopes: _Scopes) -> Any:
+    def value(self, tree: Tree, scopes: Scopes) -> Any:
         self._meter.spend(1 + len(scopes) // 4)
         if self._depth >= _DEPTH_MAX:
             raise LimitExceeded("its functions call each other too deeply")
@@ -47,10 +47,10 @@ class _Interpreter:
         finally:
             self._depth -= 1
 
-    def _values(self, trees: Iterable[Tree], scopes: _Scopes) -> list[Any]:
+    def _values(self, trees: Iterable[Tree], scopes: Scopes) -> list[Any]:
         return [self.value(each, scopes) for each in trees]
 
-    def _path(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _path(self, tree: Tree, scopes: Scopes) -> Any:
         """A name, or the members of any value."""
         names: list[str] = []
         while tree.kind == "member":
@@ -83,24 +83,24 @@ class _Interpreter:
             self._paths[path] = from_json(value, self._meter)
         return self._paths[path], members[used:]
 
-    def _context_literal(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _context_literal(self, tree: Tree, scopes: Scopes) -> Any:
         entries: dict[str, Any] = {}
         for key, part in zip(tree.value, tree.parts, strict=True):
             entries[key] = self.value(part, (entries, *scopes))
         return entries
 
-    def _logic(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _logic(self, tree: Tree, scopes: Scopes) -> Any:
         decisive = tree.value == "or"
         if (left := self.value(tree.parts[0], scopes)) is decisive:
             return decisive
         both = (left, self.value(tree.parts[1], scopes))
         return operators.any_of(both) if decisive else operators.all_of(both)
 
-    def _binary(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _binary(self, tree: Tree, scopes: Scopes) -> Any:
         operation = operators.compare if tree.kind == "compare" else operators.arithmetic
         return operation(tree.value, self.value(tree.parts[0], scopes), self.value(tree.parts[1], scopes), self._meter)
 
-    def _in(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _in(self, tree: Tree, scopes: Scopes) -> Any:
         value, results = self.value(tree.parts[0], scopes), []
         for test in tree.parts[1:]:
             if test.kind == "test":
@@ -109,18 +109,29 @@ class _Interpreter:
                 results.append(operators.passes(value, self.value(test, scopes), self._meter))
         return operators.any_of(results)
 
-    def _range(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _unary_tests(self, tree: Tree, scopes: Scopes) -> Any:
+        passed = operators.any_of(self.value(each, scopes) for each in tree.parts)
+        return operators.negated(passed) if tree.value else passed
+
+    def _unary_test(self, tree: Tree, scopes: Scopes) -> Any:
+        """As in Camunda, a condition that does not mention the input decides by itself, unless that is a boolean."""
+        value, test = scopes[0][INPUT], self.value(tree.parts[0], scopes)
+        if type(test) is bool and (tree.value or (type(value) is not bool and tree.parts[0].kind != "constant")):
+            return test
+        return None if tree.value and test is None else operators.passes(value, test, self._meter)
+
+    def _range(self, tree: Tree, scopes: Scopes) -> Any:
         start, end = self._values(tree.parts, scopes)
         return Range(start, end, *tree.value)
 
-    def _instance(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _instance(self, tree: Tree, scopes: Scopes) -> Any:
         value = self.value(tree.parts[0], scopes)
         return value is not None if tree.value == "Any" else TYPE_NAMES[type(value)] == tree.value
 
-    def _if(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _if(self, tree: Tree, scopes: Scopes) -> Any:
         return self.value(tree.parts[1 if self.value(tree.parts[0], scopes) is True else 2], scopes)
 
-    def _filter(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _filter(self, tree: Tree, scopes: Scopes) -> Any:
         source = self.value(tree.parts[0], scopes)
         if source is None:
             return None
@@ -136,7 +147,7 @@ class _Interpreter:
                 kept.append(item)
         return kept
 
-    def _items(self, source: Tree, scopes: _Scopes) -> Iterable[Any]:
+    def _items(self, source: Tree, scopes: Scopes) -> Iterable[Any]:
         if source.kind != "span":
             value = self.value(source, scopes)
             if value is None or type(value) is Range:
@@ -149,7 +160,7 @@ class _Interpreter:
             return map(Decimal, _inclusive(int(start), int(end)))
         raise _NoList
 
-    def _rounds(self, tree: Tree, scopes: _Scopes) -> Iterator[_Scopes]:
+    def _rounds(self, tree: Tree, scopes: Scopes) -> Iterator[Scopes]:
         """The scopes for each combination of a loop's variables."""
         open_loops = [(iter(self._items(tree.parts[0], scopes)), scopes)]
         while open_loops:
@@ -165,7 +176,7 @@ class _Interpreter:
             else:
                 open_loops.append((iter(self._items(tree.parts[level], inner)), inner))
 
-    def _loop(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _loop(self, tree: Tree, scopes: Scopes) -> Any:
         results: list[Any] = []
         body, partial = tree.parts[-1], tree.kind == "for" and self._mentions_partial(tree.parts[-1])
         try:
@@ -184,7 +195,7 @@ class _Interpreter:
         self._meter.spend(1)
         return (tree.kind == "name" and tree.value == "partial") or any(map(self._mentions_partial, tree.parts))
 
-    def _function(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _function(self, tree: Tree, scopes: Scopes) -> Any:
         def call(*arguments: Any) -> Any:
             self._meter.spend(2)
             if len(arguments) != len(tree.value):
@@ -193,7 +204,7 @@ class _Interpreter:
 
         return Function(tree.value, call)
 
-    def _call(self, tree: Tree, scopes: _Scopes) -> Any:
+    def _call(self, tree: Tree, scopes: Scopes) -> Any:
         callee, names = tree.parts[0], tree.value
         arguments = self._values(tree.parts[1:], scopes)
         name = callee.value if callee.kind == "name" else None
@@ -216,20 +227,22 @@ def _inclusive(first: int, last: int) -> range:
     return range(first, last + 1) if first <= last else range(first, last - 1, -1)
 
 
-_KINDS: Final[dict[str, Callable[[_Interpreter, Tree, _Scopes], Any]]] = {
+_KINDS: Final[dict[str, Callable[[Interpreter, Tree, Scopes], Any]]] = {
     "constant": lambda _self, tree, _scopes: tree.value,
     "list": lambda self, tree, scopes: self._values(tree.parts, scopes),
     "negative": lambda self, tree, scopes: operators.negative(self.value(tree.parts[0], scopes)),
-    **dict.fromkeys(("name", "member"), _Interpreter._path),
-    **dict.fromkeys(("compare", "arithmetic"), _Interpreter._binary),
-    **dict.fromkeys(("for", "some", "every"), _Interpreter._loop),
-    "context": _Interpreter._context_literal,
-    "logic": _Interpreter._logic,
-    "in": _Interpreter._in,
-    "range": _Interpreter._range,
-    "instance": _Interpreter._instance,
-    "if": _Interpreter._if,
-    "filter": _Interpreter._filter,
-    "function": _Interpreter._function,
-    "call": _Interpreter._call,
+    **dict.fromkeys(("name", "member"), Interpreter._path),
+    **dict.fromkeys(("compare", "arithmetic"), Interpreter._binary),
+    **dict.fromkeys(("for", "some", "every"), Interpreter._loop),
+    "context": Interpreter._context_literal,
+    "logic": Interpreter._logic,
+    "in": Interpreter._in,
+    "unary tests": Interpreter._unary_tests,
+    "unary test": Interpreter._unary_test,
+    "range": Interpreter._range,
+    "instance": Interpreter._instance,
+    "if": Interpreter._if,
+    "filter": Interpreter._filter,
+    "function": Interpreter._function,
+    "call": Interpreter._call,
 }

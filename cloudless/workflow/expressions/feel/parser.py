@@ -5,12 +5,15 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Callable, Container
+from functools import lru_cache
 from typing import Final, NamedTuple, TypeVar
 
 from cloudless.workflow.expressions.context import ExpressionError, References
 from cloudless.workflow.expressions.feel import functions
 from cloudless.workflow.expressions.feel.values import DECIMAL, TYPE_NAMES, temporal_of
-from cloudless.workflow.expressions.tokens import Cursor, Tree, cached, tree
+from cloudless.workflow.expressions.tokens import SHORT_CHARS_MAX, Cursor, Tree, cached, tree
+
+INPUT: Final = "?"  # in unary tests, the value that is tested
 
 _T = TypeVar("_T")
 _TOKEN: Final = re.compile(
@@ -52,15 +55,25 @@ def parse(text: str) -> Program:
     return _Parser(text).program()
 
 
+def parse_cell(text: str, names: frozenset[str], *, tests: bool) -> Tree:
+    """An expression of a DMN file that declares `names`, or with `tests` its unary tests. Raises ExpressionError."""
+    return (_cell if len(text) <= SHORT_CHARS_MAX else _cell.__wrapped__)(text, names, tests)
+
+
+@lru_cache(1024)
+def _cell(text: str, names: frozenset[str], tests: bool) -> Tree:
+    return _Parser(text, names).program(tests=tests).tree
+
+
 class _Parser(Cursor):
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, names: frozenset[str] = frozenset()) -> None:
         super().__init__(text, _TOKEN)
-        self._declared: set[str] = set()  # keys, parameters and the variables of loops
+        self._declared = set(names)  # keys, parameters and the variables of loops
         self._read: set[str] = set()
         self._calls: list[Tree] = []
 
-    def program(self) -> Program:
-        result = self._expression()
+    def program(self, *, tests: bool = False) -> Program:
+        result = self._unary_tests() if tests else self._expression()
         if self.peek().kind == "word":
             raise self.error(f"{self.peek().text[:40]} is not valid here; write a name with spaces in backticks")
         if self.peek().kind != "end":
@@ -105,6 +118,24 @@ class _Parser(Cursor):
             raise self.error("FEEL compares with =, not ==")
         kind = "logic" if level < _COMPARISON else "compare" if level == _COMPARISON else "arithmetic"
         return tree(kind, sign, left, self._expression(level))
+
+    def _unary_tests(self) -> Tree:
+        if (self.peek().text, self.peek(1).text) == ("not", "("):
+            self.position += 2
+            tests = self._separated(self._unary_test, ")")
+            if self.peek().kind == "end":
+                return tree("unary tests", True, *tests)
+            self.position = 0  # it was the function, as in `not(a) and b`
+        tests = [self._unary_test()]
+        while self.accept(","):
+            tests.append(self._unary_test())
+        return tree("unary tests", False, *tests)
+
+    def _unary_test(self) -> Tree:
+        start, test = self.position, self._test(0)
+        if test.kind == "test":
+            return tree("compare", test.value, tree("name", INPUT), *test.parts)
+        return tree("unary test", any(each.text == INPUT for each in self.tokens[start : self.position]), test)
 
     def _tests(self) -> list[Tree]:
         if self.peek().text == "(" and self._opens_tests():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.rpc.gateway.foreign import ForeignApi, ForeignRoute, Reply
-from cloudless.coordinator.workflows.compat.camunda import definitions, instances, jobs, tasks
+from cloudless.coordinator.workflows.compat.camunda import definitions, deployments, instances, jobs, tasks
 from cloudless.coordinator.workflows.compat.camunda.instances import RUNS
 from cloudless.coordinator.workflows.compat.camunda.tasks import TASKS
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -28,7 +28,7 @@ API: Final = ForeignApi(
     "/camunda/{namespace}/v2",
     (
         ForeignRoute("GET", "/topology", "WorkflowService/ListWorkflows", definitions.topology),
-        ForeignRoute("POST", "/deployments", "WorkflowService/PutWorkflow", definitions.deploy),
+        ForeignRoute("POST", "/deployments", "WorkflowService/PutWorkflow", deployments.deploy),
         ForeignRoute("POST", "/process-definitions/search", "WorkflowService/ListWorkflows", definitions.search),
         ForeignRoute("GET", "/process-definitions/{key}/xml", "WorkflowService/GetWorkflowVersion", definitions.xml),
         ForeignRoute("POST", "/process-instances", RUNS + "StartWorkflowRun", instances.create),
@@ -58,4 +58,5 @@ API: Final = ForeignApi(
         ),
     ),
     _refusal,
+    basic_auth=True,
 )

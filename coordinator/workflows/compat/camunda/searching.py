@@ -71,9 +71,10 @@ async def read(exchange: Exchange, sortable: Sequence[str], /, **filters: type) 
     given = Fields(plain, "filter.", **filters)
     sort = []
     for each in request.each("sort", field=str, order=str):
-        if each.need("field") not in sortable or each.get("order", "ASC") not in ("ASC", "DESC"):
+        order = each.get("order", "ASC").upper()  # @camunda8/sdk sends `asc`
+        if each.need("field") not in sortable or order not in ("ASC", "DESC"):
             raise unsupported(f"sorting by {each.need('field')} {each.get('order', 'ASC')}")
-        sort.append((each.need("field"), each.get("order") == "DESC"))
+        sort.append((each.need("field"), order == "DESC"))
     wanted = {name: given.get(name) for name in filters if given.get(name) is not None}
     return Search(wanted, list(dict.fromkeys(sort)), *_page(request.get("page", {})))
 

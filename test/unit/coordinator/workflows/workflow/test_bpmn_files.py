@@ -131,7 +131,7 @@ def test_the_migration_report() -> None:
     result = compile_process(xml)
     assert [(each.element, each.message) for each in result.warnings] == [
         ("serviceTask rest", "the connector io.camunda:http-json:1 is not built in"),
-        ("businessRuleTask rule", "DMN decisions are not evaluated"),
+        ("businessRuleTask rule", "the decision risk is missing"),
         ("userTask u", "the form f is missing"),
     ]
     assert list(migration.requirements(result.definition)) == [

@@ -1,0 +1,167 @@
+"""Evaluates DMN decisions: decision tables (DMN 1.5, chapter 8) and literal expressions.
+
+A `Model` is stored in a workflow's graph as JSON: add fields with defaults, and never change a name or a default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
+
+from cloudless.workflow.expressions.context import Context, ExpressionError
+from cloudless.workflow.expressions.feel import functions, operators
+from cloudless.workflow.expressions.feel.interpreter import Interpreter, Scopes
+from cloudless.workflow.expressions.feel.parser import INPUT, parse_cell
+from cloudless.workflow.expressions.feel.values import Function, temporal_of, to_json
+from cloudless.workflow.expressions.meter import Meter
+from cloudless.workflow.expressions.tokens import Tree
+
+SINGLE_HIT: Final = ("UNIQUE", "FIRST", "PRIORITY", "ANY")
+HIT_POLICIES: Final = (*SINGLE_HIT, "COLLECT", "RULE ORDER", "OUTPUT ORDER")
+RANKED: Final = ("PRIORITY", "OUTPUT ORDER")
+AGGREGATIONS: Final = ("SUM", "MIN", "MAX", "COUNT")
+_CALL_DEPTH_MAX: Final = 16
+
+
+class _Stored(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Expressions are FEEL text. An empty expression is null, and empty unary tests match every value."""
+
+
+class Input(_Stored, frozen=True):
+    expression: str
+    temporal: bool = False  # JSON has no dates, times or durations, so text is converted
+
+
+class Output(_Stored, frozen=True):
+    name: str = ""
+    priorities: str = ""  # unary tests, the highest priority first
+    default: str = ""
+
+
+class Rule(_Stored, frozen=True):
+    tests: tuple[str, ...]
+    results: tuple[str, ...]
+
+
+class Table(_Stored, frozen=True):
+    inputs: tuple[Input, ...]
+    outputs: tuple[Output, ...]
+    rules: tuple[Rule, ...]
+    hit_policy: str
+    aggregation: str = ""
+
+
+class Decision(_Stored, frozen=True):
+    id: str
+    variable: str  # those that require it read its result by this name, or by its id
+    logic: Table | str
+    requires: tuple[str, ...] = ()
+    parameters: tuple[str, ...] | None = None  # of a business knowledge model, whose result is a function
+
+
+class Model(_Stored, frozen=True):
+    decisions: tuple[Decision, ...]  # each after those that it requires; the last gives the result
+    result_variable: str
+    names: tuple[str, ...] = ()  # what the parser must know: functions, and names with spaces
+
+
+def evaluate(text: str, context: Context, meter: Meter) -> Any:
+    """A JSON object with the result variable. Raises ExpressionError."""
+    model = msgspec.json.decode(text, type=Model)
+    evaluator = _Evaluator(context, meter, frozenset(model.names))
+    bindings: dict[str, dict[str, Any]] = {}
+    result = None
+    for decision in model.decisions:
+        required = {name: value for each in decision.requires for name, value in bindings[each].items()}
+        try:
+            result = evaluator.decide(decision, required)
+        except ExpressionError as error:
+            raise type(error)(f"decision {decision.id[:100]}: {error}") from None
+        bindings[decision.id] = {decision.id: result, decision.variable: result}
+    return meter.json({model.result_variable: result}, to_json)
+
+
+class _Evaluator:
+    def __init__(self, context: Context, meter: Meter, names: frozenset[str]) -> None:
+        self._feel, self._meter, self._names = Interpreter(context, meter), meter, names
+        self._trees: dict[tuple[str, bool], Tree] = {}  # the caller has paid for parsing each cell once
+        self._calls = 0
+
+    def decide(self, decision: Decision, required: dict[str, Any]) -> Any:
+        if (parameters := decision.parameters) is None:
+            return self._logic(decision.logic, (required,))
+
+        def call(*arguments: Any) -> Any:
+            if len(arguments) != len(parameters):
+                return None
+            if self._calls >= _CALL_DEPTH_MAX:
+                raise ExpressionError("its business knowledge models call each other too deeply")
+            self._calls += 1
+            try:
+                return self._logic(decision.logic, (dict(zip(parameters, arguments, strict=True)), required))
+            finally:
+                self._calls -= 1
+
+        return Function(parameters, call)
+
+    def _logic(self, logic: Table | str, scopes: Scopes) -> Any:
+        return self._value(logic, scopes) if isinstance(logic, str) else self._table(logic, scopes)
+
+    def _tree(self, text: str, *, tests: bool) -> Tree:
+        if (text, tests) not in self._trees:
+            self._trees[text, tests] = parse_cell(text, self._names, tests=tests)
+        return self._trees[text, tests]
+
+    def _value(self, text: str, scopes: Scopes) -> Any:
+        self._meter.spend(1)
+        return self._feel.value(self._tree(text, tests=False), scopes) if text else None
+
+    def _table(self, table: Table, scopes: Scopes) -> Any:
+        hits = dict(islice(self._hits(table, scopes), 1 if table.hit_policy == "FIRST" else None))
+        rows = [[self._value(each, scopes) for each in rule.results] for rule in hits.values()]
+        if not rows:
+            defaults = [self._value(each.default, scopes) for each in table.outputs]
+            # As in Camunda, this is also the result of a table that collects or counts.
+            return _result(table, defaults) if any(each.default for each in table.outputs) else None
+        self._check_overlap(table.hit_policy, list(hits), rows)
+        if table.hit_policy in RANKED:
+            rows.sort(key=lambda row: [self._rank(*each, scopes) for each in zip(table.outputs, row, strict=True)])
+        results = [_result(table, row) for row in rows]
+        if not table.aggregation:
+            return results[0] if table.hit_policy in SINGLE_HIT else results
+        if (total := functions.call(table.aggregation.lower(), [results], (), self._meter)) is None:
+            raise ExpressionError(f"the outputs of the matching rules have no {table.aggregation}; make each a number")
+        return total
+
+    def _hits(self, table: Table, scopes: Scopes) -> Iterator[tuple[int, Rule]]:
+        columns = [({INPUT: self._input(each, scopes)}, *scopes) for each in table.inputs]
+        for number, rule in enumerate(table.rules, 1):
+            self._meter.spend(1 + len(columns) // 4)
+            cells = zip(rule.tests, columns, strict=True)
+            if all(self._feel.value(self._tree(text, tests=True), column) is True for text, column in cells if text):
+                yield number, rule
+
+    def _input(self, column: Input, scopes: Scopes) -> Any:
+        value = self._value(column.expression, scopes)
+        converted = temporal_of(value) if column.temporal and type(value) is str else None
+        return value if converted is None else converted
+
+    def _check_overlap(self, hit_policy: str, numbers: list[int], rows: list[list[Any]]) -> None:
+        for number, row in zip(numbers[1:], rows[1:], strict=True):
+            if hit_policy == "UNIQUE" or (hit_policy == "ANY" and not operators.equal(rows[0], row, self._meter)):
+                allowed = "only one" if hit_policy == "UNIQUE" else "only equal outputs"
+                raise ExpressionError(
+                    f"rules {numbers[0]} and {number} both match, and the hit policy {hit_policy} allows {allowed}"
+                )
+
+    def _rank(self, output: Output, value: Any, scopes: Scopes) -> int:
+        tests = self._tree(output.priorities, tests=True).parts if output.priorities else ()
+        column = ({INPUT: value}, *scopes)
+        return next((at for at, test in enumerate(tests) if self._feel.value(test, column) is True), len(tests))
+
+
+def _result(table: Table, row: list[Any]) -> Any:
+    return row[0] if len(row) == 1 else {each.name: value for each, value in zip(table.outputs, row, strict=True)}
