@@ -228,7 +228,7 @@ class Agent:
             secret_of=lambda key_id: calls.connection().bucket_secret(key_id),
             gateway=self._storage.endpoint,
         )
-        router.step_input = steps.input_of
+        router.step_input, router.step_download = steps.input_of, steps.download
 
         async def before_removal(assignment: Assignment) -> None:
             await last_lines.removing(assignment)

@@ -54,6 +54,7 @@ class RouterRuntime:
     def __init__(self, runtimes: Sequence[Runtime]) -> None:
         self.s3_endpoint: bucket_variables.Endpoint = bucket_variables.no_endpoint
         self.step_input: step_variables.ReadInput = step_variables.no_input
+        self.step_download: step_variables.Download | None = None
         self._runtimes = tuple(runtimes)
         self._holders: dict[str, Runtime] = {}
         # by replica: a runtime whose sandbox creation failed, but may have taken effect
@@ -164,9 +165,13 @@ class RouterRuntime:
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
         source = self._source(runtime)
-        return await runtime.prepare_image(
+        note = await runtime.prepare_image(
             _narrowed(sandbox, source), _container(sandbox, container, source), tell=tell
         )
+        # Like a pull, this may take longer than a start may.
+        if sandbox.spec.step is not None and sandbox.spec.step.downloads and self.step_download is not None:
+            await self.step_download(sandbox, tell)
+        return note
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)

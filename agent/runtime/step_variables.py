@@ -25,10 +25,13 @@ MOUNT_PATH: Final = "/run/cloudless/step"  # in a container
 INPUT: Final = "cloudless-input.json"
 OUTPUT: Final = "cloudless-output.json"
 FILES: Final = "cloudless-files"
+INPUT_FILES: Final = "cloudless-input-files"
 _SOURCE: Final = "=step"  # no config map can have this name
 
 ReadInput: TypeAlias = Callable[[str], Awaitable[str]]
 """The JSON input of the step that a replica runs. Raises CloudlessError."""
+Download: TypeAlias = Callable[[Sandbox, Callable[[str, str], None]], Awaitable[None]]
+"""Writes the input and the input files of a step that has `downloads`, and tells its progress."""
 
 
 async def no_input(replica_id: str) -> str:
@@ -58,9 +61,11 @@ async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadI
     step = sandbox.spec.step
     assert step is not None
     try:
-        if not await asyncio.to_thread(os.path.lexists, directory.path / INPUT):
+        if not step.downloads and not await asyncio.to_thread(os.path.lexists, directory.path / INPUT):
             text = await read_input(sandbox.replica_id) if step.has_input else "null"
-            await asyncio.to_thread(_fill, directory.path, text, files=bool(step.bucket))
+            await asyncio.to_thread(write_atomic, directory.path / INPUT, text.encode(), mode=0o444)
+        if step.bucket:
+            await asyncio.to_thread(_make_shared, directory.path / FILES)
     except (CloudlessError, OSError) as error:
         raise FailedPrecondition(f"cannot prepare the step's input: {error}", reason="StepInputUnavailable") from None
     variables = {
@@ -73,17 +78,17 @@ async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadI
     if step.bucket:
         variables["CLOUDLESS_FILES"] = f"{directory.seen_at}/{FILES}"
         variables["CLOUDLESS_FILES_URL"] = f"s3://{step.bucket}/{step_jobs.files_prefix(step)}"
+    if step.downloads:
+        variables["CLOUDLESS_INPUT_FILES"] = f"{directory.seen_at}/{INPUT_FILES}"
     return replace(sandbox, config_maps=(*sandbox.config_maps, ConfigMapData(_SOURCE, variables)))
 
 
-def _fill(directory: Path, text: str, *, files: bool) -> None:
+def _make_shared(path: Path) -> None:
     """Follows no links, because another container of the replica may be running."""
-    if files:
-        with contextlib.suppress(FileExistsError):
-            (directory / FILES).mkdir()
-        made = os.open(directory / FILES, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
-        try:
-            os.fchmod(made, 0o777)
-        finally:
-            os.close(made)
-    write_atomic(directory / INPUT, text.encode(), mode=0o444)
+    with contextlib.suppress(FileExistsError):
+        path.mkdir()
+    made = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    try:
+        os.fchmod(made, 0o777)
+    finally:
+        os.close(made)

@@ -7,6 +7,7 @@ is a regular file.
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import stat
 from collections.abc import Callable, Iterator
@@ -24,6 +25,7 @@ FILES_MAX: Final = 1000
 FILES_BYTES_MAX: Final = 64 * 2**30  # the limit for all files together; a sparse file can be far larger than the disk
 DEPTH_MAX: Final = 32
 LOG_BYTES_MAX: Final = 32 * 2**20  # the limit of one container's log in the bucket
+_VALUES_MAX: Final = 1_000_000  # of a large output; each takes some hundred bytes of the agent's memory
 _INVALID_FILES: Final = "InvalidFiles"
 _NO_FOLLOW: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
@@ -42,6 +44,24 @@ def read_output(directory: Path, redact: Callable[[str], str]) -> str:
             f"cannot read CLOUDLESS_OUTPUT: {error.strerror}", reason=step_jobs.INVALID_OUTPUT
         ) from None
     return json_values.encode(_redacted(json_values.decode(text), redact))
+
+
+def read_large_output(directory: Path, redact: Callable[[str], str]) -> tuple[bytes, int]:
+    """An output for the bucket, and its length if it is a list. Raises as `read_output` does, and OSError."""
+    with _regular(str(directory / OUTPUT), None, what="CLOUDLESS_OUTPUT", reason=step_jobs.INVALID_OUTPUT) as file:
+        if (size := os.fstat(file.fileno()).st_size) > step_jobs.STORED_OUTPUT_BYTES_MAX:
+            raise step_jobs.output_too_large(size)
+        data = file.read(size)
+    if data.count(b"[") + data.count(b"{") + data.count(b",") > _VALUES_MAX:
+        message = f"the output in CLOUDLESS_OUTPUT has more than {_VALUES_MAX:,} values; put it into CLOUDLESS_FILES"
+        raise InvalidArgument(message, reason=step_jobs.OUTPUT_TOO_LARGE)
+    try:
+        value = _redacted(json.loads(data), redact)
+        data = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    except (ValueError, RecursionError) as error:
+        message = f"the output in CLOUDLESS_OUTPUT is not valid JSON: {error}"
+        raise InvalidArgument(message, reason=step_jobs.INVALID_OUTPUT) from None
+    return data, len(value) if isinstance(value, list) else 0
 
 
 def _redacted(value: Any, redact: Callable[[str], str]) -> Any:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import structlog
 
+from cloudless.agent.runtime.step_variables import INPUT
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.state.status import StatusReports
 from cloudless.agent.steps import outputs, uploads
@@ -62,10 +64,32 @@ class StepReporter:
     def __post_init__(self) -> None:
         self._results: dict[str, asyncio.Task[None]] = {}  # by replica, until the replica is stopped
         self._file_uploads = asyncio.Semaphore(UPLOADS_MAX)
+        self._downloads = asyncio.Semaphore(UPLOADS_MAX)
         self._log_uploads = asyncio.Semaphore(UPLOADS_MAX)
 
     async def input_of(self, replica_id: str) -> str:
         return str((await self.call("GetStepInput", pb.GetStepInputRequest(replica_id=replica_id))).input)
+
+    async def download(self, sandbox: Sandbox, tell: Callable[[str, str], None]) -> None:
+        """Fetches the files and large outputs that the step reads, once. Raises CloudlessError."""
+        from cloudless.agent.steps import downloads  # few nodes need it
+
+        replica_id, step = sandbox.replica_id, sandbox.spec.step
+        directory = (await self.runtime.step_directory(sandbox)).path
+        if step is None or await asyncio.to_thread(os.path.lexists, directory / INPUT):
+            return
+        tell("FetchingFiles", f"reading the results of earlier steps from bucket {step.bucket}")
+        prefix = step_jobs.run_prefix(step)
+        try:
+            async with self._downloads:
+                given = await self.call("GetStepInput", pb.GetStepInputRequest(replica_id=replica_id))
+                url = f"s3://{step.bucket}/{prefix}"
+                inputs = downloads.StepInputs(str(directory), url, given.input, dict(given.files))
+                await downloads.download(await self._location(replica_id, step, prefix), inputs)
+        except InvalidArgument as error:  # waiting would not help, so the attempt fails
+            status = to_proto(ReplicaStatus(ReplicaPhase.FAILED, error.reason, error.message), types_pb2.ReplicaStatus)
+            await self.call("ReportStepResult", pb.ReportStepResultRequest(replica_id=replica_id, status=status))
+            raise
 
     async def run(self, replicas: Replicas) -> None:
         """Runs until cancelled."""
@@ -90,7 +114,7 @@ class StepReporter:
         succeeded, mask = status.phase is ReplicaPhase.SUCCEEDED, redaction.masker(replica_id)
         try:
             directory = (await _retried(lambda: self.runtime.step_directory(sandbox))).path
-            result.output = await asyncio.to_thread(outputs.read_output, directory, mask)
+            await self._take_output(result, step, directory, may_store=succeeded and bool(step.bucket))
             if succeeded and step.bucket:
                 result.files = await self._store_files(replica_id, step, directory)
         except InvalidArgument as error:
@@ -107,6 +131,21 @@ class StepReporter:
         else:
             log.info("step.reported", replica=replica_id, run=step.run, attempt=step.attempt, problem=result.problem)
 
+    async def _take_output(
+        self, result: pb.ReportStepResultRequest, step: StepAttempt, directory: Path, *, may_store: bool
+    ) -> None:
+        mask = redaction.masker(result.replica_id)
+        try:
+            result.output = await asyncio.to_thread(outputs.read_output, directory, mask)
+        except InvalidArgument as error:
+            if error.reason != step_jobs.OUTPUT_TOO_LARGE or not may_store:
+                raise
+            async with self._file_uploads:
+                data, result.output_items = await asyncio.to_thread(outputs.read_large_output, directory, mask)
+                await self._upload(result.replica_id, step, "", {step_jobs.output_key(step): data}, None)
+            # An older coordinator sees only the problem.
+            result.problem, result.problem_message, result.output_stored = error.reason, error.message, True
+
     async def _store_files(self, replica_id: str, step: StepAttempt, directory: Path) -> int:
         count = await asyncio.to_thread(lambda: sum(1 for _ in outputs.output_files(directory)))
         if count:
@@ -114,11 +153,9 @@ class StepReporter:
                 await self._upload(replica_id, step, step_jobs.files_prefix(step), {}, directory)
         return count
 
-    async def _upload(
-        self, replica_id: str, step: StepAttempt, prefix: str, objects: Mapping[str, bytes], directory: Path | None
-    ) -> None:
+    async def _location(self, replica_id: str, step: StepAttempt, prefix: str) -> S3Location:
         key_id = STEP_KEY_PREFIX + replica_id
-        location = S3Location(
+        return S3Location(
             endpoint=await self.gateway(),
             bucket=step.bucket,
             access_key_id=key_id,
@@ -127,10 +164,16 @@ class StepReporter:
             region=REGION,
         )
 
+    async def _upload(
+        self, replica_id: str, step: StepAttempt, prefix: str, objects: Mapping[str, bytes], directory: Path | None
+    ) -> None:
+        location = await self._location(replica_id, step, prefix)
+        check = pb.GetStepInputRequest(replica_id=replica_id, check_only=True)
+
         async def once() -> None:
             # All attempts use the same keys for their files. This raises if the attempt has been superseded.
             if directory is not None:
-                await _retried(lambda: self.input_of(replica_id))
+                await _retried(lambda: self.call("GetStepInput", check))
             await uploads.upload(location, objects=objects, directory=directory)
 
         await _retried(once, tries=UPLOAD_TRIES)

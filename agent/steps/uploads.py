@@ -21,17 +21,22 @@ async def upload(location: S3Location, *, objects: Mapping[str, bytes], director
     `output_files` do."""
     sizes = {key: len(data) for key, data in objects.items()}
     order = {"location": dataclasses.asdict(location), "objects": sizes, "directory": str(directory or "")}
+    await in_process(__name__, order, *objects.values())
+
+
+async def in_process(module: str, order: Mapping[str, object], *data: bytes) -> None:
+    """The module reads `order` as a line of JSON, then `data`, and prints only an error."""
     pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(sys.executable, "-I", "-m", __name__, stdin=pipe, stdout=pipe)
+    process = await asyncio.create_subprocess_exec(sys.executable, "-I", "-m", module, stdin=pipe, stdout=pipe)
     try:
-        answer, _ = await process.communicate(b"".join((json.dumps(order).encode(), b"\n", *objects.values())))
+        answer, _ = await process.communicate(b"".join((json.dumps(order).encode(), b"\n", *data)))
     finally:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
             await process.wait()
     if process.returncode != 0:
-        raise Unavailable(f"the upload process ended with status {process.returncode}", reason="UploadInterrupted")
+        raise Unavailable(f"the transfer process ended with status {process.returncode}", reason="UploadInterrupted")
     if answer:
         code, message, reason = json.loads(answer)
         raise from_code(code, message, reason=reason)

@@ -712,6 +712,7 @@ class StepAttempt:
     bucket: str = ""
     prefix: str = ""
     verbatim: tuple[str, ...] = ()
+    downloads: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen

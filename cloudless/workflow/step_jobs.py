@@ -19,6 +19,7 @@ VARIABLES: Final = frozenset(
 LOG_TAIL_BYTES: Final = 64 * 2**10  # of one container's log, which the coordinators keep
 LOG_TAILS_BYTES_MAX: Final = 256 * 2**10  # of all containers of an attempt
 OUTPUT_FILE_BYTES_MAX: Final = 8 * VALUE_BYTES_MAX  # leaves room for indentation and escapes
+STORED_OUTPUT_BYTES_MAX: Final = 16 * 2**20  # in the bucket; the agent parses it, to remove secrets
 INVALID_OUTPUT: Final = "InvalidOutput"
 OUTPUT_TOO_LARGE: Final = "OutputTooLarge"
 
@@ -38,6 +39,15 @@ def job_of(spec: WorkloadSpec, timeout_ms: int = 0) -> WorkloadSpec:
 def files_prefix(step: StepAttempt) -> str:
     """The same for all attempts, so that later steps can name the files."""
     return f"{step.prefix}files/"
+
+
+def run_prefix(step: StepAttempt) -> str:
+    """WORKFLOW/RUN/"""
+    return "".join(f"{part}/" for part in step.prefix.split("/")[:2])
+
+
+def output_key(step: StepAttempt) -> str:
+    return f"{step.prefix}outputs/{step.attempt}.json"
 
 
 def log_key(step: StepAttempt, container: str) -> str:
@@ -65,7 +75,7 @@ def canonical_output(text: str | bytes) -> str:
 
 def output_too_large(size_bytes: int) -> InvalidArgument:
     return InvalidArgument(
-        f"the output in CLOUDLESS_OUTPUT has {size_bytes:,} bytes, and the limit is {VALUE_BYTES_MAX // 1024} KiB; "
-        "put large data into CLOUDLESS_FILES or a bucket, and output its key",
+        f"the output in CLOUDLESS_OUTPUT has {size_bytes:,} bytes, and the limit is {VALUE_BYTES_MAX // 1024} KiB, "
+        f"or {STORED_OUTPUT_BYTES_MAX // 2**20} MiB with spec.bucket; put larger data into CLOUDLESS_FILES",
         reason=OUTPUT_TOO_LARGE,
     )

@@ -191,6 +191,49 @@ def test_a_result_survives_a_restart_of_the_agent(fabric, client):
     assert [each.attempt for each in attempts(client, run_id)] == [1]
 
 
+def test_files_and_large_outputs_reach_later_steps_also_from_a_fan_out_that_was_rerun(fabric, client):
+    fabric.ctl("bucket", "create", "passing")
+    write = """[ "$ITEM" != "$BAD" ] || exit 1
+        mkdir "$CLOUDLESS_FILES/a b"; printf "$ITEM" >"$CLOUDLESS_FILES/a b/ü.txt"
+        printf '"%0200000d"' 0 >"$CLOUDLESS_OUTPUT"
+    """
+    big = """printf '["%0300000d", "short"]' 0 >"$CLOUDLESS_OUTPUT"; printf z >"$CLOUDLESS_FILES/z" """
+    merge = """cd "$CLOUDLESS_INPUT_FILES"
+        echo "[\\"$(cat parts/0/*/* parts/1/*/* big/z)\\", $(wc -c <"$CLOUDLESS_INPUT")]" >"$CLOUDLESS_OUTPUT"
+    """
+    env = [
+        {"name": "ITEM", "value": "${{ item }}"},
+        {"name": "BAD", "value": "${{ step.key.endsWith('/3') ? item : '' }}"},
+    ]
+    both, count = ["parts", "big"], process('wc -c <"$CLOUDLESS_INPUT" >"$CLOUDLESS_OUTPUT"')
+    outputs = ["${{ steps.parts.output }}", "${{ steps.big.output }}"]
+    steps = [
+        {"name": "parts", "forEach": {"items": ["x", "y"]}, "job": process(write, env=env)},
+        {"name": "big", "job": process(big)},
+        {"name": "merge", "needs": both, "files": both, "input": outputs, "job": container(merge)},
+        {"name": "each", "needs": both, "forEach": {"items": outputs[1]}, "input": "${{ item }}", "job": count},
+    ]
+    run = finished(client, start(fabric, client, "passing", steps, bucket="passing"))
+    assert "1 of 2 done, 1 failed" in fabric.ctl("describe", f"run/{run.id}").stdout
+    client.runs.rerun(run.id)
+    run = finished(client, run.id)
+    assert (run.error, run.output) == (None, {"merge": ["xyz", 700_022], "each": [300_002, 7]})
+    assert sum(each.step == "parts" for each in attempts(client, run.id)) == 3
+
+
+def test_a_timeout_counts_from_the_start_and_an_exit_job_follows(fabric, client):
+    steps = [
+        {"name": "slow", "job": process("sleep 600"), "timeout": "1s"},
+        {"name": "nowhere", "job": process("true", placement={"nodeSelector": {"no": "node"}}), "startTimeout": "1s"},
+    ]
+    tidy = {"name": "tidy", "job": process('cp "$CLOUDLESS_INPUT" "$CLOUDLESS_OUTPUT"'), "input": "${{ run.phase }}"}
+    run = finished(client, start(fabric, client, "limits", steps, onExit=[tidy]))
+    ends = {each.step: each.detail for each in client.runs.history(run.id) if each.type.startswith("step.")}
+    assert ends["slow"]["error"]["message"] == "it did not finish within 1 s"
+    assert ends["nowhere"]["error"]["message"].startswith("no node started it within 1 s")
+    assert ends["tidy"]["output"] == run.phase == "Failed"
+
+
 def test_a_lost_node_costs_no_retry_and_earlier_logs_and_files_outlive_it(fabric, client):
     fabric.ctl("label", "node", "n1", f"{GATEWAY_LABEL}=true")
     apply(fabric, "Bucket", "results", {})

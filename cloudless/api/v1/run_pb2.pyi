@@ -71,7 +71,7 @@ class StepError(_message.Message):
     def __init__(self, code: _Optional[str] = ..., message: _Optional[str] = ..., step: _Optional[str] = ...) -> None: ...
 
 class WorkflowRunStep(_message.Message):
-    __slots__ = ("id", "name", "type", "scope", "needs", "next", "host", "state", "visits", "attempt", "started_ms", "ended_ms", "error", "items", "items_done", "holder", "due_ms", "child", "info_json", "token", "warnings")
+    __slots__ = ("id", "name", "type", "scope", "needs", "next", "host", "state", "visits", "attempt", "started_ms", "ended_ms", "error", "items", "items_done", "items_failed", "holder", "due_ms", "child", "info_json", "token", "warnings")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -87,6 +87,7 @@ class WorkflowRunStep(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     ITEMS_FIELD_NUMBER: _ClassVar[int]
     ITEMS_DONE_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FAILED_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     DUE_MS_FIELD_NUMBER: _ClassVar[int]
     CHILD_FIELD_NUMBER: _ClassVar[int]
@@ -108,13 +109,14 @@ class WorkflowRunStep(_message.Message):
     error: StepError
     items: int
     items_done: int
+    items_failed: int
     holder: str
     due_ms: int
     child: int
     info_json: str
     token: int
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., scope: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ..., host: _Optional[str] = ..., state: _Optional[str] = ..., visits: _Optional[int] = ..., attempt: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., items: _Optional[int] = ..., items_done: _Optional[int] = ..., holder: _Optional[str] = ..., due_ms: _Optional[int] = ..., child: _Optional[int] = ..., info_json: _Optional[str] = ..., token: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., scope: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ..., host: _Optional[str] = ..., state: _Optional[str] = ..., visits: _Optional[int] = ..., attempt: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., items: _Optional[int] = ..., items_done: _Optional[int] = ..., items_failed: _Optional[int] = ..., holder: _Optional[str] = ..., due_ms: _Optional[int] = ..., child: _Optional[int] = ..., info_json: _Optional[str] = ..., token: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowRunToken(_message.Message):
     __slots__ = ("id", "step", "parent", "role", "status", "key", "index", "attempt", "since_ms", "due_ms", "deadline_ms", "executor", "task_type", "correlation_key", "holder", "candidates", "child", "error")

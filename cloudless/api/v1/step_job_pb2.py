@@ -25,33 +25,37 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/step_job.proto\x12\x10\x63loudless.api.v1\x1a\x1c\x63loudless/api/v1/types.proto\"\x99\x01\n\x12GetStepLogsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03run\x18\x02 \x01(\x03\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\r\n\x05token\x18\x04 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x05 \x01(\x05\x12\x11\n\tcontainer\x18\x06 \x01(\t\x12\x0e\n\x06\x66ollow\x18\x07 \x01(\x08\x12\x12\n\ntail_lines\x18\x08 \x01(\x03\"Q\n\x13GetStepLogsResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\r\n\x05token\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x03 \x01(\x05\x12\x0c\n\x04note\x18\x04 \x01(\t\")\n\x13GetStepInputRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\"%\n\x14GetStepInputResponse\x12\r\n\x05input\x18\x01 \x01(\t\"\xa7\x01\n\x17ReportStepResultRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12/\n\x06status\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ReplicaStatus\x12\x0e\n\x06output\x18\x03 \x01(\t\x12\x0f\n\x07problem\x18\x04 \x01(\t\x12\x17\n\x0fproblem_message\x18\x05 \x01(\t\x12\r\n\x05\x66iles\x18\x06 \x01(\x05\"\x1a\n\x18ReportStepResultResponse\"R\n\x13SaveStepLogsRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\'\n\x04logs\x18\x02 \x03(\x0b\x32\x19.cloudless.api.v1.StepLog\"\x16\n\x14SaveStepLogsResponse\"N\n\x07StepLog\x12\x11\n\tcontainer\x18\x01 \x01(\t\x12\x0c\n\x04tail\x18\x02 \x01(\x0c\x12\x15\n\romitted_bytes\x18\x03 \x01(\x03\x12\x0b\n\x03url\x18\x04 \x01(\t\"\x8b\x01\n\x0eRecordStepLogs\x12\x0b\n\x03run\x18\x01 \x01(\x03\x12\r\n\x05token\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x03 \x01(\x05\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x12\n\nreplica_id\x18\x05 \x01(\t\x12\'\n\x04logs\x18\x06 \x03(\x0b\x32\x19.cloudless.api.v1.StepLog2\x97\x03\n\x0eStepJobService\x12\\\n\x0bGetStepLogs\x12$.cloudless.api.v1.GetStepLogsRequest\x1a%.cloudless.api.v1.GetStepLogsResponse0\x01\x12]\n\x0cGetStepInput\x12%.cloudless.api.v1.GetStepInputRequest\x1a&.cloudless.api.v1.GetStepInputResponse\x12i\n\x10ReportStepResult\x12).cloudless.api.v1.ReportStepResultRequest\x1a*.cloudless.api.v1.ReportStepResultResponse\x12]\n\x0cSaveStepLogs\x12%.cloudless.api.v1.SaveStepLogsRequest\x1a&.cloudless.api.v1.SaveStepLogsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/step_job.proto\x12\x10\x63loudless.api.v1\x1a\x1c\x63loudless/api/v1/types.proto\"\x99\x01\n\x12GetStepLogsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03run\x18\x02 \x01(\x03\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\r\n\x05token\x18\x04 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x05 \x01(\x05\x12\x11\n\tcontainer\x18\x06 \x01(\t\x12\x0e\n\x06\x66ollow\x18\x07 \x01(\x08\x12\x12\n\ntail_lines\x18\x08 \x01(\x03\"Q\n\x13GetStepLogsResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\r\n\x05token\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x03 \x01(\x05\x12\x0c\n\x04note\x18\x04 \x01(\t\"=\n\x13GetStepInputRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x12\n\ncheck_only\x18\x02 \x01(\x08\"\x95\x01\n\x14GetStepInputResponse\x12\r\n\x05input\x18\x01 \x01(\t\x12@\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x31.cloudless.api.v1.GetStepInputResponse.FilesEntry\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xd4\x01\n\x17ReportStepResultRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12/\n\x06status\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ReplicaStatus\x12\x0e\n\x06output\x18\x03 \x01(\t\x12\x0f\n\x07problem\x18\x04 \x01(\t\x12\x17\n\x0fproblem_message\x18\x05 \x01(\t\x12\r\n\x05\x66iles\x18\x06 \x01(\x05\x12\x15\n\routput_stored\x18\x07 \x01(\x08\x12\x14\n\x0coutput_items\x18\x08 \x01(\x05\"\x1a\n\x18ReportStepResultResponse\"R\n\x13SaveStepLogsRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\'\n\x04logs\x18\x02 \x03(\x0b\x32\x19.cloudless.api.v1.StepLog\"\x16\n\x14SaveStepLogsResponse\"N\n\x07StepLog\x12\x11\n\tcontainer\x18\x01 \x01(\t\x12\x0c\n\x04tail\x18\x02 \x01(\x0c\x12\x15\n\romitted_bytes\x18\x03 \x01(\x03\x12\x0b\n\x03url\x18\x04 \x01(\t\"\x8b\x01\n\x0eRecordStepLogs\x12\x0b\n\x03run\x18\x01 \x01(\x03\x12\r\n\x05token\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x03 \x01(\x05\x12\x0f\n\x07node_id\x18\x04 \x01(\t\x12\x12\n\nreplica_id\x18\x05 \x01(\t\x12\'\n\x04logs\x18\x06 \x03(\x0b\x32\x19.cloudless.api.v1.StepLog2\x97\x03\n\x0eStepJobService\x12\\\n\x0bGetStepLogs\x12$.cloudless.api.v1.GetStepLogsRequest\x1a%.cloudless.api.v1.GetStepLogsResponse0\x01\x12]\n\x0cGetStepInput\x12%.cloudless.api.v1.GetStepInputRequest\x1a&.cloudless.api.v1.GetStepInputResponse\x12i\n\x10ReportStepResult\x12).cloudless.api.v1.ReportStepResultRequest\x1a*.cloudless.api.v1.ReportStepResultResponse\x12]\n\x0cSaveStepLogs\x12%.cloudless.api.v1.SaveStepLogsRequest\x1a&.cloudless.api.v1.SaveStepLogsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.step_job_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_GETSTEPINPUTRESPONSE_FILESENTRY']._loaded_options = None
+  _globals['_GETSTEPINPUTRESPONSE_FILESENTRY']._serialized_options = b'8\001'
   _globals['_GETSTEPLOGSREQUEST']._serialized_start=84
   _globals['_GETSTEPLOGSREQUEST']._serialized_end=237
   _globals['_GETSTEPLOGSRESPONSE']._serialized_start=239
   _globals['_GETSTEPLOGSRESPONSE']._serialized_end=320
   _globals['_GETSTEPINPUTREQUEST']._serialized_start=322
-  _globals['_GETSTEPINPUTREQUEST']._serialized_end=363
-  _globals['_GETSTEPINPUTRESPONSE']._serialized_start=365
-  _globals['_GETSTEPINPUTRESPONSE']._serialized_end=402
-  _globals['_REPORTSTEPRESULTREQUEST']._serialized_start=405
-  _globals['_REPORTSTEPRESULTREQUEST']._serialized_end=572
-  _globals['_REPORTSTEPRESULTRESPONSE']._serialized_start=574
-  _globals['_REPORTSTEPRESULTRESPONSE']._serialized_end=600
-  _globals['_SAVESTEPLOGSREQUEST']._serialized_start=602
-  _globals['_SAVESTEPLOGSREQUEST']._serialized_end=684
-  _globals['_SAVESTEPLOGSRESPONSE']._serialized_start=686
-  _globals['_SAVESTEPLOGSRESPONSE']._serialized_end=708
-  _globals['_STEPLOG']._serialized_start=710
-  _globals['_STEPLOG']._serialized_end=788
-  _globals['_RECORDSTEPLOGS']._serialized_start=791
-  _globals['_RECORDSTEPLOGS']._serialized_end=930
-  _globals['_STEPJOBSERVICE']._serialized_start=933
-  _globals['_STEPJOBSERVICE']._serialized_end=1340
+  _globals['_GETSTEPINPUTREQUEST']._serialized_end=383
+  _globals['_GETSTEPINPUTRESPONSE']._serialized_start=386
+  _globals['_GETSTEPINPUTRESPONSE']._serialized_end=535
+  _globals['_GETSTEPINPUTRESPONSE_FILESENTRY']._serialized_start=491
+  _globals['_GETSTEPINPUTRESPONSE_FILESENTRY']._serialized_end=535
+  _globals['_REPORTSTEPRESULTREQUEST']._serialized_start=538
+  _globals['_REPORTSTEPRESULTREQUEST']._serialized_end=750
+  _globals['_REPORTSTEPRESULTRESPONSE']._serialized_start=752
+  _globals['_REPORTSTEPRESULTRESPONSE']._serialized_end=778
+  _globals['_SAVESTEPLOGSREQUEST']._serialized_start=780
+  _globals['_SAVESTEPLOGSREQUEST']._serialized_end=862
+  _globals['_SAVESTEPLOGSRESPONSE']._serialized_start=864
+  _globals['_SAVESTEPLOGSRESPONSE']._serialized_end=886
+  _globals['_STEPLOG']._serialized_start=888
+  _globals['_STEPLOG']._serialized_end=966
+  _globals['_RECORDSTEPLOGS']._serialized_start=969
+  _globals['_RECORDSTEPLOGS']._serialized_end=1108
+  _globals['_STEPJOBSERVICE']._serialized_start=1111
+  _globals['_STEPJOBSERVICE']._serialized_end=1518
 # @@protoc_insertion_point(module_scope)

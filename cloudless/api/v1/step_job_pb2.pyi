@@ -40,32 +40,47 @@ class GetStepLogsResponse(_message.Message):
     def __init__(self, data: _Optional[bytes] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., note: _Optional[str] = ...) -> None: ...
 
 class GetStepInputRequest(_message.Message):
-    __slots__ = ("replica_id",)
+    __slots__ = ("replica_id", "check_only")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    CHECK_ONLY_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
-    def __init__(self, replica_id: _Optional[str] = ...) -> None: ...
+    check_only: bool
+    def __init__(self, replica_id: _Optional[str] = ..., check_only: bool = ...) -> None: ...
 
 class GetStepInputResponse(_message.Message):
-    __slots__ = ("input",)
+    __slots__ = ("input", "files")
+    class FilesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     INPUT_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
     input: str
-    def __init__(self, input: _Optional[str] = ...) -> None: ...
+    files: _containers.ScalarMap[str, str]
+    def __init__(self, input: _Optional[str] = ..., files: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ReportStepResultRequest(_message.Message):
-    __slots__ = ("replica_id", "status", "output", "problem", "problem_message", "files")
+    __slots__ = ("replica_id", "status", "output", "problem", "problem_message", "files", "output_stored", "output_items")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_MESSAGE_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
+    OUTPUT_STORED_FIELD_NUMBER: _ClassVar[int]
+    OUTPUT_ITEMS_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     status: _types_pb2.ReplicaStatus
     output: str
     problem: str
     problem_message: str
     files: int
-    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., output: _Optional[str] = ..., problem: _Optional[str] = ..., problem_message: _Optional[str] = ..., files: _Optional[int] = ...) -> None: ...
+    output_stored: bool
+    output_items: int
+    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., output: _Optional[str] = ..., problem: _Optional[str] = ..., problem_message: _Optional[str] = ..., files: _Optional[int] = ..., output_stored: bool = ..., output_items: _Optional[int] = ...) -> None: ...
 
 class ReportStepResultResponse(_message.Message):
     __slots__ = ()

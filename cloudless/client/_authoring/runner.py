@@ -6,7 +6,7 @@ import heapq
 import itertools
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -16,7 +16,7 @@ from cloudless.client._authoring.stubs import ACTOR, Stubs
 from cloudless.core.syntax import cron
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.resources.workflow.bpmn.names import workflow_name
-from cloudless.workflow.engine import calls, events, timers, timetable
+from cloudless.workflow.engine import calls, events, large_inputs, timers, timetable
 from cloudless.workflow.engine.advance import advance
 from cloudless.workflow.engine.graph import Executor, Graph, Timer
 from cloudless.workflow.engine.history import HistoryRecord, Type
@@ -37,6 +37,7 @@ from cloudless.workflow.engine.run import (
     visible_variables,
 )
 from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values.large import Reference
 
 EVENTS_MAX: Final = 50_000
 _MAIN: Final = 1
@@ -62,6 +63,7 @@ class ScenarioRunner:
         self._start_ms = self._now_ms = timers.due_ms(Timer.UNTIL, scenario.start, since_ms=0, fired=0) or 0
         self._runs: dict[int, Run] = {}
         self._live: dict[int, None] = {}
+        self._succeeded: dict[tuple[int, int], dict[int, str]] = {}  # details by run, parent token and index
         self._offered: list[tuple[int, int, int]] = []  # run, token and attempt
         self._replies: list[tuple[int, int, int, events.Event]] = []  # a heap of time, order, run and event
         self._order = itertools.count()
@@ -128,6 +130,8 @@ class ScenarioRunner:
         if advanced.run.done:
             del self._live[number]
         for record in advanced.history:
+            if record.type == Type.STEP_SUCCEEDED:
+                self._succeeded.setdefault((number, record.parent), {})[record.index] = record.detail
             if record.type == Type.ATTEMPT_STARTED:
                 self._offered.append((number, record.token, record.attempt))
             if record.node and not self._graphs[workflow].nodes[record.node].hidden:
@@ -224,11 +228,11 @@ class ScenarioRunner:
             return True
         node, step = self._graphs[workflow].nodes[token.node], self._step_id(workflow, token.node)
         if step in self._steps:
-            self._steps[step]["input"] = json.loads(task_input(run, token))
+            self._steps[step]["input"] = self._input(run, token)
         stub = self._stubs.name_for(step, node, token)
         if node.work is None or (stub is None and node.work.executor is Executor.CALL):
             return True
-        reply = self._stubs.reply(stub, step, node, token, json.loads(task_input(run, token)), self._now_ms)
+        reply = self._stubs.reply(stub, step, node, token, self._input(run, token), self._now_ms)
         if token.pending and node.work.executor is Executor.JOB:
             self._send(number, events.Begin(token.id, token.attempt))
         if reply is not None:
@@ -236,6 +240,14 @@ class ScenarioRunner:
                 self._send(number, events.Lease(token.id, "stub", _LEASE_MS))
             heapq.heappush(self._replies, (self._now_ms + reply[0], next(self._order), number, reply[1]))
         return True
+
+    def _input(self, run: Run, token: Token) -> Any:
+        def records(reference: Reference) -> Iterator[tuple[int, str]]:
+            for body in reference.tokens:
+                details = self._succeeded.get((run.id, body), {})
+                yield from (each for each in details.items() if reference.index in (None, each[0]))
+
+        return json.loads(large_inputs.expanded(task_input(run, token), run.header.origin.uid, records))
 
     def _deliver(self) -> bool:
         self._messages = [each for each in self._messages if each.until_ms >= self._now_ms]

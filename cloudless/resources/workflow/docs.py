@@ -199,6 +199,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "retry": "Retries of a failed attempt; none by default.",
         "timeout_ms": "Time for which an attempt may run, before it fails with the code Timeout.",
         "start_timeout_ms": "Longest wait for a node or worker; timeout by default, and for a job at least 1h.",
+        "files": "Earlier steps whose files a job finds in $CLOUDLESS_INPUT_FILES/STEP, or STEP/INDEX after forEach.",
         "skip_on": "Error codes that skip the step or item, instead of failing it.",
         "catch": "Handlers for errors.",
         "interrupts": "Times and messages that interrupt the step.",

@@ -363,6 +363,7 @@ class WorkflowStep:
     sensor: Annotated[StepSensor | None, Since(17)] = None
     pool: Annotated[str, Since(17)] = ""
     pool_slots: Annotated[int, Since(17)] = 0
+    files: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="files", default=())
 
 
 @quick_frozen

@@ -78,6 +78,9 @@ class Ordering:
             what = f"step {name!r} is unreachable from the first step"
             self._c.report(self._at(self.positions[name], "name"), what, "name it in the next of another step")
 
+    def step(self, name: str) -> WorkflowStep:
+        return self._steps[self.positions[name]]
+
     def may_read(self, reader: str, name: str) -> bool:
         """Whether the step `name` can have ended before `reader` starts by design, not only by chance."""
         return reader not in self._before or bool(self._before[reader] >> self.positions[name] & 1)

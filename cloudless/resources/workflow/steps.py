@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from cloudless.resources.workflow import actions, builtin_steps, pacing
+from cloudless.resources.workflow import actions, builtin_steps, job_steps, pacing
 from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX, Checker, TooLarge
 from cloudless.resources.workflow.model import StepLoop, StepOnLost, StepRetry, WorkflowSpec, WorkflowStep
 from cloudless.resources.workflow.ordering import Ordering, suggestion
@@ -54,6 +54,7 @@ _APPLIES_TO: Final[Mapping[str, tuple[str, Sequence[str]]]] = {
     "timeout_ms": ("timeout", (*_TASKS, "wait", "steps")),
     "interrupts": ("interrupts", (*_TASKS, "wait", "steps")),
     "start_timeout_ms": ("startTimeout", ("job", "worker", "http", "ai")),
+    "files": ("files", ("job",)),
     "on_lost": ("onLost", ("job", "worker", "http", "ai")),
     "sensor": ("sensor", ("job", "worker", "http")),
     "pool": ("pool", ("job", "worker", "http", "ai", "call")),
@@ -72,6 +73,7 @@ class Place:
 
     ordering: Ordering
     step: WorkflowStep
+    scope: str = ROOT  # the id of the list's owner
 
 
 class StepCompiler:
@@ -98,7 +100,7 @@ class StepCompiler:
         for index, step in enumerate(owner.steps):
             # Parallel branches meet at a join, and alternative ones pass it alone.
             join = Join.ACTIVE if incoming[step.name] > 1 else Join.ANY
-            self._step(f"{path}.{key}[{index}]", node_id, [*outer, Place(ordering, step)], join)
+            self._step(f"{path}.{key}[{index}]", node_id, [*outer, Place(ordering, step, node_id)], join)
         if owner.output_json:
             result = c.json(f"{path}.output", owner.output_json)
             self.check_references(path, outer, ordering)
@@ -170,6 +172,7 @@ class StepCompiler:
             timeout_ms=c.duration(f"{path}.timeout", step.timeout_ms),
             start_timeout_ms=c.duration(f"{path}.startTimeout", step.start_timeout_ms),
             skip_on=tuple(c.literal(f"{path}.skipOn[{at}]", code, "the code") for at, code in enumerate(step.skip_on)),
+            files=self._files(path, places),
             catches=_catches(c, path, scope, step),
             on_error=OnError((step.on_error or default or OnError.FAIL).lower()),
             incident_on_loss=step.on_lost is StepOnLost.INCIDENT,
@@ -189,6 +192,20 @@ class StepCompiler:
             raise TooLarge("spec.steps", f"the workflow has more than {limits.NODES_MAX} steps, interrupts and hooks")
         if self._bytes > GRAPH_BYTES_MAX:
             raise TooLarge("spec.steps", f"the compiled workflow is larger than {GRAPH_BYTES_MAX // 2**20} MiB")
+
+    def _files(self, path: str, places: Sequence[Place]) -> tuple[str, ...]:
+        c, names, found = self._c, places[-1].step.files, []
+        if names and not self._spec.bucket:
+            remedy = "set spec.bucket; `cloudlessctl bucket create NAME` makes one"
+            c.report(f"{path}.files", "files pass through a bucket, and the workflow names none", remedy)
+        for index, name in enumerate(names):
+            here = f"{path}.files[{index}]"
+            self._check_step(here, name, places, own=False)
+            if place := next((each for each in reversed(places) if name in each.ordering.positions), None):
+                found.append(_id(place.scope, name))
+                if not any(step.job for _, _, step in job_steps.walk([place.ordering.step(name)])):
+                    c.report(here, f"step {name!r} runs no job, so it has no files", "pass its output as input")
+        return tuple(dict.fromkeys(found))
 
     def _notifications(self, path: str, node_id: str, element: str, step: WorkflowStep) -> tuple[Hook, ...]:
         hooks, task = [], step.form or step.approval

@@ -11,7 +11,7 @@ from cloudless.workflow.engine.values.budget import Budget
 from cloudless.workflow.expressions import simple, tokens
 from cloudless.workflow.expressions.cel import compiler, syntax
 from cloudless.workflow.expressions.cel.interpreter import Interpreter
-from cloudless.workflow.expressions.cel.values import to_json
+from cloudless.workflow.expressions.cel.values import to_result
 from cloudless.workflow.expressions.context import Context, ExpressionError, References
 from cloudless.workflow.expressions.feel import decisions
 from cloudless.workflow.expressions.feel import interpreter as feel
@@ -87,7 +87,7 @@ def evaluate(value: Value, context: Context) -> Any:
     try:
         match value.language:
             case Language.CEL:
-                return meter.json(Interpreter(context, meter).run(value.text), to_json)
+                return meter.json(Interpreter(context, meter).run(value.text), to_result)
             case Language.TEMPLATE:
                 return templates.fill(json_values.decode(value.text), Interpreter(context, meter), meter)
             case Language.FEEL:

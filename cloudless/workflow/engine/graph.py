@@ -278,6 +278,7 @@ class Node(Stored, frozen=True):
     hooks: tuple[Hook, ...] = ()
     skip_on: Annotated[tuple[str, ...], Since(17)] = ()  # error codes
     start_timeout_ms: Annotated[int, Since(17)] = 0  # see `timeouts`
+    files: Annotated[tuple[str, ...], Since(17)] = ()  # the nodes whose files its job gets
     last_steps_decide: Annotated[bool, Since(17)] = False  # of a `dag`: only a step that none needs can fail it
     sensor: Annotated[Sensor | None, Since(17)] = None
     pool: Annotated[Pool | None, Since(17)] = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import events, inputs, limits, moves, outcomes, sensors, timeouts
+from cloudless.workflow.engine import events, inputs, limits, moves, outcomes, repetition, sensors, timeouts
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import EXIT, ROOT, Executor, Work
 from cloudless.workflow.engine.history import Type
@@ -24,7 +24,7 @@ from cloudless.workflow.engine.run import (
     StepState,
     Token,
 )
-from cloudless.workflow.engine.values import schemas
+from cloudless.workflow.engine.values import large, schemas
 from cloudless.workflow.engine.values.json_values import NULL, encode
 
 _ACTIVE = (Status.QUEUED, Status.RUNNING, Status.WAITING)
@@ -101,6 +101,7 @@ def lease(draft: RunDraft, event: events.Lease) -> None:
         raise FailedPrecondition(f"step {token.node} is not waiting for a worker", reason="TaskTaken")
     due_ms = draft.now_ms + event.duration_ms
     draft.update(token, status=Status.RUNNING, holder=event.worker, due_ms=due_ms, attempt_ms=draft.now_ms)
+    repetition.refill(draft, token)
     if token.pending:
         timeouts.began(draft, token)
 
@@ -124,6 +125,10 @@ def complete(draft: RunDraft, event: events.Complete) -> None:
         fail(draft, events.Fail(event.token, event.attempt, rejection, info=event.info))
         return
     schema = draft.node(token).schema
+    if schema and work.executor is Executor.JOB and large.references(event.output):
+        failure = Failure("OutputTooLarge", "outputSchema cannot check an output above 256 KiB")
+        fail(draft, events.Fail(token.id, event.attempt, failure, incident=True, info=event.info))
+        return
     if schema and (why := schemas.violation(schema, event.output)) is not None:
         message = f"the output does not match its schema: {why}"
         if work.executor is Executor.HUMAN:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import event_subprocesses, events, limits, moves, outcomes
+from cloudless.workflow.engine import event_subprocesses, events, items, limits, moves, outcomes
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ROOT, Node, OnError
 from cloudless.workflow.engine.handlers import token_of
@@ -193,6 +193,8 @@ def rerun(draft: RunDraft, event: events.Rerun) -> None:
             outcomes.discard(draft, live, StepState.CANCELLED)
     draft.record(Type.RUN_RERUN, nodes=encode([node.id for node in nodes]))
     moves.forget_steps(draft, ROOT_TOKEN, nodes)
+    for node in nodes:  # after a step that runs again, the items may have other inputs
+        items.plan_rerun(draft, node.id, resumes=not event.nodes and ids.isdisjoint(node.needs))
     if root.dag:
         outcomes.start_triggered(draft, token, draft.graph.members[ROOT])
         outcomes.close_if_empty(draft, draft.update(token, failure=_remaining_failure(draft)))

@@ -44,7 +44,7 @@ from cloudless.workflow.engine.run import (
     encode_part,
     step_key,
 )
-from cloudless.workflow.engine.values import schemas
+from cloudless.workflow.engine.values import json_values, large, schemas
 from cloudless.workflow.engine.values.json_values import NULL, encode, size
 from cloudless.workflow.engine.variables import Scope, as_name, assign, fields_of
 from cloudless.workflow.expressions.context import ExpressionError
@@ -203,6 +203,7 @@ def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
             candidates = (*_names(scope, work.candidates), *(f"group/{name}" for name in groups))
             if work.input is not None:
                 text = scope.json(work.input, "input")
+                _require_readable(draft, text, work.executor)
                 draft.require_room([(token.id, INPUT, text)])
                 draft.put(token.id, INPUT, text)
         finally:
@@ -220,6 +221,22 @@ def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
     if work.executor is Executor.CALL:
         draft.send(StartChild(token.id, token.attempt))
     return token
+
+
+def _require_readable(draft: RunDraft, text: str, reader: Executor | None) -> None:
+    """Nobody must get the reference to a large output in place of its value."""
+    found, remedy = large.references(text), ""
+    if any(each.run != draft.origin.uid for each in found):
+        remedy = "it cannot leave the run that made it, so merge it there"
+    elif found and reader is Executor.JOB:
+        if large.references(encode(json_values.decode(text) | {"input": None})):
+            remedy = "pass it in the step's input, not in a command or variable"
+    elif any(each.bucket for each in found):
+        remedy = "it is in the bucket, so pass it in the input of a job"
+    elif found and reader is not Executor.WORKER:
+        remedy = "pass it in the input of a job or a worker"
+    if remedy:
+        raise Blocked("ValueTooLarge", f"an output is too large for this step; {remedy}", incident=True)
 
 
 def _names(scope: Scope, values: Sequence[Value]) -> list[str]:
@@ -317,6 +334,7 @@ def _complete(draft: RunDraft, token: Token) -> None:
     if (publish := node.publish) is not None:
         name, key = scope.name(publish.name, "message name"), scope.name(publish.key, "correlation key")
         message = PublishMessage(name, key, scope.json(publish.payload, "payload"), publish.ttl_ms, publish.signal)
+        _require_readable(draft, message.payload, None)
         message_bytes = size(encode_part(message))
         waiting = [len(each.payload) for each in draft.outbox.values() if isinstance(each, PublishMessage)]
         draft.cost += len(waiting) // 8

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from cloudless.workflow.engine import event_subprocesses, hooks, joins, limits
+from cloudless.workflow.engine import event_subprocesses, hooks, items, joins, limits
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ANY_CODE, EXIT, Catch, Join, Node, OnError, Retry, catch_key
 from cloudless.workflow.engine.history import Type
@@ -64,10 +64,15 @@ def discard(draft: RunDraft, token: Token, state: StepState, failure: Failure | 
     output = draft.values(token.id).get(OUTPUT) if state is StepState.SUCCEEDED else None
     if token.role is not Role.WATCH and (token.visit or state is not StepState.CANCELLED):
         skipped = '"skipped"' if state is StepState.SKIPPED else None
-        draft.record(_RECORDED_AS[state], token, output=output, error=error_json(failure), state=skipped)
+        total = (
+            str(token.total) if token.total and state is not StepState.SUCCEEDED else None
+        )  # some may not have begun
+        draft.record(_RECORDED_AS[state], token, output=output, error=error_json(failure), state=skipped, items=total)
         if token.visit:
             hooks.fire(draft, token, "cancelled" if skipped else state.value, failure)
     keep_result(draft, token, state, output, failure)
+    if state in (StepState.FAILED, StepState.CANCELLED):
+        items.keep(draft, token)
     draft.remove(token)
 
 
@@ -225,12 +230,16 @@ def give_up(draft: RunDraft, token: Token, failure: Failure, payload: str = json
 
 
 def propagate(draft: RunDraft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
-    """Fails the token and its parent. In a `dag`, the other steps finish first."""
+    """Fails the token and its parent. The other steps of a `dag`, and the other items of a step, finish first."""
     if token.id == ROOT_TOKEN:
         end_run(draft, Phase.FAILED, failure)
         return
     parent = draft.tokens[token.parent]
-    if token.node == EXIT or (token.role is not Role.ITEM and draft.node(parent).dag):
+    if token.role is Role.ITEM:  # a catch handles the whole step, but must not hide another item's failure
+        waits = items.are_independent(draft, parent) and bool(parent.failure or not _catch_of(draft, parent, failure))
+    else:
+        waits = token.node == EXIT or draft.node(parent).dag
+    if waits:
         draft.update(parent, failure=parent.failure or failure)
         finish(draft, token, StepState.FAILED, failure)
     else:

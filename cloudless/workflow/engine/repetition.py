@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.workflow.engine import compensation, limits, outcomes
+from msgspec.structs import replace
+
+from cloudless.workflow.engine import compensation, items, limits, outcomes
 from cloudless.workflow.engine.draft import Blocked, RunDraft
-from cloudless.workflow.engine.graph import Each, Loop
+from cloudless.workflow.engine.graph import Each, Executor, Language, Loop
 from cloudless.workflow.engine.run import (
     ITEM_OUTPUT,
     ITEMS,
     OUTPUT,
     ROOT_TOKEN,
+    TALLY,
     VARIABLE,
     Role,
     Stage,
@@ -19,8 +22,8 @@ from cloudless.workflow.engine.run import (
     StepState,
     Token,
 )
-from cloudless.workflow.engine.values import json_values
-from cloudless.workflow.engine.variables import Scope, assign, stored
+from cloudless.workflow.engine.values import json_values, large
+from cloudless.workflow.engine.variables import Scope, assign, item_at, stored
 
 _SPARE_TOKENS: Final = 100  # that a fan-out leaves to the rest of the run
 
@@ -34,46 +37,89 @@ def repeat(draft: RunDraft, body: Token) -> None:
         _loop(draft, body, node.loop)
 
 
-def _items(draft: RunDraft, body: Token, each: Each) -> list[Any]:
-    if (text := draft.values(body.id).get(ITEMS)) is not None:
-        return list(json_values.decode(text))
+def _with_items(draft: RunDraft, body: Token, each: Each) -> Token:
+    """Evaluates the list, once for each visit."""
+    if ITEMS in draft.values(body.id):
+        return body
     value = Scope(draft, body).value(each.items, "the list to repeat over")
-    if isinstance(value, bool) or not isinstance(value, list | int) or (isinstance(value, int) and value < 0):
+    if (reference := large.reference_of(value)) is not None and reference.length:
+        total = reference.length
+    elif isinstance(value, list) or (type(value) is int and value >= 0):
+        total = len(value) if isinstance(value, list) else value
+    else:
         raise Blocked("ExpressionFailed", "the value to repeat over is neither a list nor a count")
-    if (len(value) if isinstance(value, list) else value) > limits.ITEMS_MAX:
+    if total > limits.ITEMS_MAX:
         message = f"a step can repeat over at most {limits.ITEMS_MAX} items; pass batches instead"
         raise Blocked("TooManyItems", message, incident=True)
-    items = value if isinstance(value, list) else list(range(value))
-    draft.put(body.id, ITEMS, stored(items, "the list to repeat over"))
-    return items
+    draft.cost += total // 128
+    draft.put(body.id, ITEMS, stored(list(range(total)) if type(value) is int else value, "the list to repeat over"))
+    items.resume(draft, body)
+    return draft.update(body, total=total)
 
 
 def _fan_out(draft: RunDraft, body: Token, each: Each) -> None:
-    items, live = _items(draft, body, each), len(draft.steps_in(body.id))
-    draft.cost += live // 8 + len(items) // 128
-    body = draft.update(body, total=len(items))
-    started, room = body.count, _room(draft, body) if body.count < len(items) else 0
-    while body.count < len(items) and (not live or (live != each.parallelism and room > 0)):
-        if draft.spent and body.count > started:
+    body, live = _with_items(draft, body, each), len(draft.steps_in(body.id))
+    draft.cost += live // 8
+    failure = body.failure if items.are_independent(draft, body) else None
+    end = body.count if failure and not each.keep_going else body.total
+    done, before = items.tally_of(draft, body).bits, live
+    room = min(_room(draft, body), _queue_room(draft, body)) if body.count < end else 0
+    while not live or (not 0 < each.parallelism <= live and room > 0):
+        ahead = done >> body.count
+        index = body.count + (~ahead & (ahead + 1)).bit_length() - 1  # the next that is not done
+        if index >= end:
+            break
+        if draft.spent and live > before:
             return  # the body stays ready, and goes on after the pause
-        room -= 1
-        named = {each.variable: items[body.count], each.counter: body.count + 1}
-        body = _start_item(draft, body, dict.fromkeys(each.locals) | named)
-        live += 1
+        item = item_at(draft.values(body.id)[ITEMS], index) if each.variable else None
+        named = {each.variable: item, each.counter: index + 1}
+        body = _start_item(draft, replace(body, count=index), dict.fromkeys(each.locals) | named)
+        live, room = live + 1, room - 1
     if live:
         draft.update(body, status=Status.OPEN)
-        return
-    if each.into or not draft.node(body).merge:
-        values = draft.values(body.id)
-        outputs = (values.get(f"{ITEM_OUTPUT}{index}", json_values.NULL) for index in range(len(items)))
-        collected = json_values.decode(f"[{','.join(outputs)}]")
-        text = stored(collected, "the list of outputs")
-        assign(draft, body.parent, {each.into: collected} if each.into else {}, local=False)
-        draft.put(body.id, OUTPUT, text)
-    for index in range(len(items)):
-        draft.put(body.id, f"{ITEM_OUTPUT}{index}", None)
-    draft.put(body.id, OUTPUT, draft.values(body.id).get(OUTPUT, json_values.NULL))
-    draft.update(body, stage=Stage.LEAVE, failure=None)
+    elif failure is not None:
+        outcomes.fail_attempt(draft, body, failure)
+    else:
+        draft.put(body.id, OUTPUT, _collected(draft, body, each))
+        items.drop_outputs(draft, body)
+        draft.put(body.id, TALLY, None)
+        draft.update(body, stage=Stage.LEAVE, failure=None)
+
+
+def _collected(draft: RunDraft, body: Token, each: Each) -> str | None:
+    """The output of a fan-out whose items have ended; None: it is skipped, as all of them were."""
+    node, values, tally = draft.node(body), draft.values(body.id), items.tally_of(draft, body)
+    if node.skip_on and tally.skipped == body.total:
+        return None
+    if node.merge and not each.into:
+        return values.get(OUTPUT, json_values.NULL)
+    outputs = (values.get(f"{ITEM_OUTPUT}{index}", json_values.NULL) for index in range(body.total))
+    text = f"[{','.join(outputs)}]"
+    if tally.large or (json_values.size(text) > limits.VALUE_BYTES_MAX and items.are_independent(draft, body)):
+        return items.reference(draft, body)
+    collected = json_values.decode(text)
+    text = stored(collected, "the list of outputs")
+    assign(draft, body.parent, {each.into: collected} if each.into else {}, local=False)
+    return text
+
+
+def _queue_room(draft: RunDraft, body: Token) -> int:
+    """How many more items may wait for workers of one type. A longer queue would make none of them faster."""
+    work = draft.node(body).work
+    polled = work is not None and work.executor in (Executor.WORKER, Executor.BUILTIN)
+    if not (
+        polled and work and work.type and work.type.language is Language.JSON and items.are_independent(draft, body)
+    ):
+        return limits.TOKENS_MAX
+    waiting = (Status.QUEUED, Status.READY, Status.POOLED)
+    return limits.QUEUED_ITEMS_MAX - sum(each.status in waiting for each in draft.children(body.id))
+
+
+def refill(draft: RunDraft, leased: Token) -> None:
+    """A worker has taken a task, so the queue of its fan-out has room."""
+    body = draft.tokens[leased.parent] if leased.role is Role.ITEM else None
+    if body is not None and body.status is Status.OPEN and body.count < body.total:
+        draft.update(body, status=Status.READY, stage=Stage.REPEAT)
 
 
 def _room(draft: RunDraft, body: Token) -> int:
@@ -125,6 +171,9 @@ def leave(draft: RunDraft, item: Token, state: StepState) -> None:
             enough = scope.holds(each.until, "the completion condition")
         if each.collect is not None or draft.node(item).merge:
             output = scope.json(each.collect, "the output element")
+    if items.are_independent(draft, body):
+        items.note_done(draft, body, item, output, skipped=state is StepState.SKIPPED)
+    elif each is not None and state is StepState.SUCCEEDED:
         if output != json_values.NULL:
             draft.require_room([(body.id, f"{ITEM_OUTPUT}{item.index}", output)])
         draft.put(body.id, f"{ITEM_OUTPUT}{item.index}", None if output == json_values.NULL else output)

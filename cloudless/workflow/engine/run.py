@@ -35,6 +35,9 @@ STEP_OUTPUT: Final = "s:"
 STEP_ERROR: Final = "x:"
 VISITS: Final = "n:"
 PREVIOUS: Final = "p:"
+TALLY: Final = "tally"  # this and the next two belong to `items`
+KEPT_ITEMS: Final = "kept:"
+RESUMES: Final = "resumes:"
 
 
 class Phase(StrEnum):

@@ -27,7 +27,7 @@ from cloudless.workflow.engine.run import (
     ancestry,
     step_key,
 )
-from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values import json_values, large
 from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.iso8601 import EPOCH
 
@@ -52,7 +52,8 @@ class Scope:
         if text is None:
             return None
         self.charge(len(text) // _BYTES_PER_COST)
-        return json_values.decode(text)
+        # A BPMN process has no large outputs, and FEEL has no type for them.
+        return large.decode(text) if self._draft.graph.root.keeps_steps else json_values.decode(text)
 
     def variable(self, name: str) -> Any:
         if name in self.extra:
@@ -117,7 +118,7 @@ class Scope:
             if name == "index":
                 return item.index
             if name == "item" and draft.node(item).each is not None:
-                return json_values.decode(draft.values(item.parent)[ITEMS])[item.index]
+                return large.opaque(item_at(draft.values(item.parent)[ITEMS], item.index))
         raise KeyError(name)
 
     def _evaluate(self, evaluate: Callable[[Value, Scope], T], value: Value, what: str) -> T:
@@ -169,6 +170,13 @@ class Scope:
             return self.variable(name)
         except KeyError:
             return None
+
+
+def item_at(items: str, index: int) -> Any:
+    """`items` is a list, or a reference to one."""
+    value = json_values.decode(items)
+    reference = large.reference_of(value)
+    return value[index] if reference is None else reference.element(index).value()
 
 
 def _with_field(base: Any, path: Sequence[str], value: Any) -> Any:

@@ -14,6 +14,19 @@ class ExpressionError(ValueError):
     """An expression is invalid or has no value here. The text says why, and never contains a variable's value."""
 
 
+@dataclass(frozen=True, slots=True)
+class LargeValue:
+    """An output that is stored outside the run. CEL can pass it on, and take the size of a list."""
+
+    reference: dict[str, Any]
+    length: int  # 0: unknown
+    may_be_null: bool = False
+
+    @staticmethod
+    def unreadable() -> ExpressionError:
+        return ExpressionError("the output is too large for expressions; pass it whole in the input of a job or worker")
+
+
 class Context(Protocol):
     """Values are decoded on demand, and shared: never change one. Unknown names raise KeyError."""
 

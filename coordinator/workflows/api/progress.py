@@ -48,6 +48,7 @@ class Step:
     due_ms: int = 0
     items: int = 0
     items_done: int = 0
+    items_failed: int = 0
     holder: str = ""
     child: int = 0
     failure: Failure | None = None
@@ -75,12 +76,14 @@ class Progress:
         elif record.type == Type.STEP_STARTED:
             self._steps[record.node] = Step("running", step.visits + 1, record.token, started_ms=record.time_ms)
         elif record.type in _ENDED and of_item:
-            step.items_done += record.type != Type.STEP_CANCELLED
+            step.items_done += record.type in (Type.STEP_SUCCEEDED, Type.STEP_SKIPPED)
+            step.items_failed += record.type == Type.STEP_FAILED
         elif record.type in _ENDED:
             if record.type == Type.STEP_SKIPPED and record.token != step.token:  # it never started
                 step = self._steps[record.node] = Step(visits=step.visits, token=record.token)
             step.state, step.ended_ms = detail.get("state", _ENDED[record.type]), record.time_ms
             step.failure = failure_in(detail)
+            step.items = max(step.items, detail.get("items", 0))
         else:
             _add_detail(step, record, detail)
 
@@ -106,6 +109,8 @@ def _add_detail(step: Step, record: HistoryRecord, detail: dict[str, Any]) -> No
         step.attempt = record.attempt
     elif record.type in _ATTEMPT_ENDED:
         step.holder, step.info, step.failure = detail.get("holder", ""), detail.get("info"), failure_in(detail)
+    elif record.type == Type.ITEMS_KEPT:
+        step.items = step.items_done = detail["count"]
     elif record.type == Type.CHILD_STARTED:
         step.child = detail["run"]
     elif record.type == Type.CHECKS_EVALUATED:

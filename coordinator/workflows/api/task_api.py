@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -17,10 +18,10 @@ from cloudless.coordinator.workflows.api import callers, listing, people, readin
 from cloudless.coordinator.workflows.api.callers import canonical_json, in_range, person_in, short_text
 from cloudless.coordinator.workflows.api.operations import OperationResult, Target
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, find_version
-from cloudless.coordinator.workflows.runs import index
+from cloudless.coordinator.workflows.runs import index, inputs
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
-from cloudless.coordinator.workflows.runs.polling import Poll
+from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.core.model import Role
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.model import WorkflowSpec
@@ -190,7 +191,16 @@ class WorkerService:
         wait_s = min(wait_s, _WAIT_WITHOUT_DEADLINE_S if remaining_s is None else max(0, remaining_s - _ANSWER_S))
         if not wait_s:  # it has one look, which must show what was started on another coordinator
             await self._engine.store.read_barrier()
-        return pb.PollTasksResponse(tasks=map(views.worker_task, await self._engine.polls.poll(poll, wait_s)))
+        return pb.PollTasksResponse(tasks=await self._tasks(await self._engine.polls.poll(poll, wait_s)))
+
+    async def _tasks(self, leased: Sequence[Leased]) -> list[pb.WorkerTask]:
+        tasks = []
+        for each in leased:
+            task = views.worker_task(each)
+            with contextlib.suppress(InvalidArgument):  # it has become an incident
+                task.input_json = await inputs.whole(self._engine, each.run, each.token, task.input_json)
+                tasks.append(task)
+        return tasks
 
     async def RenewTask(self, request: pb.RenewTaskRequest, _: Any) -> pb.RenewTaskResponse:
         retries = _optional(request, "retries", RETRIES_MAX)
@@ -207,7 +217,7 @@ class WorkerService:
         output = await canonical_json(request.namespace, request.output_json, "the output")
         failure, leased = await workers.complete(self._engine, task, output, actor=current().caller.actor, then=then)
         rejection = "" if failure is None else f"{failure.code}: {failure.message}"
-        return pb.CompleteTaskResponse(tasks=map(views.worker_task, leased), rejection=rejection)
+        return pb.CompleteTaskResponse(tasks=await self._tasks(leased), rejection=rejection)
 
     async def FailTask(self, request: pb.FailTaskRequest, _: Any) -> pb.FailTaskResponse:
         task = _attempt(request)

@@ -134,6 +134,7 @@ def _step(node: Node, step: Step, mask: Mask) -> run_pb2.WorkflowRunStep:
         error=_error(step.failure, mask, _LISTED_MESSAGE_CHARS_MAX),
         items=step.items,
         items_done=step.items_done,
+        items_failed=step.items_failed,
         holder=step.holder,
         child=step.child,
         info_json="" if step.info is None else mask.json(json_values.encode(step.info)),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import step_job_pb2 as pb
@@ -14,9 +15,11 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Service
 from cloudless.coordinator.workflows.jobs import logs, reports
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on
 from cloudless.coordinator.workflows.jobs.state import StepLog
+from cloudless.coordinator.workflows.runs import inputs
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.errors import FailedPrecondition
-from cloudless.workflow.engine.run import task_input
+from cloudless.workflow.engine.run import ancestry, task_input
 from cloudless.workflow.engine.values import json_values
 
 
@@ -32,9 +35,16 @@ class StepJobs(BaseHandlers):
         token = None if live is None else live[1].tokens.get(step.token)
         if live is None or token is None or token.attempt != step.attempt:
             raise FailedPrecondition("the attempt has ended", reason="AttemptEnded")
-        return pb.GetStepInputResponse(
-            input=json_values.encode(json_values.decode(task_input(live[1], token))["input"])
-        )
+        if request.check_only:
+            return pb.GetStepInputResponse()
+        engine, (version, run) = engine_of(self._backend), live
+        text = json_values.encode(json_values.decode(task_input(run, token))["input"])
+        response = pb.GetStepInputResponse(input=await inputs.whole(engine, run, token, text))
+        nodes, scopes = graph_of(version).nodes, list(ancestry(run.tokens, token.parent))
+        for source in nodes[token.node].files:
+            found = await engine.store.tables.read(partial(inputs.files_of, run_id=run.id, node=source, scopes=scopes))
+            response.files.update({nodes[source].name: ""} | found)
+        return response
 
     async def ReportStepResult(self, request: pb.ReportStepResultRequest, context: Any) -> pb.ReportStepResultResponse:
         await reports.report(engine_of(self._backend), await self._node(request), from_proto(request, StepResult))

@@ -22,7 +22,7 @@ from cloudless.resources.workflow import job_steps
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine.run import Run, Token, task_input
-from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values import json_values, large
 
 WORKFLOW_LABEL: Final = "cloudless.dev/workflow"
 RUN_LABEL: Final = "cloudless.dev/run"
@@ -57,6 +57,7 @@ def put_job(state: State, version: WorkflowVersion, run: Run, token: Token, *, n
         has_input=values["input"] is not None,
         bucket=workflow.bucket,
         prefix=f"{version.name}/{run.id}/{token.node}/{token.visit}/" if workflow.bucket else "",
+        downloads=bool(step.files) or any(each.bucket for each in large.references(task_input(run, token))),
         verbatim=tuple(_filled_variables(step.job, filled)),
     )
     labels = {WORKFLOW_LABEL: version.name, RUN_LABEL: str(run.id)}

@@ -8,9 +8,11 @@ from typing import Final
 from prometheus_client import Counter
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of
 from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
 from cloudless.coordinator.workflows.runs.engine import RunEngine
+from cloudless.coordinator.workflows.runs.transaction import UPGRADED_SCHEMA
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow import step_jobs
@@ -24,6 +26,8 @@ _ENDED: Final = ("RunNotLive", "TaskNotFound", "AttemptEnded")
 async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
     """Repeatable. Raises NotFound (StepNotAssigned) once the job is gone."""
     replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
+    if schema_of_all(engine.store.snapshot.state) < UPGRADED_SCHEMA:
+        result = replace(result, output_stored=False)
     await end_attempt(engine, replica.namespace, step.run, event_of(replica, step, result))
 
 

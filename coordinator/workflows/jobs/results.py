@@ -13,7 +13,7 @@ from cloudless.errors import InvalidArgument, NotFound
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.run import Failure
-from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values import json_values, large
 
 _RETRY_AFTER_S_MAX: Final = 366 * 86_400
 _JOB_FAILED: Final = "JobFailed"
@@ -29,6 +29,8 @@ class StepResult:
     problem: str = ""
     problem_message: str = ""
     files: int = 0
+    output_stored: bool = False
+    output_items: int = 0
 
 
 def attempt_on(state: State, node_id: str, replica_id: str) -> tuple[Replica, StepAttempt]:
@@ -55,7 +57,7 @@ def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.
     detail = f": {status.message}" if status.message else ""
     if ended_by_device(status):
         return events.Lose(*attempt, f"node {replica.node_id} stopped it: {status.reason}{detail}", info)
-    output, problem = _output(result)
+    output, problem = _output(step, result)
     if status.phase is ReplicaPhase.SUCCEEDED and problem is None:
         return events.Complete(*attempt, output, info)
     if status.phase is ReplicaPhase.SUCCEEDED and problem is not None:
@@ -69,7 +71,10 @@ def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.
     )
 
 
-def _output(result: StepResult) -> tuple[str, Failure | None]:
+def _output(step: StepAttempt, result: StepResult) -> tuple[str, Failure | None]:
+    if result.output_stored and step.bucket and result.problem == step_jobs.OUTPUT_TOO_LARGE:
+        url, run_uid = f"s3://{step.bucket}/{step_jobs.output_key(step)}", step.key.partition("/")[0]
+        return large.Reference(run_uid, max(result.output_items, 0), url=url, bucket=True).text(), None
     if result.problem:
         return json_values.NULL, Failure(result.problem, result.problem_message)
     try:

@@ -14,8 +14,9 @@ from cloudless.coordinator.workflows.runs.index import Bucket, Entry, RunIndex, 
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import shares
 from cloudless.errors import ResourceExhausted
-from cloudless.workflow.engine import events
+from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.run import INPUT, Run, Status, Token
+from cloudless.workflow.engine.values import large
 
 POLLS_MAX: Final = 10_000  # that wait on one coordinator
 RESPONSE_BYTES_MAX: Final = 2**20  # of inputs; the task that crosses it is the last
@@ -118,7 +119,7 @@ class Polls:
             token = None if run is None else run.tokens.get(token_id)
             if run is not None and token is not None and _offered_in(transaction, run, token) == poll.bucket:
                 leased.append(_lease(transaction, poll, run, token))
-                size += len(run.value(token_id, INPUT) or "") or run.header.variable_bytes
+                size += _input_bytes(run, token)
         return leased
 
     def lease_ready(self, transaction: Transaction, poll: Poll) -> list[Leased]:
@@ -130,7 +131,7 @@ class Polls:
                     break
                 if token.status is Status.QUEUED and _offered_in(transaction, pending.run, token) == poll.bucket:
                     leased.append(_lease(transaction, poll, pending.run, token))
-                    size += len(pending.run.value(token.id, INPUT) or "") or pending.run.header.variable_bytes
+                    size += _input_bytes(pending.run, token)
         return leased
 
     def hand_over(self, transaction: Transaction) -> Callable[[bool], None]:
@@ -149,6 +150,12 @@ class Polls:
                     waiter.future.set_result([leased] if applied else [])
 
         return settle
+
+
+def _input_bytes(run: Run, token: Token) -> int:
+    """At most."""
+    text = run.value(token.id, INPUT) or ""
+    return limits.LARGE_BYTES_MAX if large.references(text) else len(text) or run.header.variable_bytes
 
 
 def _offered_in(transaction: Transaction, run: Run, token: Token) -> Bucket | None:

@@ -19,6 +19,7 @@ from typing import Any, Final, TypeAlias, TypeVar, cast
 from cloudless.coordinator.access.core.quotas.limits import runs_limit
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workflows.core.records import EngineRecord, LiveRun, WorkflowVersion, live_run
 from cloudless.coordinator.workflows.runs import admission, summaries
 from cloudless.coordinator.workflows.runs.commands import (
@@ -46,6 +47,7 @@ from cloudless.workflow.engine.values import json_values
 T = TypeVar("T")
 
 GUARDS: Final = 4096
+UPGRADED_SCHEMA: Final = 17  # has independent items, large outputs and migration
 _ID_BLOCK: Final = 1000
 _OVERHEAD_BYTES: Final = 100  # of a change or a history record in an entry
 
@@ -128,6 +130,10 @@ class Transaction:
     @property
     def writes(self) -> bool:
         return bool(self.runs or self.written)
+
+    @property
+    def upgraded(self) -> bool:
+        return schema_of_all(self.state) >= UPGRADED_SCHEMA
 
     @property
     def full(self) -> bool:
@@ -214,7 +220,9 @@ class Transaction:
             raise Held(run_id)
         use = self._use(version.namespace)
         room_bytes, crowded = admission.growth_bytes(use), admission.is_crowded(use)
-        work = partial(advance, graph_of(version), run, event, room_bytes=room_bytes, crowded=crowded)
+        work = partial(
+            advance, graph_of(version), run, event, room_bytes=room_bytes, crowded=crowded, upgraded=self.upgraded
+        )
         key = () if self._memo is None else (run_id, version.uid, self._repeatable(event), run)
         advanced = self._computed(key, work, run_id)
         self.cost += advanced.cost

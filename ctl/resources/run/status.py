@@ -70,7 +70,9 @@ def detail(step: Any, token: Any | None, now_ms: int | None) -> str:
     left = f" in {span(step.due_ms - now_ms + 999)}" if now_ms is not None and step.due_ms > now_ms else ""
     parts = []
     if step.items:
-        parts.append(f"{step.items_done} of {step.items} done")
+        parts.append(
+            f"{step.items_done} of {step.items} done" + f", {step.items_failed} failed" * bool(step.items_failed)
+        )
     elif step.visits > 1:
         parts.append(f"visit {step.visits}")
     if step.attempt > 1:

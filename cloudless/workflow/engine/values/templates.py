@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from cloudless.workflow.expressions.cel import functions
 from cloudless.workflow.expressions.cel.interpreter import Interpreter
-from cloudless.workflow.expressions.cel.values import to_json
+from cloudless.workflow.expressions.cel.values import to_result
 from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.meter import Meter
 
@@ -124,5 +124,5 @@ def fill(template: Any, interpreter: Interpreter, meter: Meter, depth: int = 0) 
     meter.text(len(template))
     parts = split(template)
     if _is_one(parts):
-        return meter.json(interpreter.run(parts[1]), to_json)
+        return meter.json(interpreter.run(parts[1]), to_result)
     return "".join(functions.as_text(meter, interpreter.run(p)) if at % 2 else p for at, p in enumerate(parts))

@@ -26,7 +26,7 @@ from cloudless.workflow.expressions.cel.values import (
     to_json,
     type_name,
 )
-from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.context import ExpressionError, LargeValue
 from cloudless.workflow.expressions.meter import Meter
 
 _TIME_PARTS: Final = (
@@ -165,6 +165,8 @@ def _program(name: str, wrappers: tuple[str, ...]) -> Any:
 
 
 def _size(_meter: Meter, value: Any) -> Any:
+    if type(value) is LargeValue and value.length:
+        return value.length
     return len(value) if type(value) in (str, bytes, list, dict) else NotImplemented
 
 
@@ -259,7 +261,7 @@ _OWN: Final[dict[str, Callable[..., Any]]] = {
     ".size": _size,
     "string": lambda _, value: value if type(value) is str else NotImplemented,
     "dyn": lambda _, value: value,
-    "type": lambda _, value: TypeName(TYPE_NAMES[type(value)]),
+    "type": lambda _, value: TypeName(TYPE_NAMES.get(type(value)) or type_name(value)),
     "matches": _matches,
     ".matches": _matches,
     "toJson": json_text,

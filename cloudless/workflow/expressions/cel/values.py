@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final
 
-from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.context import ExpressionError, LargeValue
 from cloudless.workflow.expressions.meter import Meter
 
 
@@ -44,6 +44,8 @@ NUMBERS: Final = (int, UInt, float)
 
 
 def type_name(value: Any) -> str:
+    if type(value) is LargeValue:  # only a step that reads it knows its type
+        raise value.unreadable()
     return "null" if value is None else TYPE_NAMES[type(value)]
 
 
@@ -67,6 +69,10 @@ def sorted_keys(mapping: dict[Any, Any], meter: Meter) -> list[Any]:
 def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool:
     kind = type(left)
     meter.spend(1)
+    if kind is LargeValue or type(right) is LargeValue:
+        large, other = (left, right) if kind is LargeValue else (right, left)
+        if other is not None or large.may_be_null:
+            raise LargeValue.unreadable()
     if kind is not type(right):
         return kind in NUMBERS and type(right) in NUMBERS and bool(left == right)
     if kind is list:
@@ -99,4 +105,11 @@ def to_json(value: Any) -> Any:
             return f"{Decimal(value // timedelta(microseconds=1)).scaleb(-6).normalize():f}s"
         case Maybe():
             return value.value
+        case LargeValue():
+            raise value.unreadable()
     return value.name
+
+
+def to_result(value: Any) -> Any:
+    """As `to_json`, for the result of a whole expression."""
+    return value.reference if type(value) is LargeValue else to_json(value)

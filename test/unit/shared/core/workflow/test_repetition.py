@@ -30,11 +30,11 @@ def test_a_fan_out_needs_a_list_or_a_count(value, phase):
     assert fan(Each(const(value))).phase == phase
 
 
-def test_each_item_has_its_own_retries_and_a_failed_one_cancels_the_rest():
+def test_each_item_has_its_own_retries_and_a_failed_one_lets_the_others_finish():
     run = fan(Each(const(2)), retry=Retry(1))
     run.fail(items(run)[0]).fail(items(run)[1])
     assert [each.attempt for each in items(run)] == [2, 2]
-    assert run.fail("a").phase is Phase.FAILED
+    assert run.fail("a").complete("a").phase is Phase.FAILED
 
 
 def test_a_tolerated_item_gives_null():

@@ -1,0 +1,152 @@
+"""Puts the files and large outputs of earlier steps into a step's directory. Like `uploads`, it runs in a process.
+
+Whoever can write to the bucket chooses the names of objects, and the agent may be root: no name leaves the directory,
+and no link is followed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import os
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final, Protocol
+
+import msgspec
+
+from cloudless.agent.runtime.step_variables import INPUT, INPUT_FILES
+from cloudless.agent.steps.uploads import in_process
+from cloudless.errors import CloudlessError, InvalidArgument, NotFound
+from cloudless.host.files import write_atomic
+from cloudless.s3.endpoint import S3Directory, S3Location
+from cloudless.workflow.engine import large_inputs, limits
+from cloudless.workflow.engine.values import large
+
+_AT_ONCE: Final = 4
+_DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+class Objects(Protocol):
+    def sizes(self, prefix: str) -> dict[str, int]: ...
+
+    def download(self, name: str) -> Iterator[bytes]: ...
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class StepInputs:
+    """`text` and `files` are as in `GetStepInputResponse`. Only URLs below `run_url` are read."""
+
+    directory: str
+    run_url: str
+    text: str
+    files: Mapping[str, str]
+
+    def name_of(self, url: str) -> str:
+        if not url.startswith(self.run_url) or ".." in url.split("/"):
+            raise _missing(f"{url[:200]} is not below {self.run_url}")
+        return url.removeprefix(self.run_url)
+
+
+async def download(location: S3Location, inputs: StepInputs) -> None:
+    """`location` is that of `inputs.run_url`. Raises as `place` and `S3Directory` do."""
+    await in_process(__name__, {"location": dataclasses.asdict(location), "inputs": dataclasses.asdict(inputs)})
+
+
+def place(objects: Objects, inputs: StepInputs) -> None:
+    """Blocks, and may be repeated. The input file is written last. Raises InvalidArgument, and OSError."""
+    try:
+        with ThreadPoolExecutor(_AT_ONCE) as pool:
+            list(pool.map(lambda path: _place_files(objects, inputs, path), inputs.files))
+        write_atomic(Path(inputs.directory, INPUT), _whole_input(objects, inputs).encode(), mode=0o444)
+    except NotFound as error:
+        raise _missing(error.message) from None
+
+
+def _missing(what: str) -> InvalidArgument:
+    return InvalidArgument(f"{what}; rerun from the step that made it", reason="InputMissing")
+
+
+def _place_files(objects: Objects, inputs: StepInputs, path: str) -> None:
+    base = [INPUT_FILES, *_segments(path)]
+    os.close(_made(inputs.directory, base))
+    if not (url := inputs.files[path]):
+        return
+    prefix = inputs.name_of(url)
+    if not (names := [name for name in objects.sizes(prefix) if not name.endswith("/")]):
+        raise _missing(f"{url} is no longer in the bucket")
+    for name in names:
+        _write(inputs.directory, [*base, *_segments(name.removeprefix(prefix))], objects.download(name))
+
+
+def _segments(path: str) -> list[str]:
+    segments = path.split("/")
+    if not path.isprintable() or not {"", ".", ".."}.isdisjoint(segments):
+        raise InvalidArgument(f"{path[:200]!r} in the bucket cannot be the name of a file", reason="InvalidFiles")
+    return segments
+
+
+def _made(directory: str, segments: Sequence[str]) -> int:
+    """Opens a directory, which it makes if needed."""
+    parent = os.open(directory, _DIRECTORY)
+    for name in segments:
+        try:
+            with contextlib.suppress(FileExistsError):
+                os.mkdir(name, 0o755, dir_fd=parent)
+            inner = os.open(name, _DIRECTORY, dir_fd=parent)
+        finally:
+            os.close(parent)
+        parent = inner
+    return parent
+
+
+def _write(directory: str, segments: Sequence[str], pieces: Iterable[bytes]) -> None:
+    parent = _made(directory, segments[:-1])
+    try:
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(segments[-1], dir_fd=parent)
+        with open(os.open(segments[-1], os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644, dir_fd=parent), "wb") as file:
+            file.writelines(pieces)
+    finally:
+        os.close(parent)
+
+
+def _whole_input(objects: Objects, inputs: StepInputs) -> str:
+    bytes_left = limits.LARGE_BYTES_MAX - len(inputs.text)
+
+    def read(reference: large.Reference) -> str:
+        nonlocal bytes_left
+        data = bytearray()
+        for piece in objects.download(inputs.name_of(reference.url)):
+            data += piece
+            if (bytes_left := bytes_left - len(piece)) < 0:
+                raise large_inputs.too_large()
+        try:
+            if reference.index is None:
+                return bytes(msgspec.json.decode(data, type=msgspec.Raw)).decode()
+            return bytes(msgspec.json.decode(data, type=list[msgspec.Raw])[reference.index]).decode()
+        except (msgspec.DecodeError, ValueError, IndexError, RecursionError):
+            raise _missing(f"{reference.url} has been overwritten") from None
+
+    return large.replaced(inputs.text, read)
+
+
+def _main() -> None:
+    order = json.loads(sys.stdin.buffer.readline())
+    os.umask(0o022)  # the step may run as any user
+    try:
+        with contextlib.closing(S3Directory(S3Location(**order["location"]))) as bucket:
+            place(bucket, StepInputs(**order["inputs"]))
+    except CloudlessError as error:
+        json.dump([error.code, error.message, error.reason], sys.stdout)
+    except OSError as error:
+        json.dump(
+            [InvalidArgument.code, f"cannot write the step's files: {error.strerror}", "InvalidFiles"], sys.stdout
+        )
+
+
+if __name__ == "__main__":
+    _main()

@@ -1,0 +1,85 @@
+"""Reads what a task gets from earlier steps and the run's state does not hold: large outputs, and where files are."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from functools import partial
+from typing import Final
+
+from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.runs.engine import RunEngine
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.workflow.engine import events, large_inputs
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Failure, Role, Run, Token
+from cloudless.workflow.engine.values import large
+
+_PAGE: Final = 200
+
+
+async def whole(engine: RunEngine, run: Run, token: Token, text: str) -> str:
+    """`text` is the token's input. If that is too large, the attempt gets an incident, and this raises
+    InvalidArgument."""
+    if not large.references(text):
+        return text
+    origin = run.header.origin
+    try:
+        return await engine.store.tables.read(
+            lambda view: large_inputs.expanded(text, origin.uid, partial(_item_records, view, run.id))
+        )
+    except InvalidArgument as error:
+        event = events.Fail(token.id, token.attempt, Failure(error.reason, error.message), incident=True)
+        with contextlib.suppress(NotFound, FailedPrecondition):  # the attempt has ended
+            await engine.send(origin.namespace, run.id, event)
+        raise
+
+
+def _item_records(view: View, run_id: int, reference: large.Reference) -> Iterator[tuple[int, str]]:
+    after, index = 0, -1 if reference.index is None else reference.index
+    while rows := view.query(
+        "SELECT sequence, item, detail FROM workflow_history WHERE run = ? AND sequence > ? AND ? IN (-1, item) "
+        "AND type = 'step.succeeded' AND parent IN (SELECT value FROM json_each(?)) ORDER BY sequence LIMIT ?",
+        (run_id, after, index, json.dumps(reference.tokens), _PAGE),
+    ):
+        yield from ((item, detail) for _, item, detail in rows)
+        if len(rows) < _PAGE:
+            return
+        after = rows[-1][0]
+
+
+def files_of(view: View, run_id: int, node: str, scopes: Collection[int]) -> dict[str, str]:
+    """The files of the step's last visit within one of the tokens `scopes`: `s3://` prefixes, by directory.
+
+    The directory is the step's name, followed by the index of each item and the name of each nested step.
+    """
+    rows = view.query(
+        "SELECT type, node, token, parent, item, "
+        "json_extract(nullif(detail, ''), '$.role', '$.info.files', '$.tokens') "
+        "FROM workflow_history WHERE run = ?1 AND (node = ?2 OR substr(node, 1, length(?2) + 1) = ?2 || '.') "
+        "AND type IN ('attempt.succeeded', 'items.kept', 'step.succeeded', 'step.failed', 'step.skipped', "
+        "'step.cancelled') ORDER BY sequence",
+        (run_id, node),
+    )
+    urls: dict[int, str | None] = {}
+    parts: dict[int, dict[str, int]] = defaultdict(dict)  # by token: the last token of each directory in it
+    for type_, step, token, parent, index, facts in rows:
+        role, url, earlier = json.loads(facts) if facts else (None, None, None)
+        if type_ == Type.ATTEMPT_SUCCEEDED:
+            urls[token] = url
+        elif type_ == Type.ITEMS_KEPT:
+            parts[token] = dict(parts[earlier[-1]])
+        else:
+            parts[parent][str(index) if role == Role.ITEM else step.rpartition(".")[2]] = token
+            if type_ != Type.STEP_SUCCEEDED:  # such as after a failed check
+                urls.pop(token, None)
+
+    def below(token: int, path: str) -> Iterator[tuple[str, str]]:
+        if found := urls.get(token):
+            yield path, found
+        for name, inner in parts[token].items():
+            yield from below(inner, f"{path}/{name}")
+
+    return dict(each for scope in scopes for name, token in parts[scope].items() for each in below(token, name))
