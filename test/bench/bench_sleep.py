@@ -61,9 +61,7 @@ def node_mib(fabric: LocalFabric, root: Path) -> float:
     """The agent, containerd and any shims."""
     until_empty(fabric)
     time.sleep(SETTLE_S)
-    sizes = [status_mib(pid, "VmRSS") for pid in (fabric.pid("agent-n1"), *processes(str(root / "containerd")))]
-    print("MiB of the agent and of containerd's processes:", *(f"{each:.1f}" for each in sizes))
-    return sum(sizes)
+    return sum(status_mib(pid, "VmRSS") for pid in {fabric.pid("agent-n1"), *processes(str(root / "containerd"))})
 
 
 def scale_ms(fabric: LocalFabric) -> float:
