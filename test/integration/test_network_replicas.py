@@ -699,6 +699,7 @@ async def test_close_leaves_no_table_update_in_flight(clean, tmp_path, monkeypat
     await network.start({})
     await network.ensure("one", [])
     monkeypatch.setattr(nft, "run", slow)
+    network._table.outdate()
     network._subnets.use(frozenset())  # as when the last replica leaves
     await asyncio.to_thread(began.wait, 20)
     asyncio.get_running_loop().call_later(0.1, may_end.set)

@@ -63,7 +63,8 @@ def _is_outdated(record: WorkloadRecord, command: ApplyPlan) -> bool:
     """Whether a user changed the workload (spec, replica count, pause) after the plan was made. That change has
     triggered a new plan. Workloads without a rollout or runs skip the check, as they do on members of schema 2."""
     known = record.rollout is not None or record.spec.type in RUN_TYPES
-    return known and 0 < command.planned_at_index < record.revision
+    # A wake-up leaves the revision alone, and the stops that were planned before it must not follow it.
+    return known and 0 < command.planned_at_index < max(record.revision, record.sleep.epoch if record.sleep else 0)
 
 
 def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:

@@ -63,6 +63,16 @@ def test_a_change_while_it_closes_prevents_the_sleep(command):
     assert not fabric.apply(late).result.accepted
 
 
+def test_a_stop_that_was_planned_before_a_wake_up_is_dropped():
+    fabric = Sleepy()
+    fabric.enter("web", SleepPhase.AWAKE, SleepPhase.CLOSING)
+    fabric.apply(c.ChangeSleep(NAMESPACE, ("web",), SleepPhase.ASLEEP, fabric.index))
+    late = c.ApplyPlan(NAMESPACE, "web", fabric.index, stops=(c.PlannedStop(fabric.replicas("web")[0].id, "Stopped"),))
+    fabric.apply(wake_up(fabric.state, NAMESPACE, ["web"], ""))
+    fabric.apply(late)
+    assert not fabric.replicas("web")[0].stopping
+
+
 def test_no_connection_undoes_a_users_stop():
     fabric = Sleepy()
     fabric.enter("web")
