@@ -58,10 +58,20 @@ class Runs:
         steps = _runs.unary("CancelWorkflowRun", namespace or self._namespace, id, reason=reason)
         return run(self._transport, steps)
 
-    def rerun(self, id: int, steps: Sequence[str] = (), *, namespace: str | None = None) -> WorkflowRun:
-        """Runs these top-level steps and those after them again, in the same run. By default: those that failed."""
+    def rerun(
+        self, id: int, steps: Sequence[str] = (), *, latest: bool = False, namespace: str | None = None
+    ) -> WorkflowRun:
+        """Runs these top-level steps and those after them again, in the same run. By default: those that failed.
+        With `latest`, the run first moves to the current version of its workflow."""
         named = _runs.names(steps, "steps")
-        return run(self._transport, _runs.unary("RerunWorkflowRun", namespace or self._namespace, id, steps=named))
+        return run(
+            self._transport,
+            _runs.unary("RerunWorkflowRun", namespace or self._namespace, id, steps=named, latest=latest),
+        )
+
+    def migrate(self, id: int, *, namespace: str | None = None) -> WorkflowRun:
+        """Moves a live run to the current version of its workflow. Raises FailedPrecondition if it does not fit."""
+        return run(self._transport, _runs.unary("MigrateWorkflowRun", namespace or self._namespace, id))
 
     def resolve(
         self,

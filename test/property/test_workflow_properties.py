@@ -9,7 +9,7 @@ from cloudless.errors import CloudlessError
 from cloudless.testing.checkers.run_history import check_history
 from cloudless.testing.soak import repetitions
 from cloudless.testing.workflow import bpmn
-from cloudless.testing.workflow.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR, compiled, random_spec
+from cloudless.testing.workflow.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR, compiled, random_spec, revised
 from cloudless.testing.workflow.workflows import Runs
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine import run as runs
@@ -28,6 +28,7 @@ def any_event(rng, run):
         (1, events.Fail(token.id, attempt, Failure("Broken"), incident=True)),
         (2, events.Lose(token.id, attempt, "gone")),
         (3, events.Lease(token.id, "worker", rng.choice((1, 1000)))),
+        (1, events.Begin(token.id, attempt)),
         (1, events.Renew(token.id, attempt, 1000)),
         (1, events.Assign(token.id, "user/a")),
         (4, events.Deliver(token.id)),
@@ -65,22 +66,33 @@ def test_random_events_break_no_rule_and_no_run_gets_stuck(first, monkeypatch):
         # With short turns, events arrive while a run is paused between any two stages.
         monkeypatch.setattr("cloudless.workflow.engine.limits.COST_PER_ADVANCE", rng.choice((1, 30, 20_000)))
         world.publish("child", compiled(random_spec(rng, steps_max=3)))
-        if first:
-            world.publish("main", compiled(random_spec(rng, callees=["child"])))
+        spec = random_spec(rng, callees=["child"]) if first else None
+        if spec:
+            world.publish("main", compiled(spec))
         else:
             world.publish("main", bpmn.compiled(bpmn.generate(seed, races=True).xml))
         try:
-            play(rng, world, world.start("main", {"n": seed} | {name: rng.randrange(10) for name in "abc"}))
+            play(rng, world, world.start("main", {"n": seed} | {name: rng.randrange(10) for name in "abc"}), spec)
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
 
 
-def play(rng, world, main):
+def migrate(rng, main, spec):
+    if spec is None:
+        target = bpmn.compiled(bpmn.generate(rng.randrange(1000), races=True).xml)
+    else:
+        target = compiled(revised(rng, spec) if rng.random() < 0.7 else random_spec(rng))
+    main.migrate(target, events.Rerun() if main.phase.finished or rng.random() < 0.2 else None)
+
+
+def play(rng, world, main, spec):
     for _ in range(60):
         run = rng.choice([main, *(each for each in world.by_id.values() if not each.run.done)])
         before = dict(run.parts)
         with suppress(CloudlessError):
+            if run is main and rng.random() < 0.03:
+                migrate(rng, main, spec)
             run.send(any_event(rng, run))
         assert runs.decode(run.parts, (before, runs.decode(before))) == run.run
         for _ in range(rng.choice((0, 1, 8))):
@@ -91,4 +103,6 @@ def play(rng, world, main):
             assert run.send(event) if run else world.turn(2**60), "a run is stuck"
         assert world.now_ms < main.run.header.created_ms + 600_000, "a run does not end"
     for run in world.by_id.values():
-        check_history(run.graph.definition, run.history, technical=[TECHNICAL_ERROR], done=True)
+        check_history(
+            run.graph.definition, run.history, technical=[TECHNICAL_ERROR], done=True, versions=world.definitions
+        )

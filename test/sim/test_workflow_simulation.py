@@ -43,6 +43,16 @@ def test_each_kind_of_bpmn_event_occurs_under_faults():
     assert not missing
 
 
+def test_runs_are_migrated_and_fan_outs_resumed_under_faults():
+    missing = {"runs migrated", "fan-outs resumed"}
+    for seed in range(30):
+        outcome = run_seed(seed, profile=Profile(fault_phase_s=15.0, unreliable=0.6))
+        assert outcome.violation == ""
+        if not (missing := missing - {name for name, count in outcome.counts if count}):
+            break
+    assert not missing
+
+
 def test_only_greedy_and_quota_limited_namespaces_are_refused():
     outcome = run_seed(0, profile=Profile(neighbours=True, fault_phase_s=15.0, stalls=0.0, start_pause_s=4.0))
     assert outcome.violation == ""

@@ -148,7 +148,7 @@ class RunEvent(_message.Message):
     def __init__(self, type: _Optional[str] = ..., description: _Optional[str] = ..., warning: bool = ...) -> None: ...
 
 class RunChange(_message.Message):
-    __slots__ = ("namespace", "id", "expected_revision", "workflow", "version", "changed", "removed", "history", "summary", "archive", "restored", "events")
+    __slots__ = ("namespace", "id", "expected_revision", "workflow", "version", "changed", "removed", "history", "summary", "archive", "restored", "events", "migrated")
     class ChangedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -168,6 +168,7 @@ class RunChange(_message.Message):
     ARCHIVE_FIELD_NUMBER: _ClassVar[int]
     RESTORED_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
+    MIGRATED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     id: int
     expected_revision: int
@@ -180,7 +181,8 @@ class RunChange(_message.Message):
     archive: bool
     restored: WorkflowVersion
     events: _containers.RepeatedCompositeFieldContainer[RunEvent]
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., expected_revision: _Optional[int] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., changed: _Optional[_Mapping[str, str]] = ..., removed: _Optional[_Iterable[str]] = ..., history: _Optional[_Iterable[_Union[HistoryRecord, _Mapping]]] = ..., summary: _Optional[_Union[StoredRun, _Mapping]] = ..., archive: bool = ..., restored: _Optional[_Union[WorkflowVersion, _Mapping]] = ..., events: _Optional[_Iterable[_Union[RunEvent, _Mapping]]] = ...) -> None: ...
+    migrated: bool
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., expected_revision: _Optional[int] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., changed: _Optional[_Mapping[str, str]] = ..., removed: _Optional[_Iterable[str]] = ..., history: _Optional[_Iterable[_Union[HistoryRecord, _Mapping]]] = ..., summary: _Optional[_Union[StoredRun, _Mapping]] = ..., archive: bool = ..., restored: _Optional[_Union[WorkflowVersion, _Mapping]] = ..., events: _Optional[_Iterable[_Union[RunEvent, _Mapping]]] = ..., migrated: bool = ...) -> None: ...
 
 class RecordChange(_message.Message):
     __slots__ = ("namespace", "name", "expected_revision", "data")

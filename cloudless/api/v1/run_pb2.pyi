@@ -351,18 +351,36 @@ class CancelWorkflowRunResponse(_message.Message):
     def __init__(self, run: _Optional[_Union[WorkflowRun, _Mapping]] = ...) -> None: ...
 
 class RerunWorkflowRunRequest(_message.Message):
-    __slots__ = ("namespace", "id", "steps", "only")
+    __slots__ = ("namespace", "id", "steps", "only", "latest", "keep_items")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
     ONLY_FIELD_NUMBER: _ClassVar[int]
+    LATEST_FIELD_NUMBER: _ClassVar[int]
+    KEEP_ITEMS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     id: int
     steps: _containers.RepeatedScalarFieldContainer[str]
     only: bool
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., steps: _Optional[_Iterable[str]] = ..., only: bool = ...) -> None: ...
+    latest: bool
+    keep_items: bool
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., steps: _Optional[_Iterable[str]] = ..., only: bool = ..., latest: bool = ..., keep_items: bool = ...) -> None: ...
 
 class RerunWorkflowRunResponse(_message.Message):
+    __slots__ = ("run",)
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    run: WorkflowRun
+    def __init__(self, run: _Optional[_Union[WorkflowRun, _Mapping]] = ...) -> None: ...
+
+class MigrateWorkflowRunRequest(_message.Message):
+    __slots__ = ("namespace", "id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    id: int
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ...) -> None: ...
+
+class MigrateWorkflowRunResponse(_message.Message):
     __slots__ = ("run",)
     RUN_FIELD_NUMBER: _ClassVar[int]
     run: WorkflowRun

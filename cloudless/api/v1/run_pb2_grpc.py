@@ -74,6 +74,11 @@ class WorkflowRunServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_run__pb2.RerunWorkflowRunRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_run__pb2.RerunWorkflowRunResponse.FromString,
                 _registered_method=True)
+        self.MigrateWorkflowRun = channel.unary_unary(
+                '/cloudless.api.v1.WorkflowRunService/MigrateWorkflowRun',
+                request_serializer=cloudless_dot_api_dot_v1_dot_run__pb2.MigrateWorkflowRunRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_run__pb2.MigrateWorkflowRunResponse.FromString,
+                _registered_method=True)
         self.DeleteWorkflowRun = channel.unary_unary(
                 '/cloudless.api.v1.WorkflowRunService/DeleteWorkflowRun',
                 request_serializer=cloudless_dot_api_dot_v1_dot_run__pb2.DeleteWorkflowRunRequest.SerializeToString,
@@ -159,6 +164,13 @@ class WorkflowRunServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def MigrateWorkflowRun(self, request, context):
+        """Moves a live run to the current version of its workflow.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeleteWorkflowRun(self, request, context):
         """Deletes a finished run with its history, and frees its key.
         """
@@ -235,6 +247,11 @@ def add_WorkflowRunServiceServicer_to_server(servicer, server):
                     servicer.RerunWorkflowRun,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_run__pb2.RerunWorkflowRunRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_run__pb2.RerunWorkflowRunResponse.SerializeToString,
+            ),
+            'MigrateWorkflowRun': grpc.unary_unary_rpc_method_handler(
+                    servicer.MigrateWorkflowRun,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_run__pb2.MigrateWorkflowRunRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_run__pb2.MigrateWorkflowRunResponse.SerializeToString,
             ),
             'DeleteWorkflowRun': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteWorkflowRun,
@@ -478,6 +495,33 @@ class WorkflowRunService(object):
             '/cloudless.api.v1.WorkflowRunService/RerunWorkflowRun',
             cloudless_dot_api_dot_v1_dot_run__pb2.RerunWorkflowRunRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_run__pb2.RerunWorkflowRunResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MigrateWorkflowRun(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.WorkflowRunService/MigrateWorkflowRun',
+            cloudless_dot_api_dot_v1_dot_run__pb2.MigrateWorkflowRunRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_run__pb2.MigrateWorkflowRunResponse.FromString,
             options,
             channel_credentials,
             insecure,

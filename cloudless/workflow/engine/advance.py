@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cloudless.workflow.engine import escalations, events, handlers, interventions, limits, moves, outcomes
+from cloudless.workflow.engine import escalations, events, handlers, interventions, limits, migration, moves, outcomes
 from cloudless.workflow.engine.draft import Advanced, RunDraft
 from cloudless.workflow.engine.graph import Graph, Join
 from cloudless.workflow.engine.run import Failure, Header, Role, Run, Stage, Status, Token
@@ -30,6 +30,7 @@ _HANDLERS: Final[Mapping[type[events.Event], Callable[[RunDraft, Any], None]]] =
     events.Resolve: interventions.resolve,
     events.SetVariables: interventions.set_variables,
     events.Move: interventions.move,
+    events.Migrate: migration.migrate,
     events.Rerun: interventions.rerun,
 }
 

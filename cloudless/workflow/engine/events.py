@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Literal
 
+from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.run import ROOT_TOKEN, Failure, Origin, Phase
 from cloudless.workflow.engine.values.json_values import NULL
 
@@ -171,3 +172,15 @@ class Rerun(Event):
 
     nodes: tuple[str, ...] = ()
     downstream: bool = True
+    keep_items: bool = False  # also in the fan-outs among `nodes`, the items that are done do not run again
+
+
+@dataclass(frozen=True, slots=True)
+class Migrate(Event):
+    """Moves the run from the graph `source` to the one that it is advanced with. A finished run needs `rerun`."""
+
+    source: Graph
+    version: int
+    generation: int
+    changed_jobs: frozenset[str] = frozenset()  # nodes; a graph has only the templates of a job
+    rerun: Rerun | None = None

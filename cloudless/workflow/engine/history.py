@@ -17,6 +17,7 @@ class Type(StrEnum):
     RUN_CANCELLED = "run.cancelled"  # error
     RUN_RERUN = "run.rerun"  # nodes
     RUN_MOVED = "run.moved"  # cancelled, started
+    RUN_MIGRATED = "run.migrated"  # source, target: generations
     STEP_STARTED = "step.started"  # key
     STEP_SUCCEEDED = "step.succeeded"  # output, and error if one was caught
     STEP_FAILED = "step.failed"  # error

@@ -44,12 +44,16 @@ def _require_unfinished(draft: RunDraft) -> None:
         raise FailedPrecondition(f"run {draft.origin.id} has ended: {draft.header.phase}", reason="RunFinished")
 
 
-def _require_started(draft: RunDraft) -> None:
-    root = draft.tokens.get(ROOT_TOKEN)
+def require_no_exit(draft: RunDraft) -> None:
     if draft.header.ending is not None:
         raise FailedPrecondition(
             f"run {draft.origin.id} is running its onExit steps", reason="RunNotRunning", remedy="wait, or cancel them"
         )
+
+
+def _require_started(draft: RunDraft) -> None:
+    require_no_exit(draft)
+    root = draft.tokens.get(ROOT_TOKEN)
     if root is not None and root.status is not Status.OPEN:
         raise FailedPrecondition(f"run {draft.origin.id} is {root.status}, not running steps", reason="RunNotRunning")
 
@@ -166,7 +170,8 @@ def _cancel_upwards(draft: RunDraft, token: Token) -> None:
         _cancel_upwards(draft, parent)
 
 
-def rerun(draft: RunDraft, event: events.Rerun) -> None:
+def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> None:
+    """`migrated`: the new version may lack the step that failed."""
     root = draft.graph.root
     _require_started(draft)
     nodes = [_node(draft, each) for each in dict.fromkeys(event.nodes)]
@@ -179,7 +184,7 @@ def rerun(draft: RunDraft, event: events.Rerun) -> None:
             "the run has not ended", reason="RunNotFinished", remedy="cancel it, or move its token"
         )
     nodes = nodes or _unsuccessful(draft)
-    if not nodes and not _exit_failed(draft):
+    if not nodes and not _exit_failed(draft) and not (migrated and root.dag and draft.header.failure):
         raise FailedPrecondition(
             "no step of the run failed", reason="NothingToRerun", remedy="name a step to start from"
         )
@@ -194,10 +199,10 @@ def rerun(draft: RunDraft, event: events.Rerun) -> None:
     draft.record(Type.RUN_RERUN, nodes=encode([node.id for node in nodes]))
     moves.forget_steps(draft, ROOT_TOKEN, nodes)
     for node in nodes:  # after a step that runs again, the items may have other inputs
-        items.plan_rerun(draft, node.id, resumes=not event.nodes and ids.isdisjoint(node.needs))
+        items.plan_rerun(draft, node.id, resumes=(event.keep_items or not event.nodes) and ids.isdisjoint(node.needs))
     if root.dag:
         outcomes.start_triggered(draft, token, draft.graph.members[ROOT])
-        outcomes.close_if_empty(draft, draft.update(token, failure=_remaining_failure(draft)))
+        outcomes.close_if_empty(draft, draft.update(token, failure=remaining_failure(draft, token)))
     else:
         for node in nodes:
             draft.spawn(node.id, ROOT_TOKEN)
@@ -243,10 +248,10 @@ def _revive(draft: RunDraft) -> Token:
     return draft.update(token, deadline_ms=now_ms + timeout_ms if timeout_ms else 0)
 
 
-def _remaining_failure(draft: RunDraft) -> Failure | None:
-    """The failure of a step that is not rerun and still fails the run."""
-    values = draft.values(ROOT_TOKEN)
-    for node in draft.graph.members[ROOT]:
+def remaining_failure(draft: RunDraft, scope: Token) -> Failure | None:
+    """The failure of a step that is not rerun and still fails its scope."""
+    values = draft.values(scope.id)
+    for node in draft.graph.members[scope.node]:
         state = values.get(STEP_STATE + node.id)
         if state == StepState.FAILED and node.on_error is not OnError.CONTINUE:
             error = json_values.decode(values[STEP_ERROR + node.id])

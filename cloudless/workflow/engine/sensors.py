@@ -8,7 +8,7 @@ from cloudless.workflow.engine import outcomes
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Node, Sensor
 from cloudless.workflow.engine.run import Failure, Status, Token
-from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values import large
 from cloudless.workflow.engine.variables import Scope
 
 NOT_READY: Final = "NotReady"
@@ -21,7 +21,7 @@ def rejection(draft: RunDraft, token: Token, output: str) -> Failure | None:
     if sensor is None or sensor.until is None:
         return None
     try:
-        ready = Scope(draft, token, output=json_values.decode(output)).holds(sensor.until, "sensor.until")
+        ready = Scope(draft, token, output=large.decode(output)).holds(sensor.until, "sensor.until")
     except Blocked as cause:
         return cause.failure
     return None if ready else Failure(NOT_READY, f"waiting until {sensor.until.text}")

@@ -29,6 +29,7 @@ SERVICERS: Final = (
             Method("ListWorkflowRunHistory", _VIEW, READ, f"GET {_RUN}/history"),
             Method("GetWorkflowRunContext", _VIEW, READ, f"GET {_RUN}/context"),
             Method("CancelWorkflowRun", _OPERATE, WRITE, f"POST {_RUN}/cancel"),
+            Method("MigrateWorkflowRun", _OPERATE, WRITE, f"POST {_RUN}/migrate"),
             Method("RerunWorkflowRun", _OPERATE, WRITE, f"POST {_RUN}/rerun"),
             Method("DeleteWorkflowRun", _OPERATE, WRITE, f"DELETE {_RUN}"),
             Method("ListIncidents", _LIST, READ, "GET /v1/incidents"),

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Literal
 
 from cloudless.coordinator.workflows.api import reading, repeats
-from cloudless.coordinator.workflows.runs import starts
+from cloudless.coordinator.workflows.runs import migrations, starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Outdated, Transaction
@@ -143,14 +144,37 @@ async def cancel(engine: RunEngine, target: Target, event: events.Cancel) -> Ope
         return done
 
 
-async def rerun(engine: RunEngine, target: Target, event: events.Rerun) -> OperationResult:
+async def migrate(engine: RunEngine, target: Target) -> OperationResult:
+    """A run on the current version stays as it is."""
+
+    def act(transaction: Transaction, run: Run) -> None:
+        if planned := migrations.to_current(transaction, transaction.version(run), actor=target.actor):
+            transaction.migrate(run, *planned)
+
+    try:
+        return await change(engine, target, act)
+    except FailedPrecondition as error:
+        if error.reason != "RunFinished":
+            raise
+        remedy = f"resume it with: cloudlessctl workflow rerun run/{target.run_id} --latest"
+        raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
+
+
+async def rerun(engine: RunEngine, target: Target, event: events.Rerun, *, latest: bool = False) -> OperationResult:
+    """`latest`: on the current version of the workflow."""
     namespace, run_id = target.namespace, target.run_id
 
     def act(transaction: Transaction, found: reading.Archived | None) -> str:
-        if transaction.run(namespace, run_id) is not None:
-            transaction.send(namespace, run_id, event)
+        plan = partial(migrations.to_current, transaction, actor=event.actor, rerun=event)
+        if (run := transaction.run(namespace, run_id)) is not None:
+            if latest and (planned := plan(transaction.version(run))):
+                transaction.migrate(run, *planned)
+            else:
+                transaction.send(namespace, run_id, event)
         elif found is None:
             raise Outdated  # it has finished since the lookup
+        elif latest and (planned := plan(found.version)):
+            transaction.revive(planned[0], found.parts, planned[1])
         else:
             transaction.revive(found.version, found.parts, event)
         return ""

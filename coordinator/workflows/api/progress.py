@@ -89,8 +89,8 @@ class Progress:
 
     def _reset(self, top_level: set[str]) -> None:
         for node_id, step in self._steps.items():
-            node = self.graph.nodes[node_id]
-            if not top_level.isdisjoint(each.id for each in (node, *self.graph.scopes_of(node))):
+            node = self.graph.nodes.get(node_id)  # None: a step of an earlier version
+            if node is None or not top_level.isdisjoint(each.id for each in (node, *self.graph.scopes_of(node))):
                 self._steps[node_id] = Step(visits=step.visits)
 
     def steps(self, run: Run) -> Iterator[tuple[Node, Step]]:

@@ -79,6 +79,7 @@ async def load_with_progress(
     """`progress` is that of an earlier call, which is continued."""
     version, run = await load(engine, namespace, run_id)
     folded = progress or Progress(graph_of(version))
+    folded.graph = graph_of(version)  # the run may have been migrated
 
     def read(view: View) -> list[tuple[Any, ...]]:
         return view.query(

@@ -154,8 +154,13 @@ class RunService:
 
     async def RerunWorkflowRun(self, request: pb.RerunWorkflowRunRequest, _: Any) -> pb.RerunWorkflowRunResponse:
         target = self._target(request)
-        event = events.Rerun(_few(request.steps, "steps"), not request.only, actor=target.actor)
-        return pb.RerunWorkflowRunResponse(run=await _brief(await operations.rerun(self._engine, target, event)))
+        event = events.Rerun(_few(request.steps, "steps"), not request.only, request.keep_items, actor=target.actor)
+        done = await operations.rerun(self._engine, target, event, latest=request.latest)
+        return pb.RerunWorkflowRunResponse(run=await _brief(done))
+
+    async def MigrateWorkflowRun(self, request: pb.MigrateWorkflowRunRequest, _: Any) -> pb.MigrateWorkflowRunResponse:
+        done = await operations.migrate(self._engine, self._target(request))
+        return pb.MigrateWorkflowRunResponse(run=await _brief(done))
 
     async def DeleteWorkflowRun(self, request: pb.DeleteWorkflowRunRequest, _: Any) -> pb.DeleteWorkflowRunResponse:
         namespace = namespace_or_default(request.namespace)

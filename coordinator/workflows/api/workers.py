@@ -115,7 +115,8 @@ async def _reports(engine: RunEngine, task: Attempt, error: CloudlessError) -> I
         return ()
     records = await engine.store.tables.read(lambda view: reading.token_history(view, task.run_id, task.token))
     started = next((record for record in records if record.type == Type.STEP_STARTED), None)
-    if started is None or not _is_for_worker(graph_of(version).nodes[started.node]):
+    node = None if started is None else graph_of(version).nodes.get(started.node)
+    if started is None or node is None or not _is_for_worker(node):
         return ()
     if task.key not in ("", json_values.decode(started.detail)["key"]):
         return ()

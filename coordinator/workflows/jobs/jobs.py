@@ -13,6 +13,7 @@ from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.core import allowance
 from cloudless.core.quick import replace
 from cloudless.core.rules import validation
 from cloudless.core.spec import Container, Metadata, StepAttempt, Substitution, WorkloadSpec, all_containers
@@ -66,6 +67,16 @@ def put_job(state: State, version: WorkflowVersion, run: Run, token: Token, *, n
 
 
 _workflow_spec: Final = lru_cache(64)(partial(decode, cls=WorkflowSpec, message_type=workflow_pb2.WorkflowSpec))
+
+
+def changed_jobs(source: bytes, target: bytes) -> frozenset[str]:
+    """The job steps that differ between the specs of two versions."""
+    allowance.spend((len(source) + len(target)) // 4)
+    old, new = (
+        {node: (step.job, step.files) for _, node, step in job_steps.all_steps(_workflow_spec(each)) if step.job}
+        for each in (source, target)
+    )
+    return frozenset(node for node in new if new[node] != old.get(node))
 
 
 def _check(spec: WorkloadSpec) -> None:

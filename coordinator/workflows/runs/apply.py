@@ -68,12 +68,18 @@ def _is_current(state: State, transaction: RunTransaction) -> bool:
 
 def _expects(state: State, change: RunChange) -> bool:
     run = live_run(state, change.namespace, change.id)
+    if change.migrated and not _is_current_version(state, change):
+        return False
     if run is not None:
         return change.expected_revision in (ANY_REVISION, run.revision)
     if change.expected_revision:
         return False
     if (restored := change.restored) is not None:
         return (restored.namespace, restored.name, restored.uid) == (change.namespace, change.workflow, change.version)
+    return _is_current_version(state, change)
+
+
+def _is_current_version(state: State, change: RunChange) -> bool:
     current = current_version(state, change.namespace, change.workflow)
     return current is not None and current.uid == change.version
 
@@ -85,6 +91,10 @@ def _size(parts: Iterable[tuple[str, str]]) -> int:
 def _change_run(t: Transition, change: RunChange) -> None:
     before = live_run(t.state, change.namespace, change.id)
     run = before or LiveRun(change.namespace, change.id, change.workflow, change.version)
+    if before is not None and change.migrated:
+        run = replace(run, version=change.version)
+        versions.count_runs(t, _version(t.state, run, None), 1)
+        versions.count_runs(t, _version(t.state, before, None), -1)
     parts = dict(run.parts)
     gone = _size([(key, parts.pop(key)) for key in (*change.removed, *change.changed) if key in parts])
     parts.update(change.changed)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.workflow.engine.history import HistoryRecord
 
 ANY_REVISION: Final = -1
@@ -61,6 +62,7 @@ class RunChange:
     archive: bool = False
     restored: WorkflowVersion | None = None
     events: tuple[RunEvent, ...] = ()
+    migrated: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen

@@ -40,7 +40,7 @@ from cloudless.workflow.engine import run as runs
 from cloudless.workflow.engine.advance import advance
 from cloudless.workflow.engine.draft import Advanced
 from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.history import HistoryRecord, Type
 from cloudless.workflow.engine.run import Run
 from cloudless.workflow.engine.values import json_values
 
@@ -197,6 +197,14 @@ class Transaction:
         if found is None:
             raise NotFound(f"run {run_id} in namespace {namespace} has ended, or never existed", reason="RunNotLive")
         return self._keep(found, found.run, self._advance(found.version, found.run, event))
+
+    def migrate(self, run: Run, target: WorkflowVersion, event: events.Migrate) -> Run:
+        """`run` is live, and must come from this transaction. `revive` takes a finished one."""
+        found = self._find(target.namespace, run.id)
+        assert found is not None
+        advanced = self._advance(target, run, event)
+        found.version = target
+        return self._keep(found, run, advanced)
 
     def begin(self, version: WorkflowVersion, event: events.Start) -> Run:
         """Use `starts.start`, which calls `admit` first."""
@@ -363,6 +371,7 @@ def _change(pending: PendingRun) -> RunChange:
         history=tuple(pending.history),
         summary=summary if pending.before is None or summary != summaries.summary(graph, pending.before) else None,
         archive=run.done,
+        migrated=any(each.type == Type.RUN_MIGRATED for each in pending.history),
         restored=version if pending.restored else None,
         events=summaries.events(run, pending.history) + summaries.waiting_events(graph, pending.before, run),
     )

@@ -20,6 +20,7 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "resolve": ("workflow.operating:resolve", "Resolve incidents: retry, skip or fail their steps."),
     "cancel": ("workflow.operating:cancel", "Cancel a run."),
     "rerun": ("workflow.operating:rerun", "Run steps of a run again."),
+    "migrate": ("workflow.operating:migrate", "Move a live run to the current version."),
     "set": ("workflow.operating:set_", "Set variables of a live run."),
     "move": ("workflow.operating:move", "Cancel steps of a live run and start others."),
     "send": ("workflow.triggering:send", "Send a message to runs, or start runs with it."),

@@ -43,22 +43,41 @@ def rerun(
     run: run_options.Run,
     steps: Annotated[tuple[str, ...], _steps("--from", "Top-level step to start from")] = (),
     only: Annotated[bool, typer.Option("--only", help="Leave out the steps that depend on them.")] = False,
+    latest: Annotated[bool, typer.Option("--latest", help="Use the current version of the workflow.")] = False,
     wait: run_options.Wait = False,
     timeout: run_options.Timeout = "",
     format: options.Output = "table",
 ) -> None:
     """Run steps again: by default those that failed or did not finish, and those after them.
 
-    It is the same run, on the same version of the workflow, and the other steps keep their outputs. A changed workflow
-    needs a new run.
+    It is the same run, and the other steps keep their outputs. So do the finished items of a fan-out, unless --from
+    names it. The run stays on its version: after you have applied a fix, add --latest.
 
     \b
     cloudlessctl workflow rerun run/12 --wait
     cloudlessctl workflow rerun run/12 --from load
+    cloudlessctl workflow rerun run/12 --latest
     """
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
-    response = calls.call(app, "RerunWorkflowRun", calls.id_of(run), write=True, steps=steps, only=only)
-    waiting.report(app, response.run, "runs again", format, wait=wait, timeout_ms=timeout_ms)
+    response = calls.call(app, "RerunWorkflowRun", calls.id_of(run), write=True, steps=steps, only=only, latest=latest)
+    said = f"runs again on version {response.run.generation}" if latest else "runs again"
+    waiting.report(app, response.run, said, format, wait=wait, timeout_ms=timeout_ms)
+
+
+@command("migrate")
+def migrate(app: App, *, run: run_options.Run, format: options.Output = "table") -> None:
+    """Move a live run to the current version of its workflow.
+
+    Finished steps keep their results. A running job, http or ai step that has changed starts again. If a step does not
+    fit the new version, nothing changes. For a run that has failed, use `workflow rerun --latest`.
+
+    \b
+    cloudlessctl apply -f orders.yaml
+    cloudlessctl workflow migrate run/12
+    """
+    moved = calls.call(app, "MigrateWorkflowRun", calls.id_of(run), write=True).run
+    advice = "; retry its incidents with `workflow resolve`" if moved.incidents else ""
+    waiting.report(app, moved, f"is on version {moved.generation}{advice}", format)
 
 
 @command("resolve")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 from collections import Counter, defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.workflow.engine import timers
-from cloudless.workflow.engine.graph import Definition, Executor, Join, Language, Node, Timer
+from cloudless.workflow.engine.graph import EXIT, Definition, Executor, Join, Language, Node, Timer
 from cloudless.workflow.engine.history import HistoryRecord
 
 _FAILED: Final = {"failed", "upstreamFailed"}
@@ -29,13 +29,24 @@ class _Visit:
 
 
 def check_history(
-    definition: Definition, history: Sequence[HistoryRecord], *, technical: Collection[str], done: bool
+    definition: Definition,
+    history: Sequence[HistoryRecord],
+    *,
+    technical: Collection[str],
+    done: bool,
+    versions: Mapping[int, Definition] | None = None,
 ) -> None:
-    """Raises AssertionError. `technical`: error codes that are never business errors. `done`: the run has ended."""
+    """Raises AssertionError. `technical`: error codes that are never business errors. `done`: the run has ended.
+    A run that was migrated needs `versions`, by generation."""
     assert [each.sequence for each in history] == list(range(1, len(history) + 1)), "the history has a gap"
-    checker = _Checker(definition, technical)
+    versions = versions or {}
+    sources = (versions[json.loads(each.detail)["source"]] for each in history if each.type == "run.migrated")
+    checker = _Checker(next(sources, definition), technical)
     for record in history:
         try:
+            if record.type == "run.migrated":
+                checker.migrate(versions[json.loads(record.detail)["target"]])
+                continue
             checker.take(record, json.loads(record.detail or "{}"))
         except AssertionError as error:
             raise AssertionError(f"{error}: {record}") from None
@@ -52,10 +63,25 @@ class _Checker:
         self.keys: set[str] = set()
         self.running = False
         self.redirected = False  # an operator has moved tokens, or run steps again
+        self.changed: set[str] = set()  # by a migration, so their timers and triggers may be those of either version
+        self.cleaned_up = self.began = False  # since the run last ended
+        self.done_items: dict[int, set[int]] = defaultdict(set)  # by body
+        self.failed_items: set[int] = set()  # bodies
         # By the token of a scope and a node in it:
         self.states: dict[tuple[int, str], list[str]] = defaultdict(list)
         self.starts: Counter[tuple[int, str]] = Counter()
         self.first_ms: dict[tuple[int, str], int] = {}
+
+    def migrate(self, target: Definition) -> None:
+        old, self.nodes, self.redirected = self.nodes, {node.id: node for node in target.nodes}, True
+        self.changed |= {name for name, node in self.nodes.items() if old.get(name, node) != node}
+        for visit in self.open.values():
+            name = visit.start.node
+            assert name in self.nodes, "a live step is migrated away"
+            assert self.nodes[name].element == old[name].element, "a live step is migrated to another type"
+            if name in self.changed:
+                visit.excused, visit.retry_ms, visit.exhausted = True, None, False
+                self.failed_items.discard(visit.start.token)
 
     def take(self, record: HistoryRecord, detail: dict[str, Any]) -> None:
         subject, _, verb = record.type.partition(".")
@@ -68,6 +94,8 @@ class _Checker:
             self._start(record, node, detail)
         elif subject == "step":
             self._end(record, node, detail.get("state", verb), detail)
+        elif record.type == "items.kept":
+            self.done_items[record.token] = set(self.done_items[detail["tokens"][-1]])
         elif subject == "attempt":
             self._attempt(record, node, verb, detail.get("error", {}).get("code", ""))
         elif subject == "incident" and (visit := self.open.get(record.token)) is not None:
@@ -79,6 +107,8 @@ class _Checker:
         if verb in ("succeeded", "failed", "cancelled"):
             assert not self.open, "the run ends before its steps"
             assert self.running or not self.keys, "the run ends twice"
+            assert self.cleaned_up or not (EXIT in self.nodes and self.began), "a run ends without its exit steps"
+            self.cleaned_up = self.began = False
             self.running = False
         elif verb != "queued":
             assert verb != "started" or not self.running, "the run starts twice"
@@ -90,10 +120,12 @@ class _Checker:
         assert detail["key"] not in self.keys, "two visits share a step key"
         self.keys.add(detail["key"])
         item = detail.get("role") == "item"
+        self.began, self.cleaned_up = True, self.cleaned_up or node.id == EXIT
+        assert not item or record.index not in self.done_items[record.parent], "an item that has succeeded runs again"
         if not item:
             self._check_events(record, node)
             self._arrive(record, node)
-        elif node.each is not None and node.each.parallelism:
+        elif node.each is not None and node.each.parallelism and node.id not in self.changed:
             others = sum(each.start.parent == record.parent for each in self.open.values())
             assert others < node.each.parallelism, "more items run than the parallelism allows"
         place = record.parent, node.id
@@ -115,9 +147,17 @@ class _Checker:
         elif state == "succeeded" and detail.get("role") != "body":
             assert node.work is None or visit.has_result, "a step succeeds without a result"
             if (after_ms := _duration_ms(node)) is not None and not self._waited_before_start(node):
-                assert record.time_ms >= visit.start.time_ms + after_ms, "a timer fires early"
+                early = record.time_ms < visit.start.time_ms + after_ms
+                assert not early or node.id in self.changed, "a timer fires early"
         if detail.get("role") != "item":
             self.states[record.parent, node.id].append(state)
+            hidden = state == "succeeded" and "error" not in detail and record.token in self.failed_items
+            assert not hidden, "a fan-out succeeds although an item has failed"
+        elif node.each is not None and self.nodes[node.scope].keeps_steps:
+            if state == "succeeded":
+                self.done_items[record.parent].add(record.index)
+            elif state == "failed" and node.on_error == "fail" and node.id not in self.changed:
+                self.failed_items.add(record.parent)
 
     def _check_events(self, record: HistoryRecord, node: Node) -> None:
         if self.redirected:
@@ -151,7 +191,7 @@ class _Checker:
             visit.has_result, visit.retry_ms = True, None
         elif verb == "failed":
             assert node.work is not None
-            if code == "Timeout" and node.work.executor is not Executor.CALL:
+            if code == "Timeout" and node.work.executor is not Executor.CALL and node.id not in self.changed:
                 limit_ms = min(filter(None, (node.timeout_ms, node.start_timeout_ms)))
                 assert record.time_ms >= visit.attempt_ms + limit_ms, "a timer fires early"
             visit.failures += 1
@@ -171,7 +211,7 @@ class _Checker:
     def _arrive(self, record: HistoryRecord, node: Node) -> None:
         scope, owner = record.parent, self.nodes[node.scope]
         self.starts[scope, node.id] += 1
-        if node.needs:
+        if node.needs and node.id not in self.changed:
             seen = [set(self.states[scope, need]) for need in node.needs]
             assert _may_start(node.trigger, seen), "a step starts against its trigger rule"
         if self.redirected:

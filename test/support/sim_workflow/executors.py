@@ -116,6 +116,8 @@ class Executors:
 
     async def _node(self, step: StepAttempt) -> None:
         fate, attempt = self._fate(), (step.run, step.token, step.attempt)
+        with suppress(NotFound, FailedPrecondition):
+            await self._fabric.call(lambda engine: engine.send(NAMESPACE, step.run, events.Begin(*attempt[1:])))
         await asyncio.sleep(self._rng.uniform(2.5, 6) if fate == "stall" else self._rng.expovariate(2))
         event: events.Event = events.Complete(step.token, step.attempt, self._output(attempt))
         if fate == "vanish":

@@ -58,6 +58,7 @@ class Ledger:
         for each in applied.changes:
             if each.kind == RUNS.kind and not each.deleted:
                 live = applied.state.table(LiveRun)[each.namespace, each.key]
+                assert self.cache.decode(live).header.origin.version == live.version, "a run has two versions"
                 validate(graph_of(version_of(applied.state, live)), self.cache.decode(live), live.parts, _ANY_TIME_MS)
 
     def _put(self, change: PutRow) -> None:
@@ -71,7 +72,8 @@ class Ledger:
         elif change.table is tables.RUNS:
             run = StoredRun(*row)
             before = self.runs.get(run.id, run)
-            assert (before.version, before.created_ms) == (run.version, run.created_ms), f"two runs have id {run.id}"
+            assert (before.workflow, before.created_ms) == (run.workflow, run.created_ms), f"two runs have id {run.id}"
+            assert before.version <= run.version, f"run {run.id} returns to an earlier version"
             assert run.id not in self.deleted, f"run {run.id} changes after its deletion"
             self.runs[run.id] = run
 

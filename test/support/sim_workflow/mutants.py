@@ -28,6 +28,7 @@ _CALM: Final = Profile(
 )
 _BPMN: Final = replace(_CALM, bpmn=True, unreliable=0.1, fault_phase_s=6.0)
 _RACES: Final = replace(_CALM, coordinators=3, keys=1.0, unreliable=0.1, fault_phase_s=6.0)
+_OPERATED: Final = replace(_CALM, operators=True)
 _NEIGHBOURS: Final = replace(_RACES, neighbours=True, start_pause_s=10.0)
 
 
@@ -81,6 +82,23 @@ MUTANTS: Final = (
         (_CORE + "joins:joined", "siblings if missing else ()", "()"),
         "a join passes without",
         first=1,
+    ),
+    Mutant(
+        "a rerun repeats finished items",
+        (_CORE + "repetition:_fan_out", "done >> body.count", "0"),
+        "an item that has succeeded runs again",
+        _OPERATED,
+    ),
+    Mutant(
+        "a failed run leaves out its exit steps",
+        (_CORE + "outcomes:end_run", "if ending is None and", "if ending is None and not failure and"),
+        "without its exit steps",
+    ),
+    Mutant(
+        "apply leaves a migrated run on its old version",
+        (_RUN + "apply:_change_run", "before is not None and change.migrated", "False"),
+        "a run has two versions",
+        _OPERATED,
     ),
     Mutant(
         "a retry is not counted",

@@ -41,14 +41,20 @@ def check_runs(fabric: Fabric, users: Users, executors: Executors) -> None:
         assert run.expires_ms, f"run {run.id} is lost: it is neither live nor finished"
         assert run.id not in ledger.deleted or run.workflow == BRIEF, f"run {run.id} is deleted too soon"
         definition = graph_of(ledger.versions[run.version]).definition
+        own = (
+            each for each in ledger.versions.values() if (each.namespace, each.name) == (run.namespace, run.workflow)
+        )
+        versions = {each.generation: graph_of(each).definition for each in own}
         try:
-            check_history(definition, ledger.history[run.id], technical=[TECHNICAL_ERROR], done=True)
+            check_history(definition, ledger.history[run.id], technical=[TECHNICAL_ERROR], done=True, versions=versions)
         except AssertionError as error:
             raise AssertionError(f"run {run.id}: {error}") from None
         counts.update((f"runs {run.phase.lower()}", f"runs by {run.cause}"))
         counts["runs of BPMN processes"] += definition.nodes[0].element != "workflow"
         counts.update(_events(definition, ledger.history[run.id]))
         counts["steps"] += sum(each.type == Type.STEP_STARTED for each in ledger.history[run.id])
+        counts["runs migrated"] += sum(each.type == Type.RUN_MIGRATED for each in ledger.history[run.id])
+        counts["fan-outs resumed"] += sum(each.type == Type.ITEMS_KEPT for each in ledger.history[run.id])
     counts["runs deleted"] += len(ledger.deleted)
     _check_starts(fabric, users)
     _check_results(fabric, executors)

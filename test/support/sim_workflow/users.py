@@ -20,7 +20,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.resources.workflow.model import WorkflowBpmn, WorkflowSchedule, WorkflowSpec, WorkflowStart
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow import bpmn
-from cloudless.testing.workflow.random_workflows import MESSAGES, random_spec
+from cloudless.testing.workflow.random_workflows import MESSAGES, random_spec, revised
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.run import Role, Status
 from cloudless.workflow.engine.values.json_values import encode
@@ -36,11 +36,16 @@ class Users:
         self.started: list[tuple[StartRequest, int]] = []  # with the run that the answer named
         self._fabric, self._profile = fabric, fabric.profile
         self._rng = random.Random(fabric.world.rng.getrandbits(64))
+        self._specs: dict[str, WorkflowSpec] = {}
         self._resolved: set[tuple[int, int]] = set()
 
     async def deploy_all(self) -> None:
         for name in _WORKFLOWS:
-            await self._fabric.deploy(name, self._spec(name))
+            await self._apply(name, self._spec(name))
+
+    async def _apply(self, name: str, spec: WorkflowSpec) -> None:
+        self._specs[name] = spec
+        await self._fabric.deploy(name, spec)
 
     def _spec(self, name: str) -> WorkflowSpec:
         rng = self._rng
@@ -65,6 +70,7 @@ class Users:
             (1.5, self._resolve_any),
             (4.0, self._sweep),
             *([(3.0, self._rerun), (10.0, self._cancel), (10.0, self._move)] if self._profile.operators else []),
+            *([(3.0, self._fix_and_resume)] if self._profile.operators else []),
         ]
         rates = [1 / pause_s for pause_s, _ in habits]
         async with asyncio.TaskGroup() as group:
@@ -90,7 +96,7 @@ class Users:
 
     async def _deploy(self) -> None:
         name = self._rng.choice(_WORKFLOWS)
-        await self._fabric.deploy(name, self._spec(name))
+        await self._apply(name, self._spec(name))
 
     async def _start(self) -> None:
         number, name = next(self._fabric.numbers), self._rng.choice(_WORKFLOWS[1:])
@@ -148,6 +154,18 @@ class Users:
         run_id, event = self._recent_run(), events.Rerun(self._rng.choice(((), ("s00",), ("s01",))))
         await asyncio.gather(
             *(self._operate("reruns", run_id, lambda e, on: operations.rerun(e, on, event)) for _ in "ab")
+        )
+
+    async def _fix_and_resume(self) -> None:
+        """One operator migrates the run while another reruns it."""
+        run = self._fabric.ledger.runs.get(self._recent_run())
+        if run is None or run.workflow not in self._specs:
+            return
+        if (spec := self._specs[run.workflow]).steps:
+            await self._apply(run.workflow, revised(self._rng, spec))
+        await asyncio.gather(
+            self._operate("migrations", run.id, operations.migrate),
+            self._operate("reruns", run.id, lambda e, on: operations.rerun(e, on, events.Rerun(), latest=True)),
         )
 
     async def _move(self) -> None:

@@ -13,6 +13,7 @@ from cloudless.core.quick import replace
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.resources.workflow import model as m
 from cloudless.resources.workflow.compiler import compile_workflow
+from cloudless.resources.workflow.ordering import targets
 from cloudless.workflow.engine.graph import Definition
 from cloudless.workflow.engine.values.json_values import encode
 
@@ -32,12 +33,28 @@ def compiled(spec: m.WorkflowSpec) -> Definition:
 
 
 def random_spec(rng: random.Random, *, callees: Sequence[str] = (), steps_max: int = 5) -> m.WorkflowSpec:
+    generator = _Generator(rng, callees, steps_max)
+    steps = generator.steps(0)
     return m.WorkflowSpec(
         vars_json=encode({"rounds": 0}),
         timeout_ms=rng.choice((0, 0, 0, 20_000)),
         on_error=rng.choice((None, None, m.WorkflowOnError.INCIDENT)),
-        steps=_Generator(rng, callees, steps_max).steps(0),
+        steps=steps,
+        on_exit=(generator.step("tidy", 0),) if rng.random() < 0.25 else (),
+        outcome=rng.choice((None, *m.WorkflowOutcome)) if any(step.needs for step in steps) else None,
     )
+
+
+def revised(rng: random.Random, spec: m.WorkflowSpec) -> m.WorkflowSpec:
+    """A next version, which many runs of `spec` fit: one step is replaced, and one may be added."""
+    generator, steps = _Generator(rng, (), 3), list(spec.steps)
+    position = rng.randrange(len(steps))
+    old, new = steps[position], generator.step(steps[position].name, 0)
+    if len(list(targets(old))) == len(old.next) and not (new.fail or new.end or old.set_json):
+        steps[position] = replace(new, needs=old.needs, trigger=old.trigger, next=old.next)
+    if any(step.needs for step in steps) and rng.random() < 0.5:
+        steps.append(replace(generator.step(f"added{len(steps)}", 0), needs=(old.name,)))
+    return replace(spec, steps=tuple(steps))
 
 
 class _Generator:
@@ -58,7 +75,7 @@ class _Generator:
 
     def steps(self, depth: int) -> tuple[m.WorkflowStep, ...]:
         count = self._rng.randint(1 if depth else 2, max(self._steps_max - 2 * depth, 2))
-        steps = [self._step(f"s{depth}{number}", depth) for number in range(count)]
+        steps = [self.step(f"s{depth}{number}", depth) for number in range(count)]
         return tuple(self._by_needs(steps) if self._chance(0.5) else self._by_next(steps))
 
     def _by_needs(self, steps: list[m.WorkflowStep]) -> list[m.WorkflowStep]:
@@ -118,7 +135,7 @@ class _Generator:
         action = rng.choices([each for _, each in actions], [weight for weight, _ in actions])[0]
         return {"steps": self.steps(depth + 1)} if "steps" in action else action
 
-    def _step(self, name: str, depth: int) -> m.WorkflowStep:
+    def step(self, name: str, depth: int) -> m.WorkflowStep:
         rng, fields = self._rng, self._action(depth)
         step = m.WorkflowStep(name, **fields)
         waits, repeats = not (step.publish or step.set_json or step.fail or step.end), not (step.fail or step.end)
@@ -134,9 +151,15 @@ class _Generator:
             (0.1 * bool(step.worker), "checks", (m.StepCheck("c", "output % 4 != 0", self._chance(0.3)),)),
             (0.2 * bool(step.worker), "output_schema_json", encode({"type": "integer", "not": {"multipleOf": 5}})),
             (0.1 * bool(step.worker or step.job), "on_lost", m.StepOnLost.INCIDENT),
+            (0.1 * bool(step.worker or step.job), "start_timeout_ms", rng.choice((300, 5000))),
+            (0.15, "skip_on", (BUSINESS_ERROR,)),
             rng.choice(
                 (
-                    (0.25 * repeats, "for_each", m.StepForEach(str(rng.randint(0, 3)), rng.randint(0, 2))),
+                    (
+                        0.4 * repeats,
+                        "for_each",
+                        m.StepForEach(str(rng.randint(0, 3)), rng.randint(0, 2), self._chance(0.3)),
+                    ),
                     (0.15 * repeats, "loop", m.StepLoop(condition="index < 2")),
                 )
             ),

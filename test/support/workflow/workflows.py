@@ -17,7 +17,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.workflows.core.records import SCHEMA, LiveRun, WorkflowVersion
-from cloudless.coordinator.workflows.runs import apply, effects, starts, versions
+from cloudless.coordinator.workflows.runs import apply, effects, migrations, starts, versions
 from cloudless.coordinator.workflows.runs.admission import RunCounts
 from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns, RunEvent
 from cloudless.coordinator.workflows.runs.decoding import RunCache
@@ -97,6 +97,7 @@ class Runs:
         self.now_ms = START_MS
         self.state = State.empty("test.local")
         self.by_id: dict[int, DrivenRun] = {}
+        self.definitions: dict[int, Definition] = {}  # by generation
         self.published: list[PublishMessage] = []
         self.events: list[RunEvent] = []
         self.entry_bytes_max = 0  # of the log entries that it would have written
@@ -111,6 +112,7 @@ class Runs:
         t = self._transition()
         versions.publish(t, NAMESPACE, name, generation=t.index, graph=graph.encode(definition), spec=b"")
         self.state = t.state
+        self.definitions[t.index] = definition
 
     def start(self, name: str, run_input: Any = None, **request: Any) -> DrivenRun:
         wanted = starts.StartRequest(NAMESPACE, name, encode(run_input), **request)
@@ -141,6 +143,7 @@ class Runs:
             run = advanced.run
             if run.id not in self.by_id:
                 self.by_id[run.id] = DrivenRun(self, version, found, run)
+            self.by_id[run.id].version, self.by_id[run.id].graph = version, found
             self.by_id[run.id].note(advanced)
             new = (effect for number, effect in run.outbox.items() if before is None or number not in before.outbox)
             self.published += [effect for effect in new if isinstance(effect, PublishMessage)]
@@ -200,6 +203,20 @@ class DrivenRun:
             self.runs.transact(lambda transaction: transaction.revive(self.version, self.parts, event))
         else:
             self.runs.transact(lambda transaction: transaction.send(NAMESPACE, self.run.id, event))
+        self.runs.settle()
+        return self
+
+    def migrate(self, definition: Definition, rerun: events.Rerun | None = None) -> Self:
+        def decide(transaction: Transaction) -> None:
+            planned = migrations.to_current(transaction, self.version, actor="test", rerun=rerun)
+            assert planned is not None
+            if self.run.done:
+                transaction.revive(planned[0], self.parts, planned[1])
+            else:
+                transaction.migrate(self.run, *planned)
+
+        self.runs.publish(self.version.name, definition)
+        self.runs.transact(decide)
         self.runs.settle()
         return self
 

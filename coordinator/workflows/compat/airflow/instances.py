@@ -61,11 +61,14 @@ class Instances(Progress):
     def __init__(self, graph: Graph) -> None:
         super().__init__(graph)
         self._items: dict[str, dict[int, Step]] = {}
+        self._earlier: dict[str, dict[int, Step]] = {}  # the items before a rerun
         self._tries: dict[tuple[str, int], list[tuple[int, int]]] = {}
         self._successes: dict[tuple[str, int], int] = {}
 
     def add(self, record: HistoryRecord) -> None:
         super().add(record)
+        if record.node not in self.graph.nodes:  # a step of an earlier version
+            return
         detail = json_values.decode(record.detail or "{}")
         mapped = detail.get("role") == Role.ITEM and self.graph.nodes[record.node].each is not None
         key = (record.node, record.index if mapped else UNMAPPED)
@@ -74,7 +77,10 @@ class Instances(Progress):
         elif record.type == Type.STEP_SUCCEEDED:
             self._successes[key] = record.sequence
         elif record.type == Type.STEP_STARTED and detail.get("role") == Role.BODY:
-            self._items.pop(record.node, None)
+            self._earlier[record.node] = self._items.pop(record.node, {})
+        elif record.type == Type.ITEMS_KEPT:
+            earlier = self._earlier[record.node].items()
+            self._items[record.node] = {at: each for at, each in earlier if each.state in ("succeeded", "skipped")}
         if mapped and record.type == Type.STEP_STARTED:
             self._items.setdefault(record.node, {})[record.index] = Step("running", started_ms=record.time_ms)
         elif mapped and (item := self._items.get(record.node, {}).get(record.index)) is not None:
@@ -90,6 +96,6 @@ class Instances(Progress):
                 item.state, item.holder = _LIVE.get(token.status, "running"), token.holder
         for node, step in self.steps(run):
             items = self._items.get(node.id) if step.started_ms else None
-            for index, each in (items or {UNMAPPED: step}).items():
+            for index, each in sorted((items or {UNMAPPED: step}).items()):
                 key = (node.id, index)
                 yield Instance(node, index, each, self._tries.get(key, []), self._successes.get(key, 0))

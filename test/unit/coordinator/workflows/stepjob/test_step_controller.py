@@ -141,3 +141,24 @@ async def test_a_new_leader_removes_the_job_of_a_run_that_is_gone(tmp_path, monk
     monkeypatch.undo()
     async with running_coordinator(tmp_path) as world.coordinator:
         await world.jobs(job.metadata.name)
+
+
+@pytest.mark.slow
+async def test_a_job_that_cannot_start_is_replaced_by_that_of_the_fixed_version(world):
+    async def ctl(*words):
+        done = await in_thread(world.coordinator.admin_context, *words, f"run/{run}")
+        return done.out + done.err
+
+    run, fixed = await world.start(), {"containers": [{**JOB["containers"][0], "image": "etl:2"}]}
+    await world.jobs(f"w-a-{run}-2-1")
+    await world.apply("Workflow", {"steps": [{"name": "a", "job": fixed}]})
+    assert "is on version 2" in await ctl("workflow", "migrate")
+    (job,) = await world.jobs(f"w-a-{run}-2-2")
+    assert job.spec.containers[0].image.endswith("etl:2")
+    await world.runs.cancel(run)
+    await world.apply("Workflow", {"steps": [{"name": "other", "set": {"x": 1}}]})
+    assert "--latest" in await ctl("workflow", "migrate")
+    assert "on version 3" in await ctl("workflow", "rerun", "--latest")
+    assert (await world.runs.wait(run, timeout_s=60)).output == {"x": 1}
+    assert "other" in await ctl("describe")
+    assert "run.migrated" in await ctl("workflow", "history")

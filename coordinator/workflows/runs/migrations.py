@@ -1,0 +1,29 @@
+"""Prepares the move of a run to the current version of its workflow."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, successor
+from cloudless.coordinator.workflows.jobs.jobs import changed_jobs
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.errors import FailedPrecondition
+from cloudless.workflow.engine import events
+
+
+def to_current(
+    transaction: Transaction, source: WorkflowVersion, *, actor: str, rerun: events.Rerun | None = None
+) -> tuple[WorkflowVersion, events.Migrate] | None:
+    """None: `source` is the current version. Raises FailedPrecondition."""
+    target = successor(transaction.state, source)
+    if target is None:
+        raise FailedPrecondition(
+            f"workflow {source.name} was deleted after this run", reason="WorkflowDeleted", remedy="start a new run"
+        )
+    if target.uid == source.uid:
+        return None
+    if not transaction.upgraded:
+        raise FailedPrecondition(
+            "not every coordinator can migrate runs", reason="UpgradeNotFinished", remedy="upgrade them first"
+        )
+    jobs = transaction.compute(changed_jobs, source.spec, target.spec)
+    return target, events.Migrate(graph_of(source), target.uid, target.generation, jobs, rerun, actor=actor)
