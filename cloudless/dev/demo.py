@@ -16,7 +16,7 @@ import shutil
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import httpx
@@ -91,6 +91,7 @@ def fabric() -> LocalFabric:
         tag="cldemo",
         containerd_address=daemon.address if usable else "",
         containerd_snapshotter=snapshotter,
+        coordinator_settings={"listen-http": "127.0.0.1:0"},
     )
 
 
@@ -134,6 +135,9 @@ def up(coordinators: int) -> int:
     for arguments in (("get", "nodes"), ("get", "replicas", "-o", "wide")):
         print(f"$ cloudlessctl {' '.join(arguments)}")
         print(local.ctl(*arguments).stdout)
+    with suppress(KeyError):  # a coordinator that an earlier release started has no such listener
+        port = local.address(listener="http").rpartition(":")[2]
+        print(f"The HTTP API, also for clients of Airflow and Camunda, is at https://localhost:{port}\n")
     print(f"Ready after {progress.total_s():.0f} s. Try next:\n")
     print(f"  export CLOUDLESS_CONFIG={local.context_file} PATH={Path(sys.executable).parent}:$PATH")
     ready = [r["id"] for r in local.get("replicas") if r["workload"] == WORKLOAD and r["status"]["phase"] == "Ready"]

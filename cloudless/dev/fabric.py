@@ -241,6 +241,8 @@ class LocalFabric:
             **self.coordinator_settings,
             **(settings or {}),
         }
+        if flags.get("listen-http", "").endswith(":0") and "http" in addresses:
+            flags["listen-http"] = addresses["http"]
         if coordinator_id == FIRST:
             flags["admin-context"] = str(data / "admin.yaml")
         elif (token_file := self._token_file(coordinator_id)).exists():
@@ -283,7 +285,7 @@ class LocalFabric:
         self.kill(self.coordinator_process(coordinator_id))
 
     def address(self, coordinator_id: str = FIRST, listener: str = "api") -> str:
-        """host:port of one of its listeners: api, enroll, member or metrics."""
+        """host:port of one of its listeners: api, enroll, http, member or metrics."""
         return self._known_addresses(coordinator_id)[listener]
 
     def status(self, coordinator_id: str = FIRST, *, timeout_s: float = _CALL_S) -> Any:

@@ -7,6 +7,7 @@ import base64
 import itertools
 import json
 import os
+import ssl
 
 import aiohttp
 import httpx
@@ -17,6 +18,7 @@ from camunda_orchestration_sdk import models as m
 from cloudless.coordinator.rpc.interceptors import failure_limit
 from cloudless.coordinator.workflows.compat.camunda.routes import API
 from cloudless.core.model import Role
+from cloudless.dev import demo
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.workflow import dmn
 from cloudless.testing.workflow.workflow_api import without_certificate, workflow_api
@@ -303,6 +305,21 @@ async def test_the_defaults_of_the_javascript_sdk_work_with_a_token_as_the_passw
         ):
             async with session.post(path, json=query, headers={"Authorization": header}, timeout=120) as response:
                 assert response.status == status, await response.text()
+
+
+def test_the_coordinator_of_the_demo_serves_the_api_at_one_port_across_a_restart(tmp_path, monkeypatch):
+    monkeypatch.setattr(demo, "DIRECTORY", tmp_path)
+    local, ports = demo.fabric(), []
+    for _ in range(2):
+        try:
+            local.start_coordinator()
+            ports.append(local.address(listener="http").rpartition(":")[2])
+            token = local.ctl("auth", "token", "create", "--role", "viewer@shop").stdout.strip()
+            tls = ssl.create_default_context(cadata=local.ctl("auth", "bundle").stdout)
+            url = f"https://localhost:{ports[0]}{BASE}/topology"
+            assert httpx.get(url, auth=("demo", token), verify=tls, trust_env=False, timeout=120).status_code == 200
+        finally:
+            local.stop_together(["coordinator"])
 
 
 async def test_the_tasks_role_sees_and_answers_only_its_own_tasks(c):
