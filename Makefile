@@ -55,7 +55,7 @@ release: ## Build and sign a release in dist/latest: bundles, wheel, sdist, SBOM
 	@scripts/setup
 	@$(PY) -m cloudless.release build $(ARCH)
 
-test-pipeline: setup-dev ## examples/pipeline on a real fabric; installs its packages, some 600 MB, into an image (root)
+test-pipeline: setup-dev ## examples/pipeline on a real fabric; installs its packages, some 1.4 GB, into images (root, Java, Maven)
 	@$(PY) -m pytest -q test/examples/check_pipeline.py
 
 lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation, the console

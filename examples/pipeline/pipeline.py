@@ -1,4 +1,4 @@
-"""The steps of the `orders` workflow: `python -m pipeline STEP`.
+"""The steps of the `orders` workflow, except that of Spark: `python -m pipeline STEP`.
 
 Each step gets {"file": NAME} as its input, and replaces the rows of that file. A step that runs twice therefore has
 the effect of one.
@@ -38,14 +38,16 @@ def ingest(file: str) -> dict[str, Any]:
         access_key=os.environ["AWS_ACCESS_KEY_ID"],
         secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
     )
-    options = csv.ConvertOptions(column_types=COLUMNS, include_columns=list(COLUMNS), strings_can_be_null=True)
+    options = csv.ConvertOptions(column_types=COLUMNS, strings_can_be_null=True)
     with store.open_input_stream(f"{BUCKET}/incoming/{file}") as source:
         orders = csv.read_csv(source, convert_options=options)
+    # An unknown column is text: a guessed type could differ from file to file.
+    orders = orders.cast(pa.schema((name, COLUMNS.get(name, pa.string())) for name in orders.column_names))
     return write("raw.orders", file, orders.append_column("file", pa.repeat(file, len(orders))))
 
 
 def transform(file: str) -> dict[str, Any]:
-    orders = read("raw.orders", file)
+    orders = read("raw.orders", file).select([*COLUMNS, "file"])
     products = pc.utf8_lower(pc.utf8_trim_whitespace(orders["product"]))
     orders = orders.drop_columns("product").append_column("product", products)
     orders = orders.group_by(orders.column_names).aggregate([])  # without duplicates
@@ -81,8 +83,7 @@ def check(file: str) -> dict[str, Any]:
 def load(file: str) -> dict[str, Any]:
     import psycopg
 
-    totals = read("clean.orders", file).group_by(["day", "product"]).aggregate([("amount_cents", "sum")])
-    rows = [(file, each["day"], each["product"], each["amount_cents_sum"]) for each in totals.to_pylist()]
+    rows = [(file, each["day"], each["product"], each["cents"]) for each in read("mart.revenue", file).to_pylist()]
     with psycopg.connect(DATABASE.render_as_string(hide_password=False)) as connection:  # one transaction
         connection.execute("CREATE TABLE IF NOT EXISTS revenue (file text, day date, product text, cents bigint)")
         connection.execute("DELETE FROM revenue WHERE file = %s", (file,))
@@ -111,13 +112,24 @@ def read(name: str, file: str) -> pa.Table:
 def write(name: str, file: str, rows: pa.Table) -> dict[str, Any]:
     lake = catalog()
     lake.create_namespace_if_not_exists(name.partition(".")[0])
-    lake.create_table_if_not_exists(name, rows.schema).overwrite(rows, overwrite_filter=EqualTo("file", file))
-    return {"rows": len(rows)}
+    table = lake.create_table_if_not_exists(name, rows.schema)
+    with table.update_schema() as schema:  # a new column is kept, and the step's `same-schema` check reports it
+        schema.union_by_name(rows.schema)
+    table.overwrite(rows, overwrite_filter=EqualTo("file", file))
+    return profile(rows)
+
+
+def profile(rows: pa.Table) -> dict[str, Any]:
+    columns = {
+        name: {"nulls": column.null_count, "distinct": pc.count_distinct(column).as_py(), **pc.min_max(column).as_py()}
+        for name, column in zip(rows.column_names, rows.columns, strict=True)
+    }
+    return {"rows": len(rows), "schema": {each.name: str(each.type) for each in rows.schema}, "profile": columns}
 
 
 if __name__ == "__main__":
     warnings.filterwarnings("ignore", "Delete operation did not match")  # a new file has no rows to replace
     step = {each.__name__: each for each in (ingest, transform, check, load)}[sys.argv[1]]
     output = step(json.loads(Path(os.environ["CLOUDLESS_INPUT"]).read_text())["file"])
-    Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output))
+    Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output, default=str))
     sys.stdout.write(f"{sys.argv[1]}: {output}\n")

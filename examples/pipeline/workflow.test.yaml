@@ -5,6 +5,7 @@ stubs:
   ingest: [{error: JobFailed}, {output: {rows: 6}}]
   transform: {output: {rows: 5}}
   gate: {output: {failed: []}}
+  summarize: {output: {rows: 4}}
   load: {output: {rows: 4, cents: 5850}}
 expect: {phase: Succeeded, output: {rows: 4, cents: 5850}, steps: {ingest: {attempts: 2}}}
 ---

@@ -2,7 +2,7 @@ apiVersion: cloudless.dev/v1
 kind: Workflow
 metadata: {name: orders}
 spec:
-  description: Loads a CSV file of orders from s3://lake/incoming into Iceberg, checks it, and sums it up in PostgreSQL.
+  description: Loads a CSV file of orders from s3://lake/incoming into Iceberg, checks it, and sums it up with Spark for PostgreSQL.
   inputSchema:
     type: object
     required: [file]
@@ -34,6 +34,7 @@ spec:
       checks:
         - {name: not-empty, cel: "output.rows > 0"}
         - {name: usual-size, cel: "output.rows * 10 >= previous.rows", warn: true}
+        - &same-schema {name: same-schema, cel: "output.schema == previous.schema", warn: true}
 
     - name: transform
       needs: [ingest]
@@ -45,6 +46,7 @@ spec:
       timeout: 15m
       reads: ["s3://lake/warehouse/raw/orders"]
       writes: ["s3://lake/warehouse/clean/orders"]
+      checks: [*same-schema]
 
     - name: gate
       needs: [transform]
@@ -56,13 +58,34 @@ spec:
       reads: ["s3://lake/warehouse/clean/orders"]
       checks: [{name: expectations, cel: "size(output.failed) == 0"}]
 
-    - name: load
+    - name: summarize
       needs: [gate]
+      job:
+        bucket: {name: lake}
+        containers:
+          - name: main
+            image: pipeline-spark:1
+            command: [/opt/spark/bin/spark-submit, --master, "local[2]", --driver-class-path, "/app/*", /app/summarize.py]
+            workingDir: /tmp
+            env:
+              - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: password}}}
+              - {name: SPARK_LOCAL_IP, value: 127.0.0.1}
+              - {name: AWS_EC2_METADATA_DISABLED, value: "true"}
+            resources: {requests: {memory: 1Gi}, limits: {memory: 2Gi}}
+      input: ${{ input }}
+      retry: {maxRetries: 2, delay: 5s}
+      timeout: 15m
+      reads: ["s3://lake/warehouse/clean/orders"]
+      writes: ["s3://lake/warehouse/mart/revenue"]
+      checks: [*same-schema]
+
+    - name: load
+      needs: [summarize]
       job:
         bucket: {name: lake}
         containers: [{<<: *step, args: [load]}]
       input: ${{ input }}
       retry: {maxRetries: 2, delay: 5s}
       timeout: 15m
-      reads: ["s3://lake/warehouse/clean/orders"]
+      reads: ["s3://lake/warehouse/mart/revenue"]
       writes: ["postgres://postgres:5432/postgres.public.revenue"]

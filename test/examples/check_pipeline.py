@@ -1,9 +1,12 @@
-"""Runs examples/pipeline on a real fabric: `make test-pipeline`. It installs some 600 MB of packages into an image, so
-it is not part of the gate."""
+"""Runs examples/pipeline on a real fabric: `make test-pipeline`. It installs some 1.4 GB of packages into images, so
+it is not part of the gate. It needs Java 17 or 21, and Maven."""
 
 from __future__ import annotations
 
 import json
+import shutil
+import subprocess
+import sys
 import sysconfig
 from pathlib import Path
 
@@ -31,20 +34,47 @@ SYSTEM = ("libstdc++.so.6", "libgcc_s.so.1", "libz.so.1", "libpthread.so.0", "li
 SYSTEM += ("libutil.so.1", "libresolv.so.2")
 
 
-def python_base(archive):
-    """Stands in for python:3-slim, on a machine that reaches no registry."""
+def python_members(tools=(), more=()):
+    """This machine's Python, with further programs and files."""
     found = [
         path
         for path in Path(sysconfig.get_path("stdlib")).rglob("*")
         if path.is_file() and not {"test", "site-packages", "dist-packages"} & set(path.parts) and path.suffix != ".a"
     ]
     system = [f"/usr/lib/{sysconfig.get_config_var('MULTIARCH')}/{name}" for name in SYSTEM]
-    programs = [interpreter(), *system, *(str(path) for path in found if path.suffix == ".so")]
-    files = sorted({*found, *map(Path, (*programs, *libraries(programs)))})
+    programs = [interpreter(), *tools, *system, *(str(path) for path in found if path.suffix == ".so")]
+    files = sorted({*found, *more, *map(Path, (*programs, *libraries(programs)))})
     parents = sorted({str(each)[1:] for path in files for each in path.parents[:-1]})
     members = [*map(directory, parents), *(Member(str(path)[1:], path.read_bytes(), mode=0o755) for path in files)]
     members += [symlink("bin/python3", interpreter()), Member("etc/passwd", "app:x:10001:10001::/tmp:/bin/sh\n")]
-    return write_image(archive, "python:3", members, config={"Env": ["PATH=/bin"], "User": "10001"})
+    return members
+
+
+def python_base(archive):
+    """Stands in for python:3-slim, on a machine that reaches no registry."""
+    return write_image(archive, "python:3", python_members(), config={"Env": ["PATH=/bin"], "User": "10001"})
+
+
+def spark_base(work):
+    """Stands in for spark:4.0.1-python3: PySpark's package has the same programs and jars."""
+    install = [sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--no-compile", "pyspark==4.0.1"]
+    subprocess.run([*install, "--target", work / "packages"], check=True)
+    spark, java = work / "packages/pyspark", Path(shutil.which("java")).resolve().parents[1]
+    runtime = [path for part in ("bin", "conf", "lib") for path in (java / part).rglob("*") if path.is_file()]
+    members = python_members([f"/usr/bin/{name}" for name in ("bash", "env", "dirname", "rm")], runtime)
+    members += [directory("opt"), directory("opt/spark")]
+    for path in sorted(spark.rglob("*")):
+        name = f"opt/spark/{path.relative_to(spark)}"
+        members.append(directory(name) if path.is_dir() else Member(name, path.read_bytes(), mode=0o755))
+    env = ["PATH=/bin:/usr/bin", f"JAVA_HOME={java}", "SPARK_HOME=/opt/spark"]
+    return write_image(work / "spark.tar", "spark:4", members, config={"Env": env, "User": "10001"})
+
+
+def spark_code(work):
+    code = shutil.copytree(EXAMPLE / "spark", work / "spark")
+    for jar in (code / "jars.txt").read_text().split():
+        subprocess.run(["mvn", "-q", "dependency:copy", f"-Dartifact={jar}", f"-DoutputDirectory={code}"], check=True)
+    return code
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +89,8 @@ def fabric(tmp_path_factory):
         local.ctl("image", "import", str(build_postgres_image(work / "postgres.tar", "postgres:17")))
         base = str(python_base(work / "python.tar"))
         print(local.ctl("workflow", "build", str(EXAMPLE), "--base", base, "--tag", "pipeline:1").stdout)
+        code, base = str(spark_code(work)), str(spark_base(work))
+        local.ctl("workflow", "build", code, "--base", base, "--tag", "pipeline-spark:1")
         local.ctl("secret", "create", "generic", "postgres", "--from-file", "password=-", stdin="heron-1234-plum")
         local.ctl("apply", "-f", str(EXAMPLE / "services.yaml"))
         local.ctl("rollout", "status", "workload/postgres", "--timeout", "5m")
@@ -109,16 +141,22 @@ GOOD = [
 def test_good_data_reaches_postgres_and_bad_data_stops_at_the_gate(fabric, receiver):
     status, good = run(fabric, "good.csv")
     assert (status, good.output, revenue(fabric)) == (0, {"rows": 4, "cents": 5850}, GOOD)
-    events = events_of(fabric, receiver, 10)
-    jobs = ("orders", "orders.ingest", "orders.transform", "orders.gate", "orders.load")
+    events = events_of(fabric, receiver, 12)
+    jobs = ("orders", "orders.ingest", "orders.transform", "orders.gate", "orders.summarize", "orders.load")
     assert set(events) == {(job, kind) for job in jobs for kind in ("START", "COMPLETE")}
     (written,) = events["orders.load", "COMPLETE"]["outputs"]
     assert (written["namespace"], written["name"]) == ("postgres://postgres:5432", "postgres.public.revenue")
-    assert ".parquet" in fabric.ctl("bucket", "ls", "--recursive", "s3://lake/warehouse/clean/orders/").stdout
+    for table in ("clean/orders", "mart/revenue"):
+        assert ".parquet" in fabric.ctl("bucket", "ls", "--recursive", f"s3://lake/warehouse/{table}/").stdout
+    steps = json.loads(fabric.ctl("workflow", "context", str(good.id), "-o", "json").stdout)["steps"]
+    assert steps["ingest"]["output"]["profile"]["order_id"] == {"nulls": 0, "distinct": 5, "min": 1001, "max": 1005}
+    assert steps["transform"]["output"]["profile"]["product"]["distinct"] == 3
+    assert steps["summarize"]["output"]["profile"]["cents"] == {"nulls": 0, "distinct": 3, "min": 900, "max": 1800}
 
     status, bad = run(fabric, "bad.csv")
     states = {step.id: step.state for step in bad.steps}
-    assert states == {"ingest": "succeeded", "transform": "succeeded", "gate": "failed", "load": "upstreamFailed"}
+    after = dict.fromkeys(("summarize", "load"), "upstreamFailed")
+    assert states == {"ingest": "succeeded", "transform": "succeeded", "gate": "failed", **after}
     assert (status, bad.error.code, revenue(fabric)) == (1, "CheckFailed", GOOD)
     report = fabric.ctl("bucket", "cp", f"s3://lake/orders/{bad.id}/gate/1/files/validation.json", "-").stdout
     failed = [
@@ -126,3 +164,8 @@ def test_good_data_reaches_postgres_and_bad_data_stops_at_the_gate(fabric, recei
     ]
     assert sorted(failed) == ["product", "quantity"]
     assert {("orders.gate", "FAIL"), ("orders", "FAIL")} <= set(events_of(fabric, receiver, 8))
+
+    assert "same-schema" not in fabric.ctl("doctor", check=False).stdout
+    status, _ = run(fabric, "wider.csv")
+    assert (status, revenue(fabric)) == (0, [*GOOD, "wider.csv|2026-03-04|tea|1350"])
+    fabric.wait_for(lambda: "same-schema" in fabric.ctl("doctor", check=False).stdout, what="the alarm", timeout_s=60)
