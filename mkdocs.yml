@@ -78,6 +78,7 @@ nav:
           - Write and test workflows: workflow-authoring.md
           - Schedule data pipelines: pipelines.md
           - Run BPMN processes: bpmn.md
+          - Evaluate DMN decisions: dmn.md
           - Operate workflows: workflow-operations.md
       - Operate a fabric:
           - Use the web console: console.md
