@@ -27,7 +27,7 @@ MANIFEST = manifest_text(
     'part, worker: {type: part}, forEach: {items: "${{ input }}"}, input: "${{ item }}"',
     'merge, worker: {type: merge}, needs: [part], input: "${{ steps.part.output }}"',
 )
-FIGURES = (("time", "s"), ("coordinator's CPU", "s"), ("coordinator's peak memory", "MiB"), ("its growth", "MiB"))
+FIGURES = (("time", "s"), ("coordinator's CPU", "s"), ("coordinator's peak memory", "MiB"), ("memory growth", "MiB"))
 
 
 async def fail_rerun_and_merge(fabric: LocalFabric, count: int) -> None:

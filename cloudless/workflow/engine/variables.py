@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from functools import lru_cache
 from typing import Any, Final, TypeVar
 
 from cloudless.errors import InvalidArgument
@@ -34,6 +35,7 @@ from cloudless.workflow.expressions.iso8601 import EPOCH
 T = TypeVar("T")
 _BYTES_PER_COST: Final = 64
 _EVALUATION_COST: Final = 10
+_decode_items: Final = lru_cache(8)(json_values.decode)  # each item reads the list, and only the first pays for it
 
 
 class Scope:
@@ -174,7 +176,7 @@ class Scope:
 
 def item_at(items: str, index: int) -> Any:
     """`items` is a list, or a reference to one."""
-    value = json_values.decode(items)
+    value = _decode_items(items)
     reference = large.reference_of(value)
     return value[index] if reference is None else reference.element(index).value()
 

@@ -63,31 +63,31 @@ MUTANTS: Final = (
         "one success meets allSucceeded",
         (_CORE + "joins:triggered", "succeeded == len(states)", "succeeded"),
         "starts against its trigger rule",
-        first=3,
+        first=4,
     ),
     Mutant(
         "a trigger rule does not wait for running steps",
         (_CORE + "joins:triggered", "(None, StepState.RUNNING)", "(None,)"),
         "skipped too soon",
+        first=1,
     ),
     Mutant(
         "a parallel join does not wait",
         (_CORE + "joins:joined", "return []\n    # BPMN", "missing = []\n    # BPMN"),
         "a join passes without",
         _BPMN,
-        first=2,
     ),
     Mutant(
         "an inclusive join does not wait",
         (_CORE + "joins:joined", "siblings if missing else ()", "()"),
         "a join passes without",
-        first=1,
     ),
     Mutant(
         "a rerun repeats finished items",
         (_CORE + "repetition:_fan_out", "done >> body.count", "0"),
         "an item that has succeeded runs again",
         _OPERATED,
+        first=1,
     ),
     Mutant(
         "a failed run leaves out its exit steps",
@@ -99,6 +99,7 @@ MUTANTS: Final = (
         (_RUN + "apply:_change_run", "before is not None and change.migrated", "False"),
         "a run has two versions",
         _OPERATED,
+        first=2,
     ),
     Mutant(
         "a retry is not counted",
@@ -114,13 +115,11 @@ MUTANTS: Final = (
         "the backoff does not grow",
         (_CORE + "outcomes:backoff_ms", "min(failures - 1, 64)", "0"),
         "before its backoff",
-        first=4,
     ),
     Mutant(
         "a tick fires timers that are not due",
         (_CORE + "handlers:tick", "is_due(time_ms, draft.now_ms)", "is_due(time_ms, draft.now_ms + 5000)"),
         "a timer fires early",
-        first=2,
     ),
     Mutant(
         "a timeout does not wake its run",
@@ -137,7 +136,7 @@ MUTANTS: Final = (
         (_RUN + "apply:_expects", "change.expected_revision in (ANY_REVISION, run.revision)", "True"),
         "is overwritten",
         _RACES,
-        first=4,
+        first=20,
     ),
     Mutant(
         "a guard ignores changes since the lookup",
