@@ -61,7 +61,7 @@ def memory_mib(pid: int, field: str) -> float:
     return int(re.findall(rf"{field}:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) / 1024
 
 
-def turn(count: int) -> tuple[float, ...]:
+def turn(runner: asyncio.Runner, count: int) -> tuple[float, ...]:
     with (
         tempfile.TemporaryDirectory(dir="/var/tmp") as scratch,  # /tmp may be in memory
         running_fabric(Path(scratch), tag="benchfan", agents=(), with_containerd=False) as fabric,
@@ -69,14 +69,15 @@ def turn(count: int) -> tuple[float, ...]:
         fabric.ctl("apply", "-f", "-", stdin=MANIFEST)
         pid = fabric.pid(fabric.coordinator_process(fabric.coordinators()[0]))
         began, cpu_before, idle = time.perf_counter(), cpu_s(pid), memory_mib(pid, "VmRSS")
-        asyncio.run(fail_rerun_and_merge(fabric, count))
+        runner.run(fail_rerun_and_merge(fabric, count))
         peak = memory_mib(pid, "VmHWM")
         return time.perf_counter() - began, cpu_s(pid) - cpu_before, peak, peak - idle
 
 
 def main() -> None:
     report = Report("fan_out", f"A fan-out with a rerun and a merge, {ROUNDS} turns of each size")
-    rounds = [[turn(count) for count in SIZES] for _ in range(ROUNDS)]
+    with asyncio.Runner() as runner:  # gRPC may still call back into the loop of an earlier turn
+        rounds = [[turn(runner, count) for count in SIZES] for _ in range(ROUNDS)]
     for position, (what, unit) in enumerate(FIGURES):
         few, many = (sample([each[position] for each in turns], unit) for turns in zip(*rounds, strict=True))
         report.row(f"1,000 items, {what}", few)

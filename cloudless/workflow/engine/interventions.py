@@ -212,7 +212,7 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
 
 def _exit_failed(draft: RunDraft) -> bool:
     """Whether only the exit steps have failed the run. They run again at each end."""
-    failed = draft.header.failure and draft.graph.nodes.get(draft.header.failure.node)
+    failed = draft.graph.nodes.get(draft.header.failure.node) if draft.header.failure else None
     return failed is not None and draft.graph.is_exit(failed)
 
 

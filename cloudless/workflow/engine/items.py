@@ -8,11 +8,12 @@ from __future__ import annotations
 import hashlib
 import zlib
 from collections.abc import Mapping
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from cloudless.core.since import Since
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Stored
@@ -20,7 +21,7 @@ from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.run import ITEM_OUTPUT, ITEMS, KEPT_ITEMS, RESUMES, ROOT_TOKEN, TALLY, Role, Token
 from cloudless.workflow.engine.values import json_values, large
 
-_OUTPUT_OVERHEAD_BYTES: Final = 48  # of removing or adding one output's part, and of its key in `_Kept`
+_OUTPUT_OVERHEAD_BYTES: Final = 48  # of removing or adding one output's part, and of its key in `KeptItems`
 
 
 class Tally(Stored, frozen=True):
@@ -38,10 +39,10 @@ class Tally(Stored, frozen=True):
         return int.from_bytes(zlib.decompress(self.done), "little") if self.done else 0
 
 
-class _Kept(Stored, frozen=True):
-    digest: str  # of the list of items
-    tally: Tally
-    outputs: Mapping[str, msgspec.Raw]
+class KeptItems(Stored, frozen=True):
+    digest: Annotated[str, Since(17)]  # of the list of items
+    tally: Annotated[Tally, Since(17)]
+    outputs: Annotated[Mapping[str, msgspec.Raw], Since(17)]
 
 
 def are_independent(draft: RunDraft, body: Token) -> bool:
@@ -113,7 +114,7 @@ def keep(draft: RunDraft, body: Token) -> None:
         tally, earlier=(*tally.earlier, body.id), large=tally.large or not _fits(draft, tally, len(outputs))
     )
     raw = {} if tally.large else {name: msgspec.Raw(text) for name, text in outputs.items()}
-    draft.put(ROOT_TOKEN, KEPT_ITEMS + body.node, _text(_Kept(_digest(draft, body), tally, raw)))
+    draft.put(ROOT_TOKEN, KEPT_ITEMS + body.node, _text(KeptItems(_digest(draft, body), tally, raw)))
 
 
 def plan_rerun(draft: RunDraft, node: str, *, resumes: bool) -> None:
@@ -128,7 +129,9 @@ def plan_rerun(draft: RunDraft, node: str, *, resumes: bool) -> None:
 def resume(draft: RunDraft, body: Token) -> None:
     """Call when a body has got its list. Results for another list do not count."""
     values = draft.values(ROOT_TOKEN)
-    kept = msgspec.json.decode(values[KEPT_ITEMS + body.node], type=_Kept) if RESUMES + body.node in values else None
+    kept = (
+        msgspec.json.decode(values[KEPT_ITEMS + body.node], type=KeptItems) if RESUMES + body.node in values else None
+    )
     plan_rerun(draft, body.node, resumes=False)
     if kept is None or kept.digest != _digest(draft, body):
         return

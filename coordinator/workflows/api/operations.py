@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Literal
 
-from cloudless.coordinator.workflows.api import reading, repeats
-from cloudless.coordinator.workflows.runs import migrations, starts
+from cloudless.coordinator.workflows.api import migrations, reading, repeats
+from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Outdated, Transaction

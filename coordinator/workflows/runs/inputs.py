@@ -66,7 +66,7 @@ def files_of(view: View, run_id: int, node: str, scopes: Collection[int]) -> dic
     urls: dict[int, str | None] = {}
     parts: dict[int, dict[str, int]] = defaultdict(dict)  # by token: the last token of each directory in it
     for type_, step, token, parent, index, facts in rows:
-        role, url, earlier = json.loads(facts) if facts else (None, None, None)
+        role, url, earlier = json.loads(facts or "[null, null, null]")
         if type_ == Type.ATTEMPT_SUCCEEDED:
             urls[token] = url
         elif type_ == Type.ITEMS_KEPT:

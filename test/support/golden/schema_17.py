@@ -114,3 +114,9 @@ def commands() -> Iterator[tuple[str, c.Command]]:
 
     yield admin, PutIngress(s.Metadata("options", "shop"), WITH_OPTIONS)
     yield admin, PutIngress(s.Metadata("logins", "shop"), WITH_LOGINS)
+
+    yield admin, PutWorkflow(s.Metadata("orders", "shop"), b"fixed spec", None, GRAPH)  # 32
+    migration = RunChange("shop", 1, 21, "orders", 32, summary=replace(row, version=32, generation=2), migrated=True)
+    yield "system/workflows", ChangeRuns((RunTransaction((migration,)),))
+    reader = replace(spec, step=s.StepAttempt(1, 4, 1, bucket="data", downloads=True))
+    yield "system/workflows", c.PutWorkload(s.Metadata("orders-a-1-4-1", "shop"), reader)

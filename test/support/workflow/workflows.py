@@ -16,8 +16,9 @@ from typing import Any, Final, Self, TypeVar
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.workflows.api import migrations
 from cloudless.coordinator.workflows.core.records import SCHEMA, LiveRun, WorkflowVersion
-from cloudless.coordinator.workflows.runs import apply, effects, migrations, starts, versions
+from cloudless.coordinator.workflows.runs import apply, effects, starts, versions
 from cloudless.coordinator.workflows.runs.admission import RunCounts
 from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns, RunEvent
 from cloudless.coordinator.workflows.runs.decoding import RunCache

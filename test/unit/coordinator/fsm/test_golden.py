@@ -2,13 +2,15 @@
 
 import contextlib
 import dataclasses
+import json
 from collections.abc import Mapping
 from enum import Enum
 from pathlib import Path
 
+import msgspec
 import pytest
 
-from cloudless.api.v1 import log_pb2
+from cloudless.api.v1 import convert, log_pb2, workflow_pb2
 from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
@@ -16,7 +18,7 @@ from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.since import LAST_BY_FUNCTION, declared_fields
 from cloudless.testing.golden import logs as golden_log
-from cloudless.testing.golden import schema_17, stored_fields
+from cloudless.testing.golden import schema_17, stored_fields, workflow_formats
 from cloudless.workflow.engine import run as runs
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "core"
@@ -70,6 +72,10 @@ def _fields_set(value):
     elif isinstance(value, tuple | list | Mapping):
         for each in value.values() if isinstance(value, Mapping) else value:
             yield from _fields_set(each)
+    elif isinstance(value, msgspec.Struct):
+        for name in json.loads(msgspec.json.encode(value)).keys() & set(value.__struct_fields__):
+            yield f"{type(value).__name__}.{name}"
+            yield from _fields_set(getattr(value, name))
     elif dataclasses.is_dataclass(value):
         for field in declared_fields(type(value)):
             if (part := getattr(value, field.name)) != field.default:
@@ -78,12 +84,13 @@ def _fields_set(value):
 
 
 def test_every_declared_field_is_set_in_a_golden_log():
-    """An entry sets the field, or `apply` sets it in a record. Entries store runs as text, so the next test covers
-    runs."""
+    """An entry sets the field, or `apply` sets it in a record. Entries carry workflows and runs as bytes or text,
+    which are in `workflow_formats`."""
     declared = {name for name, field in stored_fields.inventory().items() if field.schema > LAST_BY_FUNCTION}
-    found = {"json:Origin.utc_offset_ms", "json:Header.undelivered"}
+    records = [msgspec.json.decode(text, type=cls) for cls, text in workflow_formats.TEXTS]
+    found = {f"json:{name}" for name in _fields_set(records)}
+    found |= {f"workflow:{name}" for name in _fields_set(workflow_formats.SPECS)}
     found |= {"workflow:WorkloadSpec.share_process_namespace", "workflow:Rollout.on_delete"}  # a job step refuses them
-    found.add("workflow:StepNotification.channel")  # entries carry a workflow's spec as bytes
     found.add("Upgrade.metadata")  # the only record has a fixed name
     found.add("json:Header.format")  # only format 0 exists, which is the default
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
@@ -95,6 +102,14 @@ def test_every_declared_field_is_set_in_a_golden_log():
             with contextlib.suppress(ValueError):
                 found.update(_fields_set(log_entry.decode(data)))
     assert declared <= found, f"set each in a log of test/support/golden: {sorted(declared - found)}"
+
+
+def test_workflow_specs_graphs_and_runs_keep_their_formats():
+    for cls, text in workflow_formats.TEXTS:
+        assert json.loads(msgspec.json.encode(msgspec.json.decode(text, type=cls))) == json.loads(text)
+    lines = (GOLDEN.parent / "workflow-specs.hex").read_text().splitlines()
+    for spec, line in zip(workflow_formats.SPECS, lines, strict=True):
+        assert convert.decode(bytes.fromhex(line), type(spec), workflow_pb2.WorkflowSpec) == spec
 
 
 def test_a_stored_run_of_schema_17_keeps_its_fields():

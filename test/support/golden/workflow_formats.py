@@ -1,0 +1,86 @@
+"""What entries carry as bytes or text, with the fields of log schema 17: workflow specs, graphs, runs and records.
+
+The texts are stored formats: append, and never change one. The values need not make sense together.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.workflows.triggers.records import Backfill, Consumed, Envelope
+from cloudless.core import spec as s
+from cloudless.resources.workflow import model as m
+from cloudless.workflow.engine import graph, items, run
+from cloudless.workflow.engine.values.large import Reference
+
+_TRIGGERS: Final = (
+    "noneFailed",
+    "noneSkipped",
+    "noneFailedOneSucceeded",
+    "allSkipped",
+    "oneDone",
+    "allDoneOneSucceeded",
+    "always",
+)
+_VALUE: Final = '{"language":"json","text":"true"}'
+
+TEXTS: Final[tuple[tuple[type, str], ...]] = (
+    *((graph.Node, f'{{"id":"a","kind":"work","trigger":"{each}"}}') for each in _TRIGGERS),
+    (graph.Node, '{"id":"a","kind":"work","skip_on":["E"],"start_timeout_ms":5,"files":["b"]}'),
+    (graph.Node, '{"id":"","kind":"scope","last_steps_decide":true}'),
+    (graph.Node, '{"id":"a","kind":"work","pool":{"name":"db","slots":2},"sensor":{"every_ms":1,"timeout_ms":2}}'),
+    (graph.Node, '{"id":"a","kind":"wait","opens_scope":true,"caught_error":"E","caught_escalation":"F"}'),
+    (graph.Node, f'{{"id":"a","kind":"set","escalation":{_VALUE},"undone_by":"b","compensates":""}}'),
+    (graph.Sensor, f'{{"until":{_VALUE}}}'),
+    (graph.Each, f'{{"items":{_VALUE},"keep_going":true}}'),
+    (graph.Wait, '{"signal":true}'),
+    (graph.Publish, f'{{"name":{_VALUE},"signal":true}}'),
+    (graph.Value, '{"language":"dmn","text":"{}"}'),
+    (graph.Schedule, '{"cron":"","every_ms":1,"start_ms":2,"end_ms":3,"input":"{}"}'),
+    (graph.Definition, '{"nodes":[],"redact":["card"],"start_datasets":[["a","b"]],"input_defaults":"{}"}'),
+    (
+        run.Header,
+        '{"origin":{"id":1,"uid":"u","namespace":"shop","workflow":"w","version":2,"generation":1,"utc_offset_ms":1,'
+        '"interval_ms":[1,2]},"undelivered":[{"code":"E"}],"ending":{"phase":"Failed","failure":{"code":"E"}}}',
+    ),
+    (run.Token, '{"id":2,"node":"a","status":"pooled","pending":true}'),
+    (run.Parent, '{"run":1,"token":2,"attempt":1,"escalations":[["E",true]]}'),
+    (run.NotifyParent, '{"type":"NotifyParent","escalation":"E"}'),
+    (run.PublishMessage, '{"type":"PublishMessage","name":"m","key":"","payload":"null","ttl_ms":0,"signal":true}'),
+    (
+        items.KeptItems,
+        '{"digest":"ab","outputs":{"o:0":[1]},'
+        '"tally":{"done":"eJxjBAAAAgAC","skipped":1,"output_bytes":4,"large":true,"bucket":true,"earlier":[2]}}',
+    ),
+    (Reference, '{"run":"u","items":3,"tokens":[2],"url":"s3://b/k","bucket":true,"index":0}'),
+    (Backfill, '{"id":1,"cron":"","time_zone":"UTC","from_ms":1,"to_ms":2,"next_ms":1,"total":2,"every_ms":1}'),
+    (Consumed, '{"revisions":{"a":1},"started_ms":2}'),
+    (
+        Envelope,
+        '{"name":"m","key":"","expires_ms":1,'
+        '"broadcast":{"sent_ms":1,"sender":[2,3],"run":4,"token":5,"last_token":6}}',
+    ),
+)
+
+_GPU: Final = s.Device(cdi="a.com/gpu", count=1, min_memory_bytes=2, shared=True)
+_JOB: Final = s.WorkloadSpec(containers=(s.Container("a", "a", devices=(_GPU,)),), step=s.StepAttempt(downloads=True))
+# Line by line in test/golden/workflow-specs.hex.
+SPECS: Final = (
+    m.WorkflowSpec(
+        steps=tuple(m.WorkflowStep(trigger=m.StepTrigger(each)) for each in _TRIGGERS),
+        on_exit=(
+            m.WorkflowStep(job=_JOB, skip_on=("E",), start_timeout_ms=5, files=("b",)),
+            m.WorkflowStep(for_each=m.StepForEach(fail_fast=True), pool="db", pool_slots=2),
+            m.WorkflowStep(sensor=m.StepSensor(every_ms=1, timeout_ms=2, until="true")),
+        ),
+        on_failure=(m.StepNotification(channel="ops"),),
+        outcome=m.WorkflowOutcome.LAST_STEPS,
+    ),
+    m.WorkflowSpec(
+        schedule=m.WorkflowSchedule(every_ms=1, start="2026-01-01", end="2027-01-01", input_json="{}"),
+        start_on=(m.WorkflowStart(datasets=("a",)),),
+        bpmn=m.WorkflowBpmn(decisions={"d": "<definitions/>"}),
+        redact=("card",),
+        outcome=m.WorkflowOutcome.ALL_STEPS,
+    ),
+)
