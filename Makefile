@@ -28,7 +28,7 @@ COORDINATORS ?= 1
 CONTAINERD ?= $(CONTAINERD_SERIES)
 export CONTAINERD_SERIES := $(CONTAINERD)
 
-.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs site console proto release clean setup-dev
+.PHONY: help demo demo-down test test-hosts test-pipeline test-airflow lint sim fuzz soak chaos bench docs site console proto release clean setup-dev
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-10s\033[0m %s\n", $$1, $$2}'
@@ -58,6 +58,10 @@ release: ## Build and sign a release in dist/latest: bundles, wheel, sdist, SBOM
 test-pipeline: setup-dev ## examples/pipeline on a real fabric; installs its packages, some 1.4 GB, into images (root, Java, Maven)
 	@$(PY) -m pytest -q test/examples/check_pipeline.py
 
+test-airflow: setup-dev ## Airflow's example DAGs on a real fabric, compared with a real Airflow; half an hour (root)
+	@unshare --net sh -c 'ip link set lo up && $(PY) -m pytest -q -s test/examples/check_airflow.py'
+	@$(PY) -m pytest -q test/examples/check_dag_images.py
+
 lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation, the console
 	@scripts/lint
 
@@ -79,7 +83,7 @@ soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests
 	@scripts/build-victorialogs
 	@scripts/build-pebble
 	@SOAK=1 ALL=1 scripts/test
-	@$(MAKE) --no-print-directory test-pipeline
+	@$(MAKE) --no-print-directory test-pipeline test-airflow
 	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)
 	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_invalid_memory_access
 	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(SOAK_RAFT_SEEDS)

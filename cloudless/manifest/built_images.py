@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.core.spec import WorkloadSpec
 from cloudless.manifest.documents import Manifest
 
 ARCH: Final = "arch"  # the node label
@@ -19,10 +20,13 @@ class PinnedImage:
 
 
 def using(manifest: Manifest, pinned: Mapping[str, PinnedImage]) -> Manifest:
-    spec = manifest.spec
+    return replace(manifest, spec=spec_using(manifest.spec, pinned))
+
+
+def spec_using(spec: WorkloadSpec, pinned: Mapping[str, PinnedImage]) -> WorkloadSpec:
     used = [pinned[container.image] for container in spec.containers if container.image in pinned]
     if not used:
-        return manifest
+        return spec
     containers = tuple(
         replace(each, image=pinned[each.image].reference, image_pull_policy=None) if each.image in pinned else each
         for each in spec.containers
@@ -30,7 +34,7 @@ def using(manifest: Manifest, pinned: Mapping[str, PinnedImage]) -> Manifest:
     # The image exists for one architecture only.
     selector = {**spec.placement.node_selector, **({ARCH: used[0].architecture} if used[0].architecture else {})}
     placement = replace(spec.placement, node_selector=selector)
-    return replace(manifest, spec=replace(spec, containers=containers, placement=placement))
+    return replace(spec, containers=containers, placement=placement)
 
 
 def deployed_images(manifest: Manifest, stored: Any | None, names: Collection[str]) -> dict[str, PinnedImage]:

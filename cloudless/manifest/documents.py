@@ -16,7 +16,7 @@ from cloudless.core.spec import WorkloadSpec
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.violations import Violation
 from cloudless.manifest.compose_model import ComposeModel
-from cloudless.manifest.local_work import ImageBuild, VolumeUpload
+from cloudless.manifest.local_work import DagImage, ImageBuild, VolumeUpload
 from cloudless.resources import KINDS, NAMESPACE, NODE, WORKLOAD
 from cloudless.resources.document import Document, document_class
 from cloudless.resources.policy.manifest import PolicyManifest as PolicyManifest
@@ -128,6 +128,7 @@ class Parsed:
     builds: tuple[ImageBuild, ...] = ()
     uploads: tuple[VolumeUpload, ...] = ()
     projects: tuple[ComposeModel, ...] = field(default=(), compare=False)  # only with a workstation
+    dags: tuple[DagImage, ...] = ()
 
     @classmethod
     def from_documents(cls, documents: Iterable[Document], problems: Iterable[Problem]) -> Parsed:

@@ -1,4 +1,4 @@
-"""Work on the user's machine that a Compose file asks for. The parser describes it, and `apply` does it."""
+"""Work on the user's machine that a Compose or DAG file asks for. The parser describes it, and `apply` does it."""
 
 from __future__ import annotations
 
@@ -22,6 +22,18 @@ class ImageBuild:
     options: tuple[str, ...] = ()  # further flags that docker, podman and buildah share, such as --target=web
     tags: tuple[str, ...] = ()
     may_pull: bool = False  # the service also names an image, which nodes can pull if there is no builder
+
+
+@dataclass(frozen=True, slots=True)
+class DagImage:
+    """The image of Airflow's DAG files. Its tag is a hash of the next three fields."""
+
+    reference: str
+    code: Mapping[str, Path]  # by name below /app
+    requirements: tuple[str, ...]
+    base: str  # an archive, or the name of an image
+    once: tuple[str, ...] = ()  # the workflows that get one run when they are created
+    paused: tuple[str, ...] = ()  # those that are created paused
 
 
 class Holds(StrEnum):

@@ -87,6 +87,9 @@ def apply(
     docker, podman or buildah (CLOUDLESS_BUILDER chooses one), and its image is sent to the nodes. A project that
     `compose up` has made an app is applied as that app.
 
+    Airflow's DAG files, or a directory of them, become workflows. They are run on this machine to read them, and built
+    into an image with their requirements.txt.
+
     All documents are validated first. If one is invalid, every problem is printed and nothing is applied. Policies,
     secrets and services are applied before workloads. A Node manifest sets labels and taints, and keeps those that it
     does not name. NoExecute taints are applied last, after the workloads that tolerate them have been accepted. A
@@ -95,6 +98,7 @@ def apply(
     \b
     cloudlessctl apply -f web.yaml --wait
     cloudlessctl apply -f deploy/ -R --dry-run=server
+    cloudlessctl apply -f dags/
     generate | cloudlessctl apply -f -
     """
     timeout_ms = duration_ms(timeout, "--timeout")
@@ -120,6 +124,10 @@ def apply(
         read_with=read_with or "",
     )
     deployed = DeployedResources(app)
+    if dag_images := read.dags:
+        from cloudless.ctl.commands.workflow.building import dags
+
+        read = dags.with_images(app, read, build=not server)
     whole = deploying.prepare(app, read, wanted)
     deployed.note_orphans(whole)
     read, projects = split_apps(whole)
@@ -155,6 +163,9 @@ def apply(
     changed = [_ResourceOutcome("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
     published = _published(app, before) if not server else []
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
+    if dag_images and not server:
+        created = {each.name for each in (*before, *after) if (each.kind, each.changed) == ("Workflow", "created")}
+        dags.begin(app, dag_images, created)
     if format == "table" and not server:
         from cloudless.ctl.resources.workload import pinned_tags
 

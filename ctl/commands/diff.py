@@ -46,6 +46,10 @@ def diff(
 
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
     read = manifests.read_all(app, files, recursive=recursive, compose=compose)
+    if read.dags:
+        from cloudless.ctl.commands.workflow.building import dags
+
+        read = dags.with_images(app, read, build=False)
     namespaces.note_no_action(app, read.namespaces)
     if read.builds:
         read = compose_builds.without_building(app, read)

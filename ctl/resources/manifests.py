@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -20,6 +21,7 @@ from cloudless.errors import InvalidArgument, NotFound
 from cloudless.wording import counted
 
 if TYPE_CHECKING:
+    from cloudless.ctl.resources.dags.files import Bundle
     from cloudless.manifest import Parsed, Problem, Source
     from cloudless.manifest.workstation import Workstation
 
@@ -43,14 +45,28 @@ def read_all(
     files = files or compose_directories.listed_files(app.environment, Path())
     if not files:
         raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
+    bundles, files = _dag_bundles(files, recursive=recursive)
     sources = list(sources_of(app, files, recursive=recursive))
-    compose_directories.note_overrides(app, files)
+    if files:
+        compose_directories.note_overrides(app, files)
     local = workstation(app, compose or ComposeSettings())
     if compose is not None and not offline:
         from cloudless.ctl.resources.workload.deployed import DeployedResources
 
         local = replace(local, app_names=DeployedResources(app).app_names, volume_content=volume_content(app))
-    return read_sources(app, sources, local, consequence=consequence)
+    offline = offline or compose is None
+    return read_sources(app, sources, local, consequence=consequence, bundles=bundles, offline=offline)
+
+
+def _dag_bundles(files: Sequence[str], *, recursive: bool) -> tuple[Sequence[Bundle], Sequence[str]]:
+    if not any(name.endswith(".py") or os.path.isdir(name) for name in files):
+        return (), files
+    from cloudless.ctl.resources.dags.files import divide
+
+    try:
+        return divide(files, recursive=recursive)
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {error.filename}: {error.strerror}") from None
 
 
 def workstation(app: App, compose: ComposeSettings) -> Workstation:
@@ -72,13 +88,25 @@ def volume_content(app: App) -> Callable[[str], str | None]:
     return lambda name: recorded().get(name)
 
 
-def read_sources(app: App, sources: Sequence[Source], workstation: Workstation, *, consequence: str = "") -> Parsed:
+def read_sources(
+    app: App,
+    sources: Sequence[Source],
+    workstation: Workstation,
+    *,
+    consequence: str = "",
+    bundles: Sequence[Bundle] = (),
+    offline: bool = True,
+) -> Parsed:
     """Like `read_all`, for files that have been read."""
     from cloudless.manifest import parse
 
     # If every manifest specifies its namespace, no context is needed to read them.
     namespace = app.settings.text("namespace", "CLOUDLESS_NAMESPACE") or _namespace(app)
     parsed = parse(sources, namespace=namespace, workstation=workstation)
+    for bundle in bundles:
+        from cloudless.ctl.resources.dags.reading import with_dags
+
+        parsed = with_dags(app, parsed, bundle, namespace, offline=offline)
     problems = list(parsed.problems)
     wanted = app.explicit_namespace
     if wanted and not problems:
@@ -165,6 +193,10 @@ def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> It
                     f"{name} holds no manifests", remedy=f"put files that end in {', '.join(SUFFIXES)} there{deeper}"
                 )
             yield from (Source(str(p), _bytes(p), str(p)) for p in found if p.is_file())
+        elif path.suffix == ".py" and path.is_file():
+            builder = f"python {shlex.quote(name)} | {command} -f -"
+            remedy = f"`cloudlessctl apply` reads Airflow's DAG files; for a WorkflowBuilder, run: {builder}"
+            raise InvalidArgument(f"{name} is a Python program, not a manifest", reason="BadManifest", remedy=remedy)
         else:
             yield Source(name, _bytes(path))
 
@@ -174,6 +206,8 @@ def _note_processes(app: App, entries: Sequence[Path]) -> None:
     if names := [str(each) for each in entries if each.suffix == ".bpmn"]:
         listed = ", ".join(names[:_NAMED_MAX]) + (" and more" if names[_NAMED_MAX:] else "")
         app.note(f"note: BPMN files in a directory are not read; name each with -f: {listed}")
+    for directory in (each for each in entries if each.name == "dags" and any(each.glob("*.py"))):
+        app.note(f"note: DAG files are read only if -f names them or their directory: {directory}")
 
 
 def _bytes(path: Path) -> bytes:

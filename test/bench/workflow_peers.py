@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 import os
-import secrets
 import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
-from datetime import datetime
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import httpx
 
 from cloudless.dev.bench import RESULTS
 from cloudless.testing.addresses import free_port
+from cloudless.testing.airflow import server
 
 TEMPORAL_SDK = "temporalio==1.38.0"
-AIRFLOW = "apache-airflow==3.3.2"
 _START_S = 180
 
 _DAG = """
@@ -96,40 +94,7 @@ def running_temporal(directory: Path) -> Iterator[tuple[str, int]]:
 @contextmanager
 def running_airflow(directory: Path, steps: int) -> Iterator[Callable[[], float]]:
     """A function that runs a chain of `steps` shell tasks, and returns its seconds by Airflow's own records."""
-    programs, port = environment_with("airflow", AIRFLOW), free_port()
     (directory / "dags").mkdir(parents=True)
     (directory / "dags" / "chain.py").write_text(_DAG.format(steps=steps))
-    environment = {
-        "PATH": f"{programs}:/usr/bin:/bin",
-        "HOME": str(directory),
-        "AIRFLOW_HOME": str(directory),
-        "SCARF_ANALYTICS": "false",
-        "AIRFLOW__CORE__LOAD_EXAMPLES": "false",
-        "AIRFLOW__CORE__EXECUTOR": "LocalExecutor",
-        "AIRFLOW__CORE__PARALLELISM": "4",
-        "AIRFLOW__CORE__SIMPLE_AUTH_MANAGER_ALL_ADMINS": "true",
-        "AIRFLOW__CORE__EXECUTION_API_SERVER_URL": f"http://127.0.0.1:{port}/execution/",
-        "AIRFLOW__API__HOST": "127.0.0.1",
-        "AIRFLOW__API__PORT": str(port),
-        "AIRFLOW__API_AUTH__JWT_SECRET": secrets.token_hex(32),
-    }
-    airflow, log = str(programs / "airflow"), directory / "scheduler.log"
-    subprocess.run([airflow, "db", "migrate"], env=environment, check=True, capture_output=True)
-    subprocess.run([airflow, "dags", "reserialize"], env=environment, check=True, capture_output=True)
-    with ExitStack() as stack:
-        stack.enter_context(_running([airflow, "api-server"], directory / "api.log", environment))
-        stack.enter_context(_running([airflow, "scheduler", "--skip-serve-logs"], log, environment))
-        api = stack.enter_context(httpx.Client(base_url=f"http://127.0.0.1:{port}", trust_env=False, timeout=60))
-        _until(lambda: api.get("/api/v2/version").is_success, "start", directory / "api.log")
-        api.headers["Authorization"] = f"Bearer {api.get('/auth/token').json()['access_token']}"
-
-        def run_chain() -> float:
-            started = api.post("/api/v2/dags/chain/dagRuns", json={"logical_date": None}).raise_for_status().json()
-            path = f"/api/v2/dags/chain/dagRuns/{started['dag_run_id']}"
-            _until(lambda: api.get(path).json()["state"] in ("success", "failed"), "the end of a run", log)
-            run = api.get(path).json()
-            if run["state"] != "success":
-                sys.exit(f"Airflow's run failed:\n{log.read_text()[-3000:]}")
-            return (datetime.fromisoformat(run["end_date"]) - datetime.fromisoformat(run["start_date"])).total_seconds()
-
-        yield run_chain
+    with server.running_airflow(directory) as api:
+        yield lambda: server.timed_run(api, "chain")

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Dag(_message.Message):
-    __slots__ = ("name", "description", "labels", "author", "updated_at_ms", "cron", "time_zone", "paused", "next_due_ms", "max_active_runs", "last_run_state", "last_run_started_ms")
+    __slots__ = ("name", "description", "labels", "author", "updated_at_ms", "cron", "time_zone", "paused", "next_due_ms", "max_active_runs", "last_run_state", "last_run_started_ms", "dag_id", "file")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -28,6 +28,8 @@ class Dag(_message.Message):
     MAX_ACTIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
     LAST_RUN_STATE_FIELD_NUMBER: _ClassVar[int]
     LAST_RUN_STARTED_MS_FIELD_NUMBER: _ClassVar[int]
+    DAG_ID_FIELD_NUMBER: _ClassVar[int]
+    FILE_FIELD_NUMBER: _ClassVar[int]
     name: str
     description: str
     labels: _containers.ScalarMap[str, str]
@@ -40,7 +42,9 @@ class Dag(_message.Message):
     max_active_runs: int
     last_run_state: str
     last_run_started_ms: int
-    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., author: _Optional[str] = ..., updated_at_ms: _Optional[int] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., next_due_ms: _Optional[int] = ..., max_active_runs: _Optional[int] = ..., last_run_state: _Optional[str] = ..., last_run_started_ms: _Optional[int] = ...) -> None: ...
+    dag_id: str
+    file: str
+    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., author: _Optional[str] = ..., updated_at_ms: _Optional[int] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., next_due_ms: _Optional[int] = ..., max_active_runs: _Optional[int] = ..., last_run_state: _Optional[str] = ..., last_run_started_ms: _Optional[int] = ..., dag_id: _Optional[str] = ..., file: _Optional[str] = ...) -> None: ...
 
 class ListDagsRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -69,20 +73,22 @@ class DagRunCondition(_message.Message):
     def __init__(self, field: _Optional[str] = ..., operator: _Optional[str] = ..., texts: _Optional[_Iterable[str]] = ..., numbers: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class DagRun(_message.Message):
-    __slots__ = ("run", "run_id", "run_type", "state", "logical_date_ms", "version_created_ms")
+    __slots__ = ("run", "run_id", "run_type", "state", "logical_date_ms", "version_created_ms", "dag_id")
     RUN_FIELD_NUMBER: _ClassVar[int]
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     RUN_TYPE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     LOGICAL_DATE_MS_FIELD_NUMBER: _ClassVar[int]
     VERSION_CREATED_MS_FIELD_NUMBER: _ClassVar[int]
+    DAG_ID_FIELD_NUMBER: _ClassVar[int]
     run: _run_pb2.WorkflowRun
     run_id: str
     run_type: str
     state: str
     logical_date_ms: int
     version_created_ms: int
-    def __init__(self, run: _Optional[_Union[_run_pb2.WorkflowRun, _Mapping]] = ..., run_id: _Optional[str] = ..., run_type: _Optional[str] = ..., state: _Optional[str] = ..., logical_date_ms: _Optional[int] = ..., version_created_ms: _Optional[int] = ...) -> None: ...
+    dag_id: str
+    def __init__(self, run: _Optional[_Union[_run_pb2.WorkflowRun, _Mapping]] = ..., run_id: _Optional[str] = ..., run_type: _Optional[str] = ..., state: _Optional[str] = ..., logical_date_ms: _Optional[int] = ..., version_created_ms: _Optional[int] = ..., dag_id: _Optional[str] = ...) -> None: ...
 
 class SearchDagRunsRequest(_message.Message):
     __slots__ = ("namespace", "workflow", "run_id", "conditions", "order_by", "limit", "offset", "with_input")
@@ -121,7 +127,7 @@ class TaskTry(_message.Message):
     def __init__(self, token: _Optional[int] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class TaskInstance(_message.Message):
-    __slots__ = ("step", "map_index", "name", "type", "scope", "state", "try_number", "max_tries", "started_ms", "ended_ms", "holder", "job", "tries", "output_json", "error")
+    __slots__ = ("step", "map_index", "name", "type", "scope", "state", "try_number", "max_tries", "started_ms", "ended_ms", "holder", "job", "task_id", "from_file", "tries", "output_json", "error")
     STEP_FIELD_NUMBER: _ClassVar[int]
     MAP_INDEX_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -134,6 +140,8 @@ class TaskInstance(_message.Message):
     ENDED_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     JOB_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FROM_FILE_FIELD_NUMBER: _ClassVar[int]
     TRIES_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -149,10 +157,12 @@ class TaskInstance(_message.Message):
     ended_ms: int
     holder: str
     job: bool
+    task_id: str
+    from_file: bool
     tries: _containers.RepeatedCompositeFieldContainer[TaskTry]
     output_json: str
     error: str
-    def __init__(self, step: _Optional[str] = ..., map_index: _Optional[int] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., scope: _Optional[str] = ..., state: _Optional[str] = ..., try_number: _Optional[int] = ..., max_tries: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., holder: _Optional[str] = ..., job: bool = ..., tries: _Optional[_Iterable[_Union[TaskTry, _Mapping]]] = ..., output_json: _Optional[str] = ..., error: _Optional[str] = ...) -> None: ...
+    def __init__(self, step: _Optional[str] = ..., map_index: _Optional[int] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., scope: _Optional[str] = ..., state: _Optional[str] = ..., try_number: _Optional[int] = ..., max_tries: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., holder: _Optional[str] = ..., job: bool = ..., task_id: _Optional[str] = ..., from_file: bool = ..., tries: _Optional[_Iterable[_Union[TaskTry, _Mapping]]] = ..., output_json: _Optional[str] = ..., error: _Optional[str] = ...) -> None: ...
 
 class ListTaskInstancesRequest(_message.Message):
     __slots__ = ("namespace", "run", "step", "map_index")

@@ -69,7 +69,7 @@ def _distribute(
     nodes = ready_nodes(app, architecture=image.architecture)
     repository = _repository(build.image)
     tagged = f"{repository}:{image.id[:16]}"
-    digests = _already_there(app, nodes, tagged)
+    digests = already_there(app, nodes, tagged)
     missing = [node for node in nodes if node not in digests]
     if missing:
         builder.save(image, tagged, archive)
@@ -86,7 +86,7 @@ def _distribute(
     return PinnedImage(f"{repository}@{next(iter(digests.values()))}", image.architecture)
 
 
-def _already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
+def already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
     """The image's digest on each node that has it."""
     answers = gather([lister(app, node) for node in nodes], threads=NODES_AT_ONCE)
     return {

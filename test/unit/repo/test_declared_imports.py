@@ -38,7 +38,9 @@ def test_every_import_is_declared():
     extras = [each for name, listed in project["optional-dependencies"].items() if name != "dev" for each in listed]
     declared = {canonicalize_name(Requirement(each).name) for each in (*project["dependencies"], *extras)}
     providers = {**metadata.packages_distributions(), **{name: [tool] for name, tool in TOOLS.items()}}
-    found = {name: file for file in package_files(ROOT) if file.endswith(".py") for name in imported(ROOT / file)}
+    # The runtime of DAG files runs in their image, with Airflow's packages.
+    files = [file for file in package_files(ROOT) if file.endswith(".py") and "/airflow_runtime/" not in file]
+    found = {name: file for file in files for name in imported(ROOT / file)}
     assert {"grpc", "botocore", "josepy"} <= set(found)
     undeclared = {
         name: file

@@ -38,6 +38,7 @@ _MATH: Final = ("ceil", "floor", "round", "trunc", "abs", "sign", "sqrt", "isNaN
 ARITIES: Final[dict[str, tuple[int, ...]]] = {
     **dict.fromkeys(("int", "uint", "double", "string", "bytes", "bool", "timestamp", "duration", "dyn", "type"), (1,)),
     **dict.fromkeys(("size", ".size", "toJson", "fromJson", "urlEncode", "base64.encode", "base64.decode"), (1,)),
+    "isLarge": (1,),
     **dict.fromkeys((".lowerAscii", ".upperAscii", ".trim", ".hasValue", ".value", "optional.of"), (1,)),
     **dict.fromkeys((".contains", ".startsWith", ".endsWith", ".matches", "matches", ".charAt", ".format"), (2,)),
     **dict.fromkeys((".indexOf", ".lastIndexOf", ".substring", ".split"), (2, 3)),
@@ -264,6 +265,7 @@ _OWN: Final[dict[str, Callable[..., Any]]] = {
     "type": lambda _, value: TypeName(TYPE_NAMES.get(type(value)) or type_name(value)),
     "matches": _matches,
     ".matches": _matches,
+    "isLarge": lambda _meter, value: type(value) is LargeValue,
     "toJson": json_text,
     "fromJson": _from_json,
     "urlEncode": _url_encode,

@@ -24,6 +24,8 @@ from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.triggers.api import triggers_of
 from cloudless.core import allowance
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.workflow.airflow import identity
+from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.workflow.engine.graph import Executor, Graph
 from cloudless.workflow.engine.masking import mask_of
 from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN, Run
@@ -38,7 +40,11 @@ class Airflow:
 
     async def ListDags(self, request: pb.ListDagsRequest, context: Any) -> pb.ListDagsResponse:
         namespace, state = namespace_or_default(request.namespace), self._backend.state
-        names = [request.name] if request.name else sorted(b for a, b in state.table(StoredWorkflow) if a == namespace)
+        names = (
+            [workflow_name(request.name)]
+            if request.name
+            else sorted(b for a, b in state.table(StoredWorkflow) if a == namespace)
+        )
         dags = [self._dag(starts.version_in(state, namespace, name), state) for name in names]
         last = await self._backend.store.tables.read(lambda view: [search.last_run(view, namespace, n) for n in names])
         for dag, (run_state, started_ms) in zip(dags, last, strict=True):
@@ -49,6 +55,8 @@ class Airflow:
         spec, triggers = workflow_pb2.WorkflowSpec.FromString(version.spec), triggers_of(self._backend, version)
         return pb.Dag(
             name=version.name,
+            dag_id=_dag_id(version),
+            file=identity.stated(graph_of(version).root, "file"),
             description=spec.description,
             labels=state.table(StoredWorkflow)[version.namespace, version.name].metadata.labels,
             author=version.author,
@@ -64,6 +72,7 @@ class Airflow:
         namespace, size_bytes = namespace_or_default(request.namespace), 0
         search.check(request)
         if request.workflow:
+            request.workflow = workflow_name(request.workflow)
             starts.version_in(self._backend.state, namespace, request.workflow)
         rows, total = await self._backend.store.tables.read(lambda view: search.search(view, namespace, request))
         response = pb.SearchDagRunsResponse(total=total)
@@ -81,6 +90,7 @@ class Airflow:
                 raise InvalidArgument(cause, reason="PageTooLarge", remedy=f"set limit to {len(response.runs)}")
             response.runs.add(
                 run=shown,
+                dag_id=_dag_id(version),
                 run_id=found.run_id,
                 run_type=found.run_type,
                 state=found.state,
@@ -115,6 +125,10 @@ class Airflow:
         return shown
 
 
+def _dag_id(version: WorkflowVersion) -> str:
+    return identity.stated(graph_of(version).root, "dag") or version.name
+
+
 def _input(graph: Graph, run: Run) -> str:
     return mask_of(graph, run).json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL)
 
@@ -122,11 +136,13 @@ def _input(graph: Graph, run: Run) -> str:
 def _counted(folded: Instances, run: Run) -> Iterator[Instance]:
     for instance in folded.of(run):
         allowance.spend(views.MESSAGE_UNITS)
-        yield instance
+        if identity.is_task(folded.graph, instance.node):
+            yield instance
 
 
 def _named(folded: Instances, run: Run, step: str, map_index: int) -> list[Instance]:
-    return [each for each in _counted(folded, run) if (each.node.id, each.map_index) == (step, map_index)]
+    found = (each for each in _counted(folded, run) if each.map_index == map_index)
+    return [each for each in found if step in (each.node.id, identity.task_id(each.node))]
 
 
 def _all_instances(folded: Instances, run: Run) -> pb.ListTaskInstancesResponse:
@@ -138,11 +154,14 @@ def _all_instances(folded: Instances, run: Run) -> pb.ListTaskInstancesResponse:
 
 def _instance(instance: Instance) -> pb.TaskInstance:
     node, step = instance.node, instance.step
+    task_id = identity.stated(node, "task")
     return pb.TaskInstance(
+        task_id=task_id or node.id,
+        from_file=bool(task_id),
         step=node.id,
         map_index=instance.map_index,
-        name=node.name,
-        type=node.element or node.kind.value,
+        name=task_id or node.name,
+        type=identity.stated(node, "operator") or node.element or node.kind.value,
         scope=node.scope,
         state=instance.state,
         try_number=len(instance.tries) or step.visits,

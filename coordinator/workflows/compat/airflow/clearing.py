@@ -11,6 +11,7 @@ from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.airflow import dag_runs, dags, parameters, tasks, views
 from cloudless.coordinator.workflows.compat.airflow.parameters import ALL, Condition
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, unsupported
+from cloudless.resources.workflow.airflow import identity
 from cloudless.workflow.engine.graph import ROOT, Graph
 
 _FAILED: Final = ("failed", "upstream_failed")
@@ -52,7 +53,7 @@ def _named(graph: Graph, selection: Selection) -> set[str]:
         raise unsupported("body", "task_ids", f"{nested[0]} is inside another step; clear that one")
     after = {node.id: views.downstream(graph, node) for node in top}
     before = {node.id: node.needs for node in top}
-    named = set(selection.task_ids) & after.keys()
+    named = {node.id for node in top if identity.task_id(node) in selection.task_ids}
     return _reached(named, after if selection.downstream else {}) | _reached(
         named, before if selection.upstream else {}
     )
@@ -69,6 +70,7 @@ async def _plan(exchange: Exchange, found: Any, selection: Selection, graphs: di
     whole = {node.id for node in graph.nodes.values() if {node.id, *(x.id for x in graph.scopes_of(node))} & {*steps}}
     cleared = [each for each in instances if each.step in whole]
     if graph.root.dag or not steps:
+        steps += [node.id for node in graph.members[ROOT] if steps and node.needs and not identity.is_task(graph, node)]
         return Cleared(found, cleared, steps)
     if selection.task_ids is None and not selection.states:
         return Cleared(found, cleared, list(graph.root.starts))
@@ -80,9 +82,10 @@ async def _plan(exchange: Exchange, found: Any, selection: Selection, graphs: di
     return Cleared(found, cleared, [each for each in steps if each in selection.task_ids])
 
 
-async def _rerun(exchange: Exchange, plan: Cleared) -> None:
+async def _rerun(exchange: Exchange, plan: Cleared, selection: Selection) -> None:
     if plan.instances:
         request = run_pb2.RerunWorkflowRunRequest(id=plan.found.run.id, steps=plan.steps, only=True)
+        request.keep_items = selection.states == _FAILED
         await dags.call(exchange, "WorkflowRunService/RerunWorkflowRun", request)
 
 
@@ -94,7 +97,7 @@ async def clear_run(exchange: Exchange) -> Reply:
     if given.get("dry_run", True):
         listed = [views.instance(plan.found, each) for each in plan.instances]
         return Reply({"task_instances": listed, "total_entries": len(listed)})
-    await _rerun(exchange, plan)
+    await _rerun(exchange, plan, selection)
     return await dag_runs.get_run(exchange)
 
 
@@ -111,7 +114,7 @@ async def clear_instances(exchange: Exchange) -> Reply:
     for plan in plans:
         instances = plan.instances
         if instances and not given.get("dry_run", True):
-            await _rerun(exchange, plan)
+            await _rerun(exchange, plan, selection)
             steps = {each.step for each in instances}
             instances = [each for each in await tasks.instances_of(exchange, plan.found) if each.step in steps]
         listed += [views.instance(plan.found, each) for each in instances]

@@ -9,7 +9,7 @@ from typing import Any, Final
 from cloudless.api.v1 import airflow_pb2, run_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.airflow import parameters, search, views
-from cloudless.coordinator.workflows.compat.airflow.dags import RUN_STATES, call
+from cloudless.coordinator.workflows.compat.airflow.dags import RUN_STATES, call, name_of
 from cloudless.coordinator.workflows.compat.airflow.parameters import (
     ALL,
     Condition,
@@ -91,7 +91,7 @@ async def trigger(exchange: Exchange) -> Reply:
     if "__" in key and (kind := key.partition("__")[0]) in _TYPES and kind != "manual":
         raise Refusal(400, f"A manual DAG run cannot use ID '{key}' since it is reserved for {kind} runs")
     request = run_pb2.StartWorkflowRunRequest(
-        workflow=exchange.variables["dag_id"],
+        workflow=name_of(exchange),
         key=key,
         date_ms=date_ms,
         input_json=json_values.checked(given.get("conf", {}), "conf"),

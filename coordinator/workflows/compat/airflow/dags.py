@@ -10,6 +10,8 @@ from cloudless.coordinator.workflows.compat.airflow import parameters, views
 from cloudless.coordinator.workflows.compat.airflow.parameters import Condition, Listing, Query, equal, one_of, patterns
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal
 from cloudless.errors import NotFound
+from cloudless.resources.workflow.airflow import identity
+from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.workflow.engine import graph
 from cloudless.workflow.engine.graph import Graph
 
@@ -25,6 +27,11 @@ DAGS: Final = Listing(
     ("dag_id", "dag_display_name", "next_dagrun", "last_run_state", "last_run_start_date"),
 )
 TASKS: Final = Listing({}, ("task_id", "task_display_name", "operator_name", "trigger_rule", "retries"))
+
+
+def name_of(exchange: Exchange) -> str:
+    """The workflow of the path's DAG."""
+    return workflow_name(exchange.variables["dag_id"])
 
 
 async def call(exchange: Exchange, rpc: str, request: Any) -> Any:
@@ -46,8 +53,8 @@ async def list_dags(exchange: Exchange) -> Reply:
     rows = [
         {
             "dag": each,
-            "dag_id": each.name,
-            "dag_display_name": each.name,
+            "dag_id": each.dag_id,
+            "dag_display_name": each.dag_id,
             "tags": views.tags(each),
             "owners": each.author,
             "paused": each.paused,
@@ -64,7 +71,7 @@ async def list_dags(exchange: Exchange) -> Reply:
 
 
 async def get_dag(exchange: Exchange) -> Reply:
-    request = airflow_pb2.ListDagsRequest(name=exchange.variables["dag_id"])
+    request = airflow_pb2.ListDagsRequest(name=name_of(exchange))
     return Reply(views.dag(exchange.namespace, (await call(exchange, "AirflowService/ListDags", request)).dags[0]))
 
 
@@ -73,22 +80,28 @@ async def patch_dag(exchange: Exchange) -> Reply:
     if set(exchange.query.getall("update_mask", [])) - {"is_paused"}:
         raise Refusal(400, "Only `is_paused` field can be updated through the REST API")
     method = "PauseWorkflow" if given["is_paused"] else "ResumeWorkflow"
-    request = getattr(trigger_pb2, f"{method}Request")(workflow=exchange.variables["dag_id"])
+    request = getattr(trigger_pb2, f"{method}Request")(workflow=name_of(exchange))
     if (await call(exchange, f"TriggerService/{method}", request)).triggers.suspended and not given["is_paused"]:
         raise Refusal(409, "The workflow's manifest sets schedule.suspend; apply it without that to start the schedule")
     return await get_dag(exchange)
 
 
+async def delete_dag(exchange: Exchange) -> Reply:
+    await call(exchange, "WorkflowService/DeleteWorkflow", workflow_pb2.DeleteWorkflowRequest(name=name_of(exchange)))
+    return Reply(status=204)
+
+
 async def graph_of(exchange: Exchange, version: int = 0) -> tuple[Graph, str]:
     """With the version's author."""
-    request = workflow_pb2.GetWorkflowVersionRequest(name=exchange.variables["dag_id"], version=version)
+    request = workflow_pb2.GetWorkflowVersionRequest(name=name_of(exchange), version=version)
     found = (await call(exchange, "WorkflowService/GetWorkflowVersion", request)).version
     return graph.decode(found.graph), found.author
 
 
 async def _tasks(exchange: Exchange) -> list[views.Body]:
     found, author = await graph_of(exchange)
-    return [views.task(found, node, author) for members in found.members.values() for node in members]
+    nodes = (node for members in found.members.values() for node in members)
+    return [views.task(found, node, author) for node in nodes if identity.is_task(found, node)]
 
 
 async def list_tasks(exchange: Exchange) -> Reply:

@@ -14,6 +14,7 @@ from cloudless.coordinator.rpc.gateway.foreign import Exchange
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
 
 LIMIT_DEFAULT: Final = 50
+PAGING: Final = ("limit", "offset")
 LIMIT_MAX: Final = 100  # a larger one is lowered to it, as in Airflow
 ORDERS_MAX: Final = 10
 VALUES_MAX: Final = 32  # of one parameter
@@ -182,13 +183,21 @@ class Listing:
         return order
 
 
+def page_of(exchange: Exchange, name: str, items: Sequence[Any]) -> dict[str, Any]:
+    """The body of a list that takes only PAGING."""
+    limit, offset = min(_count(exchange, "limit", LIMIT_DEFAULT), LIMIT_MAX), _count(exchange, "offset", 0)
+    return {name: items[offset : offset + limit], "total_entries": len(items)}
+
+
 def _count(exchange: Exchange, name: str, default: int) -> int:
+    if exchange.query.get(name) == "":  # airflowctl sends this for an option that was left out
+        return default
     if (value := int(single(exchange, name, integer, default))) < 0:
         raise invalid("query", name, "greater_than_equal", "Input should be greater than or equal to 0")
     return value
 
 
-_TYPE_NAMES: Final = {bool: "bool", str: "string", dict: "dict", list: "list"}
+_TYPE_NAMES: Final = {bool: "bool", int: "int", str: "string", dict: "dict", list: "list"}
 
 
 async def body(

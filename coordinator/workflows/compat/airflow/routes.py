@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from cloudless import __version__
 from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignApi, ForeignRoute, Reply
-from cloudless.coordinator.workflows.compat.airflow import clearing, dag_runs, dags, parameters, tasks
+from cloudless.coordinator.workflows.compat.airflow import (
+    clearing,
+    dag_runs,
+    dags,
+    details,
+    parameters,
+    scheduling,
+    settings,
+    tasks,
+)
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, refusal
 from cloudless.errors import DeadlineExceeded, Unauthenticated, Unavailable
 
@@ -46,6 +56,7 @@ _DAG: Final = "/api/v2/dags/{dag_id}"
 _RUN: Final = _DAG + "/dagRuns/{dag_run_id}"
 _TASK: Final = _RUN + "/taskInstances/{task_id}"
 _READ: Final = "AirflowService/ListDags"
+_PAGE: Final = parameters.PAGING
 _RUNS: Final = "WorkflowRunService/"
 
 API: Final = ForeignApi(
@@ -59,6 +70,16 @@ API: Final = ForeignApi(
         ),
         ForeignRoute("GET", _DAG, _READ, dags.get_dag),
         ForeignRoute("PATCH", _DAG, "TriggerService/PauseWorkflow", dags.patch_dag, ("update_mask",)),
+        ForeignRoute("DELETE", _DAG, "WorkflowService/DeleteWorkflow", dags.delete_dag),
+        ForeignRoute("GET", _DAG + "/details", _READ, details.get_details),
+        ForeignRoute("GET", _DAG + "/dagVersions", _READ, details.list_versions, _PAGE),
+        ForeignRoute("GET", _DAG + "/dagVersions/{number}", _READ, details.get_version),
+        ForeignRoute("GET", "/api/v2/dagTags", _READ, details.list_tags, _PAGE),
+        ForeignRoute("GET", "/api/v2/dagStats", _READ, details.get_stats, ("dag_ids",)),
+        ForeignRoute("GET", "/api/v2/importErrors", _READ, partial(details.list_findings, "import_errors"), _PAGE),
+        ForeignRoute("GET", "/api/v2/dagWarnings", _READ, partial(details.list_findings, "dag_warnings"), _PAGE),
+        *settings.ROUTES,
+        *scheduling.ROUTES,
         ForeignRoute("GET", _DAG + "/tasks", _READ, dags.list_tasks, ("order_by",)),
         ForeignRoute("GET", _DAG + "/tasks/{task_id}", _READ, dags.get_task),
         ForeignRoute("GET", _DAG + "/dagRuns", _READ, dag_runs.list_runs, dag_runs.RUNS.names),

@@ -27,6 +27,7 @@ FIELDS: Final = {
     "state": "CASE phase WHEN 'Succeeded' THEN 'success' WHEN 'Cancelled' THEN 'failed' ELSE lower(phase) END",
     "logical_date": "CASE WHEN date_ms != created_ms OR cause IN ('schedule', 'timer', 'backfill') THEN date_ms END",
     "run_after": "CASE WHEN cause IN ('schedule', 'timer', 'backfill') THEN date_ms ELSE created_ms END",
+    "date": "date_ms",
     "start_date": "nullif(started_ms, 0)",
     "end_date": "nullif(ended_ms, 0)",
     "updated_at": "max(created_ms, started_ms, ended_ms)",

@@ -89,12 +89,12 @@ def _row(found: Any, each: Any, position: int) -> dict[str, Any]:
     return {
         "of": (found, each),
         "id": position,
-        "dag_id": found.run.workflow,
+        "dag_id": found.dag_id,
         "run_id": found.run_id,
         "dag_version": found.run.generation,
         "run_after": views.run_after_ms(found),
         "logical_date": views.logical_date_ms(found),
-        "task_id": each.step,
+        "task_id": each.task_id,
         "task_display_name": each.name or each.step,
         "operator": each.type,
         "state": each.state or None,
@@ -166,8 +166,11 @@ async def _job_log(exchange: Exchange, found: Any, wanted: Any) -> list[str]:
     return [*notes, *lines[-LOG_LINES_MAX:]]
 
 
-def _has_xcom(each: Any) -> bool:
-    return each.output_json not in ("", json_values.NULL)
+def _xcoms(each: Any) -> dict[str, Any]:
+    output = json_values.decode(each.output_json or json_values.NULL)
+    if each.from_file:
+        return output["xcom"] if isinstance(output, dict) and isinstance(output.get("xcom"), dict) else {}
+    return {} if output is None else {XCOM_KEY: output}
 
 
 async def list_xcoms(exchange: Exchange) -> Reply:
@@ -175,7 +178,7 @@ async def list_xcoms(exchange: Exchange) -> Reply:
     if step == ALL:
         raise unsupported("path", "task_id", "name one task")
     found, each = await _instance(exchange)
-    page, total = query.page([views.xcom(found, each, XCOM_KEY)] if _has_xcom(each) else [])
+    page, total = query.page([views.xcom(found, each, key) for key in _xcoms(each)])
     return Reply({"xcom_entries": page, "total_entries": total})
 
 
@@ -183,7 +186,7 @@ async def get_xcom(exchange: Exchange) -> Reply:
     parameters.single(exchange, "deserialize", parameters.boolean, False)  # JSON is its own deserialized form
     as_text, key = parameters.single(exchange, "stringify", parameters.boolean, False), exchange.variables["xcom_key"]
     found, each = await _instance(exchange)
-    if key != XCOM_KEY or not _has_xcom(each):
+    if key not in (values := _xcoms(each)):
         raise Refusal(404, f"XCom entry with key: `{key[:250]}` not found")
-    value = json_values.decode(each.output_json)
+    value = values[key]
     return Reply({**views.xcom(found, each, key), "value": str(value) if as_text else value})

@@ -6,6 +6,7 @@ import uuid
 from datetime import timedelta
 from typing import Any, Final
 
+from cloudless.resources.workflow.airflow import identity
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.graph import Graph, Node, Trigger
 from cloudless.workflow.engine.values import json_values
@@ -62,13 +63,13 @@ def tags(dag: Any) -> list[str]:
 def dag(namespace: str, found: Any) -> Body:
     path, due = f"workflow/{namespace}/{found.name}", time(found.next_due_ms or None)
     return {
-        **_names(found.name),
+        **_names(found.dag_id),
         "is_paused": found.paused,
         "is_stale": False,
         "last_parsed_time": time(found.updated_at_ms),
         "bundle_name": namespace,
-        "fileloc": path,
-        "relative_fileloc": found.name,
+        "fileloc": found.file or path,
+        "relative_fileloc": found.file.removeprefix("dags/") or found.name,
         "file_token": path,
         "description": found.description or None,
         "timetable_summary": found.cron or None,
@@ -78,7 +79,7 @@ def dag(namespace: str, found: Any) -> Body:
         "timetable_partitioned": False,
         "timetable_periodic": bool(found.cron),
         "is_backfillable": bool(found.cron),
-        "tags": [{"name": name, **_names(found.name)} for name in tags(found)],
+        "tags": [{"name": name, **_names(found.dag_id)} for name in tags(found)],
         "max_active_tasks": limits.TOKENS_MAX,
         "max_active_runs": found.max_active_runs or None,
         "max_consecutive_failed_dag_runs": 0,
@@ -103,12 +104,12 @@ def downstream(graph: Graph, node: Node) -> list[str]:
 
 
 def task(graph: Graph, node: Node, owner: str) -> Body:
-    retry = node.retry
+    retry, after = node.retry, [graph.nodes[each] for each in downstream(graph, node)]
     return {
-        "task_id": node.id,
-        "task_display_name": node.name or node.id,
+        "task_id": identity.task_id(node),
+        "task_display_name": identity.stated(node, "task") or node.name or node.id,
         "owner": owner,
-        "operator_name": node.element or node.kind.value,
+        "operator_name": identity.stated(node, "operator") or node.element or node.kind.value,
         "trigger_rule": _TRIGGER_RULES[node.trigger],
         "depends_on_past": False,
         "wait_for_downstream": False,
@@ -116,7 +117,7 @@ def task(graph: Graph, node: Node, owner: str) -> Body:
         "retry_delay": _delta(retry.delay_ms),
         "retry_exponential_backoff": retry.factor_percent / 100 if retry.max_retries else 0.0,
         "execution_timeout": _delta(node.timeout_ms) if node.timeout_ms else None,
-        "downstream_task_ids": downstream(graph, node),
+        "downstream_task_ids": [identity.task_id(each) for each in after if identity.is_task(graph, each)],
         "is_mapped": node.each is not None,
         "queue": "default",
         "pool": "default_pool",
@@ -143,12 +144,16 @@ def _dates(found: Any) -> Body:
 
 
 def _version(found: Any) -> Body:
-    run = found.run
+    return version(found.dag_id, found.run, found.version_created_ms)
+
+
+def version(dag_id: str, run: Any, created_ms: int) -> Body:
+    """`run` is a run of the version, or the version itself."""
     return {
-        **_names(run.workflow),
+        **_names(dag_id),
         "id": str(uuid.UUID(int=run.version, version=4)),
         "version_number": run.generation,
-        "created_at": time(found.version_created_ms),
+        "created_at": time(created_ms),
         "bundle_name": run.namespace,
         "bundle_version": None,
         "bundle_url": None,
@@ -159,7 +164,7 @@ def dag_run(found: Any) -> Body:
     run, dates = found.run, _dates(found)
     given = json_values.decode(run.input_json or json_values.NULL)
     return {
-        **_names(run.workflow),
+        **_names(found.dag_id),
         **dates,
         **_times(run),
         "dag_run_id": found.run_id,
@@ -179,11 +184,11 @@ def dag_run(found: Any) -> Body:
 def instance(found: Any, each: Any) -> Body:
     began = time(each.started_ms) if each.started_ms and each.try_number else None
     return {
-        **_names(found.run.workflow),
+        **_names(found.dag_id),
         **_dates(found),
         **_times(each),
         "id": str(uuid.uuid5(uuid.UUID(found.run.uid), f"{each.step}/{each.map_index}")),
-        "task_id": each.step,
+        "task_id": each.task_id,
         "task_display_name": each.name or each.step,
         "dag_run_id": found.run_id,
         "map_index": each.map_index,
@@ -209,12 +214,12 @@ def instance(found: Any, each: Any) -> Body:
 
 def xcom(found: Any, each: Any, key: str) -> Body:
     return {
-        **_names(found.run.workflow),
+        **_names(found.dag_id),
         **_dates(found),
         "key": key,
         "timestamp": time(each.ended_ms),
         "map_index": each.map_index,
-        "task_id": each.step,
+        "task_id": each.task_id,
         "task_display_name": each.name or each.step,
         "run_id": found.run_id,
     }

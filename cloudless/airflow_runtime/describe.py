@@ -1,0 +1,213 @@
+"""Describes DAG files as JSON, in the form of `cloudless.resources.workflow.airflow.description`. Decides nothing."""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+import signal
+import sys
+import traceback
+from collections.abc import Iterable, Sequence
+from datetime import UTC, timedelta
+from typing import Any
+
+import pendulum
+from airflow.sdk import DAG, Asset, AssetAlias, XComArg
+from airflow.sdk.execution_time import task_runner
+
+from . import legacy, loading
+from .supervisor import Settings
+
+_IMPORT_S = 120
+_places: dict[int, tuple[Any, tuple[str, int]]] = {}  # by the id of a DAG or task, which the entry keeps alive
+
+
+def main(arguments: Sequence[str]) -> int:
+    output, *files = arguments
+    task_runner.SUPERVISOR_COMMS = Settings()
+    legacy.install()
+    _record_places("__init__", 0)
+    _record_places("add_task", 1)
+    dags, errors = [], []
+    for file in files:
+        try:
+            _limit_time()
+            dags += [_dag(dag, file) for dag in loading.dags_in(file)]
+        except (Exception, SystemExit) as error:
+            errors.append(_error(error, file))
+    with open(output, "w", encoding="utf-8") as target:
+        json.dump({"dags": dags, "errors": errors}, target)
+    return 0
+
+
+def _limit_time() -> None:
+    def expire(*_: Any) -> None:
+        raise SystemExit(f"importing the file takes more than {_IMPORT_S} s")
+
+    signal.signal(signal.SIGALRM, expire)
+    signal.alarm(_IMPORT_S)
+
+
+def _record_places(name: str, position: int) -> None:
+    method = getattr(DAG, name)
+
+    @functools.wraps(method)
+    def recording(*args: Any, **kwargs: Any) -> Any:
+        if len(args) > position and (place := _place(traceback.walk_stack(sys._getframe()))):
+            _places.setdefault(id(args[position]), (args[position], place))
+        return method(*args, **kwargs)
+
+    setattr(DAG, name, recording)
+
+
+def _place(frames: Iterable[tuple[Any, int]]) -> tuple[str, int] | None:
+    """The first frame in the user's code."""
+    own = tuple(os.path.abspath(name) + os.sep for name in ("dags", "plugins", "include"))
+    found = ((frame.f_code.co_filename, line) for frame, line in frames)
+    return next(((os.path.relpath(file), line) for file, line in found if file.startswith(own)), None)
+
+
+def _at(item: Any, file: str) -> tuple[str, int]:
+    return _places.get(id(item), (item, (file, 1)))[1]
+
+
+def _error(error: BaseException, file: str) -> dict[str, Any]:
+    at = _place(reversed(list(traceback.walk_tb(error.__traceback__)))) or (file, 1)
+    if isinstance(error, SyntaxError) and error.filename and os.path.exists(error.filename):
+        at = os.path.relpath(error.filename), error.lineno or 1
+    module = error.name if isinstance(error, ModuleNotFoundError) else None
+    return {"at": at, "message": f"{type(error).__name__}: {error}", "missing_module": module or ""}
+
+
+def _seconds(value: Any) -> float:
+    return value.total_seconds() if isinstance(value, timedelta) else float(value or 0)
+
+
+def _dag(dag: Any, file: str) -> dict[str, Any]:
+    dag.validate()
+    dag.check_cycle()
+    starts = [task.start_date for task in dag.tasks if task.start_date]
+    params = {name: dag.params.get_param(name) for name in dag.params}
+    return {
+        "id": dag.dag_id,
+        "file": file,
+        "at": _at(dag, file),
+        "description": dag.description or "",
+        "tags": sorted(dag.tags),
+        "timetable": _timetable(dag.timetable),
+        "start": _due_time(dag, dag.start_date or min(starts, default=None), first=True),
+        "end": _due_time(dag, dag.end_date, first=False),
+        "catchup": bool(dag.catchup),
+        "paused": bool(dag.is_paused_upon_creation),
+        "max_active_runs": dag.max_active_runs,
+        "max_active_tasks": dag.max_active_tasks,
+        "timeout_s": _seconds(dag.dagrun_timeout),
+        "params": json.loads(json.dumps({name: each.schema for name, each in params.items()}, default=str)),
+        "callbacks": [each for each in ("success", "failure") if getattr(dag, f"on_{each}_callback")],
+        "settings": _stated(dag, "fail_fast", "deadline", "max_consecutive_failed_dag_runs", "access_control"),
+        "tasks": [_task(task, file) for task in dag.tasks],
+    }
+
+
+def _due_time(dag: Any, date: Any, *, first: bool) -> str:
+    """A DAG's dates limit the starts of data intervals, and a run is due at the end of its interval."""
+    if date and "DataInterval" in type(dag.timetable).__name__:
+        from airflow.serialization.encoders import coerce_to_core_timetable
+        from airflow.timetables.base import TimeRestriction
+
+        limits, timetable = (
+            TimeRestriction(pendulum.instance(date), None, True),
+            coerce_to_core_timetable(dag.timetable),
+        )
+        start, end = timetable.next_dagrun_info(last_automated_data_interval=None, restriction=limits).data_interval
+        date = end if first or start == date else start
+    return date.astimezone(UTC).isoformat(timespec="seconds") if date else ""
+
+
+def _stated(item: Any, *names: str) -> list[str]:
+    return [name for name in names if getattr(item, name, None)]
+
+
+def _timetable(timetable: Any) -> dict[str, Any]:
+    timed = getattr(timetable, "timetable", timetable)
+    zone = getattr(timed, "timezone", None) or getattr(timed, "_timezone", "")
+    delta = getattr(timed, "delta", None) or getattr(timed, "_delta", None)
+    has_assets = "Asset" in type(timetable).__name__
+    return {
+        "kind": type(timed).__name__,
+        "cron": getattr(timed, "expression", None) or getattr(timed, "_expression", ""),
+        "zone": str(getattr(zone, "name", zone)),
+        "every_s": _seconds(delta) if isinstance(delta, timedelta) else 0,
+        "assets": _condition(timetable.asset_condition) if has_assets else None,
+    }
+
+
+def _condition(asset: Any) -> dict[str, Any]:
+    if hasattr(asset, "objects"):
+        return {"any" if type(asset).__name__ == "AssetAny" else "all": [_condition(each) for each in asset.objects]}
+    names = {name: getattr(asset, name, "") for name in ("name", "uri")}
+    return {**names, "alias": isinstance(asset, AssetAlias), "watched": bool(getattr(asset, "watchers", ()))}
+
+
+def _assets(items: Iterable[Any]) -> list[dict[str, Any]]:
+    known = (each for each in items if isinstance(each, Asset | AssetAlias) or type(each).__name__.endswith("Ref"))
+    return [_condition(each) for each in known]
+
+
+def _task(task: Any, file: str) -> dict[str, Any]:
+    cls = task.operator_class if task.is_mapped else type(task)
+    groups = list(task.iter_mapped_task_groups())
+    expansions = [each._expand_input for each in groups]
+    expansions += [task._get_specified_expand_input()] if task.is_mapped else []
+
+    def field(name: str) -> Any:
+        return task.partial_kwargs.get(name) if task.is_mapped else getattr(task, name, None)
+
+    return {
+        "id": task.task_id,
+        "at": _at(task, file),
+        "operator": task.operator_name,
+        "classes": [each.__name__ for each in cls.__mro__],
+        "upstream": sorted(task.upstream_task_ids),
+        "trigger_rule": getattr(task.trigger_rule, "value", task.trigger_rule),
+        "retries": task.retries or 0,
+        "retry_delay_s": _seconds(task.retry_delay),
+        "retry_factor": 2 if task.retry_exponential_backoff is True else float(task.retry_exponential_backoff or 1),
+        "retry_delay_s_max": _seconds(task.max_retry_delay),
+        "timeout_s": _seconds(task.execution_timeout),
+        "pool": task.pool or "",
+        "pool_slots": task.pool_slots,
+        "parallelism": task.max_active_tis_per_dagrun or task.max_active_tis_per_dag or 0,
+        "empty": task.inherits_from_empty_operator and not _stated(task, "on_execute_callback", "on_success_callback"),
+        "setup": task.is_setup,
+        "fails_run": not task.is_teardown or task.on_failure_fail_dagrun,
+        "depends_on_past": bool(task.depends_on_past),
+        "length": {"op": "product", "of": [_expansion(each) for each in expansions]} if expansions else None,
+        "mapped_group": groups[0].group_id if groups else "",
+        "pulls": not cls.__module__.startswith(("airflow.providers.standard.", "airflow.sdk."))
+        or "xcom_pull" in repr([field(name) for name in task.template_fields]),
+        "inlets": _assets(task.inlets),
+        "outlets": _assets(task.outlets),
+        "job": (task.executor_config or {}).get("cloudless", {}),
+        "settings": _stated(task, "run_as_user", "wait_for_downstream")
+        + ["executor_config"] * bool(set(task.executor_config or ()) - {"cloudless"}),
+    }
+
+
+def _expansion(expand_input: Any) -> dict[str, Any]:
+    value = expand_input.value
+    return {"op": "product", "of": list(map(_length, value.values()))} if isinstance(value, dict) else _length(value)
+
+
+def _length(value: Any) -> dict[str, Any]:
+    from airflow.sdk.definitions._internal.types import is_arg_set
+
+    if not isinstance(value, XComArg):
+        return {"op": "count", "count": len(value)}
+    if hasattr(value, "arg"):
+        return _length(value.arg)
+    if hasattr(value, "args"):
+        op = "sum" if not hasattr(value, "fillvalue") else "max" if is_arg_set(value.fillvalue) else "min"
+        return {"op": op, "of": list(map(_length, value.args))}
+    return {"op": "task", "task": value.operator.task_id}

@@ -1,0 +1,143 @@
+"""Answers the task runner's requests about other runs and assets. A function has the name of its request."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from typing import Any
+
+from airflow.sdk.exceptions import ErrorType
+from airflow.sdk.execution_time import comms
+
+from . import dates, fabric
+
+EVENT_RUNS_MAX = 20  # of each producer
+
+
+def _time(time_ms: int) -> datetime | None:
+    return datetime.fromtimestamp(time_ms / 1000, UTC) if time_ms else None
+
+
+def _selected(request: Any, own: Any, *more: Any) -> list[Any]:
+    """`own` is the task's supervisor. A scheduled run is stored under its due time, not the start of its interval."""
+    shift = own.run.run_after - own.run.logical_date
+    times = [each + shift for each in request.logical_dates or ()]
+    return fabric.runs(request.dag_id, ("run_id", "eq", request.run_ids), ("logical_date", "eq", times), *more)
+
+
+def _instances(request: Any, run: Any) -> list[Any]:
+    found, prefix = fabric.instances(run), f"{request.task_group_id}." if request.task_group_id else ""
+    if prefix and not any(each.task_id.startswith(prefix) for each in found):
+        raise LookupError(f"DAG {request.dag_id} has no task group {request.task_group_id}")
+    return [
+        each
+        for each in found
+        if each.task_id in (request.task_ids or (each.task_id,))
+        and each.task_id.startswith(prefix)
+        and request.map_index in (None, each.map_index)
+    ]
+
+
+def get_ti_count(request: Any, own: Any) -> Any:
+    found = [each for run in _selected(request, own) for each in _instances(request, run)]
+    return comms.TICount(count=sum(not request.states or each.state in request.states for each in found))
+
+
+def get_task_states(request: Any, own: Any) -> Any:
+    states = {
+        run.run_id: {
+            each.task_id + (f"_{each.map_index}" if each.map_index >= 0 else ""): each.state or None
+            for each in _instances(request, run)
+        }
+        for run in _selected(request, own)
+    }
+    return comms.TaskStatesResult(task_states=states)
+
+
+def get_dr_count(request: Any, own: Any) -> Any:
+    return comms.DRCount(count=len(_selected(request, own, ("state", "eq", request.states))))
+
+
+def get_dag_run_state(request: Any, _: Any) -> Any:
+    found = fabric.call("Airflow", "SearchDagRuns", workflow=request.dag_id, run_id=request.run_id, limit=1)
+    return comms.DagRunStateResult(state=found.runs[0].state)
+
+
+def get_dag(request: Any, _: Any) -> Any:
+    (dag,) = fabric.call("Airflow", "ListDags", name=request.dag_id).dags
+    unknown = dict.fromkeys(("bundle_name", "bundle_version", "relative_fileloc"))
+    known = {"is_paused": dag.paused, "owners": dag.author, "next_dagrun": _time(dag.next_due_ms)}
+    return comms.DagResult(dag_id=request.dag_id, tags=sorted(dag.labels), **known, **unknown)
+
+
+def trigger_dag_run(request: Any, _: Any) -> Any:
+    (dag,) = fabric.call("Airflow", "ListDags", name=request.dag_id).dags
+    date_ms = fabric.milliseconds(request.logical_date) if request.logical_date else None
+    given = {"key": request.run_id, "date_ms": date_ms, "input_json": json.dumps(request.conf or {})}
+    started = fabric.call("WorkflowRun", "StartWorkflowRun", workflow=dag.name, **given)
+    if not started.created and not request.reset_dag_run:
+        return comms.ErrorResponse(error=ErrorType.DAGRUN_ALREADY_EXISTS)
+    if not started.created:
+        steps = sorted({each.step for each in fabric.instances(started)})
+        fabric.call("WorkflowRun", "RerunWorkflowRun", id=started.run.id, steps=steps)
+    return comms.OKResponse(ok=True)
+
+
+def earlier(own: Any, *states: str, limit: int = 1) -> list[Any]:
+    """The DAG's runs before the task's own, newest first."""
+    conditions = ("date", "lt", [own.run.run_after]), ("state", "eq", states)
+    return fabric.runs(own.run.dag_id, *conditions, order="-date", limit=limit)
+
+
+def _dag_run(found: Any, own: Any) -> Any:
+    run = found.run
+    times = {"start_date": _time(run.started_ms), "end_date": _time(run.ended_ms)}
+    return dates.dag_run(own.dag, found.run_id, found.run_type, _time(run.date_ms), state=found.state, **times)
+
+
+def get_previous_dag_run(request: Any, own: Any) -> Any:
+    found = earlier(own, *filter(None, [request.state]))
+    return comms.PreviousDagRunResult(dag_run=_dag_run(found[0], own) if found else None)
+
+
+def get_prev_successful_dag_run(_: Any, own: Any) -> Any:
+    found, names = earlier(own, "success"), {"data_interval_start", "data_interval_end", "start_date", "end_date"}
+    return comms.PrevSuccessfulDagRunResult(**(_dag_run(found[0], own).model_dump(include=names) if found else {}))
+
+
+def past_allows(own: Any) -> bool:
+    """Whether `depends_on_past` lets the task start."""
+    before = (each for run in earlier(own) for each in fabric.instances(run) if each.task_id == own.task_id)
+    return all(each.state in ("success", "skipped") for each in before)
+
+
+def asset_events(own: Any, runs_max: int = EVENT_RUNS_MAX) -> list[dict[str, Any]]:
+    """The events in the outputs of the tasks that produce the task's inlets or its DAG's triggers, oldest first."""
+    found = [
+        {"source_dag_id": dag_id, "source_task_id": task_id, "source_run_id": run.run_id, "source_map_index": index}
+        | event
+        for dag_id, task_id in own.given.get("producers", ())
+        for run in fabric.runs(dag_id, limit=runs_max)
+        for index, output in fabric.outputs(run, task_id).items()
+        for event in output.get("events", ())
+    ]
+    return sorted(found, key=lambda each: each["timestamp"])
+
+
+def _events(request: Any, events: list[dict[str, Any]]) -> Any:
+    found = [
+        each | {"id": fabric.milliseconds(at), "asset": each["asset"] | {"group": "asset"}, "created_dagruns": []}
+        for each in events
+        if (at := datetime.fromisoformat(each["timestamp"])) and (request.after or at) <= at <= (request.before or at)
+    ]
+    return comms.AssetEventsResult(asset_events=found[:: 1 if request.ascending else -1][: request.limit])
+
+
+def get_asset_event_by_asset(request: Any, own: Any) -> Any:
+    wanted = {name: value for name in ("name", "uri") if (value := getattr(request, name))}
+    return _events(request, [each for each in asset_events(own) if wanted.items() <= each["asset"].items()])
+
+
+def get_asset_event_by_asset_alias(request: Any, own: Any) -> Any:
+    alias = {"name": request.alias_name}
+    return _events(request, [each for each in asset_events(own) if alias in each["source_aliases"]])

@@ -1,0 +1,185 @@
+"""Takes the place of Airflow's supervisor and API server. A method answers the request of its name."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from datetime import UTC, datetime
+from typing import Any
+
+from airflow.sdk.exceptions import ErrorType
+from airflow.sdk.execution_time import comms
+
+from . import VARIABLES
+from .names import step_name
+
+# The runner also returns its outcome, and the rest is for Airflow's web UI.
+_UNANSWERED = frozenset(
+    ("TaskState", "RetryTask", "DeferTask", "MaskSecret", "SetRenderedFields", "SetRenderedMapIndex")
+)
+_VARIABLE, _CONNECTION = "AIRFLOW_VAR_", "AIRFLOW_CONN_"
+
+
+class Settings:
+    """Variables and connections. Airflow itself reads only those whose names are in upper case."""
+
+    def send(self, msg: Any) -> Any:
+        kind = type(msg).__name__
+        if kind in _UNANSWERED:
+            return None
+        name = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", kind.replace("XCom", "Xcom")).lower()
+        return getattr(self, name)(msg) if hasattr(self, name) else self._forward(name, msg)
+
+    async def asend(self, msg: Any) -> Any:
+        return await asyncio.to_thread(self.send, msg)
+
+    def _forward(self, name: str, request: Any) -> Any:
+        raise NotImplementedError(f"Airflow's request {type(request).__name__} is not supported here")
+
+    def get_variable(self, request: Any) -> Any:
+        if (value := os.environ.get(_VARIABLE + request.key)) is None:
+            return comms.ErrorResponse(error=ErrorType.VARIABLE_NOT_FOUND)
+        return comms.VariableResult(key=request.key, value=value)
+
+    def get_variable_keys(self, request: Any) -> Any:
+        prefix = _VARIABLE + (request.prefix or "")
+        keys = sorted(each.removeprefix(_VARIABLE) for each in os.environ if each.startswith(prefix))
+        return comms.VariableKeysResult(keys=keys[request.offset :][: request.limit], total_entries=len(keys))
+
+    def get_connection(self, request: Any) -> Any:
+        from airflow.sdk import Connection
+
+        if not (text := os.environ.get(_CONNECTION + request.conn_id, "").strip()):
+            return comms.ErrorResponse(error=ErrorType.CONNECTION_NOT_FOUND)
+        found = (Connection.from_json if text[0] == "{" else Connection.from_uri)(text, conn_id=request.conn_id)
+        fields = {name: getattr(found, name) for name in ("host", "schema", "login", "password", "port", "extra")}
+        return comms.ConnectionResult(conn_id=request.conn_id, conn_type=found.conn_type or "generic", **fields)
+
+
+class Supervisor(Settings):
+    """`given` is the step's input, and `output` becomes its output."""
+
+    def __init__(self, given: dict[str, Any], dag: Any, run: Any) -> None:
+        self.given, self.dag, self.run = given, dag, run
+        self.task_id: str = given["task"]
+        self.map_index: int = given.get("index", -1)
+        self.output: dict[str, Any] = {"xcom": {}}
+        self.has_state = False
+        self.delay_s = 0.0  # until a rescheduled task's next poke
+        self.first_poke = datetime.fromisoformat(given["since"]) if "since" in given else datetime.now(UTC)
+
+    def _forward(self, name: str, request: Any) -> Any:
+        from . import other_runs, state_stores  # most tasks need no gRPC
+
+        if "state_store" in name:
+            self.has_state |= "task" in name
+            return state_stores.answer(request, None if "task" in name else self._asset(request).name)
+        if hasattr(other_runs, name):
+            return getattr(other_runs, name)(request, self)
+        return super()._forward(name, request)
+
+    def outputs(self, task_id: str) -> dict[int, Any]:
+        """Those of a task of this run, by map index."""
+        if task_id == self.task_id:
+            return {self.map_index: self.output}
+        if task_id in self.dag.task_dict and step_name(task_id) not in self.given["steps"]:
+            raise LookupError(f"the XComs of {task_id} were not passed to this task; make it a direct upstream task")
+        output = self.given["steps"].get(step_name(task_id), {}).get("output")
+        found = enumerate(output) if isinstance(output, list) else [(-1, output)]
+        return {index: each for index, each in found if each is not None}
+
+    def _xcoms(self, request: Any) -> dict[int, Any]:
+        def values(outputs: dict[int, Any]) -> dict[int, Any]:
+            return {
+                at: each["xcom"][request.key] for at, each in outputs.items() if request.key in each.get("xcom", ())
+            }
+
+        is_own = (request.dag_id, request.run_id) == (self.run.dag_id, self.run.run_id)
+        found, prior = (
+            values(self.outputs(request.task_id)) if is_own else {},
+            getattr(request, "include_prior_dates", 0),
+        )
+        if found or (is_own and not prior):
+            return found
+        from . import fabric
+
+        wanted = ("date", "lte", [self.run.run_after]) if prior else ("run_id", "eq", [request.run_id])
+        runs = fabric.runs(request.dag_id, wanted, order="-date")
+        return next(filter(None, (values(fabric.outputs(run, request.task_id)) for run in runs)), {})
+
+    def get_xcom(self, request: Any) -> Any:
+        index = -1 if request.map_index is None else request.map_index
+        return comms.XComResult(key=request.key, value=self._xcoms(request).get(index))
+
+    def get_xcom_count(self, request: Any) -> Any:
+        return comms.XComCountResponse(len=len(self._xcoms(request)))
+
+    def get_xcom_sequence_item(self, request: Any) -> Any:
+        try:
+            return comms.XComSequenceIndexResult(root=list(self._xcoms(request).values())[request.offset])
+        except IndexError:
+            return comms.ErrorResponse(error=ErrorType.XCOM_NOT_FOUND)
+
+    def get_xcom_sequence_slice(self, request: Any) -> Any:
+        values = list(self._xcoms(request).values())
+        return comms.XComSequenceSliceResult(root=values[request.start : request.stop : request.step])
+
+    def set_xcom(self, request: Any) -> None:
+        self.output["xcom"][request.key] = request.value
+        if request.mapped_length is not None:
+            self.output["length"] = request.mapped_length
+
+    def delete_xcom(self, request: Any) -> None:
+        self.output["xcom"].pop(request.key, None)
+
+    def skip_downstream_tasks(self, request: Any) -> None:
+        self.output["skip"] = sorted(step_name(each if isinstance(each, str) else each[0]) for each in request.tasks)
+
+    def succeed_task(self, request: Any) -> None:
+        stated = request.outlet_events or []
+        names = {each["dest_asset_key"]["name"] for each in stated}
+        declared = [self._asset(each) for each in request.task_outlets or () if each.type != "AssetAlias"]
+        plain = [{"dest_asset_key": {"name": x.name, "uri": x.uri}} for x in declared if x.name not in names]
+        for each in (*stated, *plain):
+            aliases = [{"name": each["source_alias_name"]}] if "source_alias_name" in each else []
+            event = {"asset": {**each["dest_asset_key"], "extra": {}}, "extra": each.get("extra", {})}
+            event |= {"source_aliases": aliases, "timestamp": request.end_date.isoformat()}
+            self.output.setdefault("events", []).append(event)
+
+    def get_ti_count(self, request: Any) -> Any:
+        if (request.task_ids, request.run_ids, request.states) == ([self.task_id], [self.run.run_id], None):
+            return comms.TICount(count=self.given.get("count", 1))
+        return self._forward("get_ti_count", request)
+
+    def reschedule_task(self, request: Any) -> None:
+        self.delay_s = max(0, (request.reschedule_date - datetime.now(UTC)).total_seconds())
+
+    def get_task_reschedule_start_date(self, _: Any) -> Any:
+        return comms.TaskRescheduleStartDate(start_date=self.first_poke)
+
+    def validate_inlets_and_outlets(self, _: Any) -> Any:
+        return comms.InactiveAssetsResult(inactive_assets=[])
+
+    def get_assets_by_alias(self, _: Any) -> Any:
+        return comms.AssetsByAliasResult(assets=[])
+
+    def _asset(self, request: Any) -> Any:
+        wanted = getattr(request, "name", None) or request.uri
+        name, uri = next((each for each in self.given.get("assets", ()) if wanted in each), (wanted, wanted))
+        return comms.AssetResult(name=name, uri=uri, group="asset", extra={})
+
+    get_asset_by_name = get_asset_by_uri = _asset
+
+    def put_variable(self, request: Any) -> None:
+        from . import fabric
+
+        fabric.store(VARIABLES, {request.key: request.value or ""})
+        os.environ[_VARIABLE + request.key] = request.value or ""
+
+    def delete_variable(self, request: Any) -> Any:
+        from . import fabric
+
+        fabric.store(VARIABLES, {request.key: None})
+        os.environ.pop(_VARIABLE + request.key, None)
+        return comms.OKResponse(ok=True)

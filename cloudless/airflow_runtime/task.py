@@ -1,0 +1,167 @@
+"""Runs one attempt of a task, or a DAG's callbacks, and turns the outcome into that of a job step."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+import uuid
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import structlog
+from airflow.sdk._shared.secrets_masker import redact
+from airflow.sdk.api.datamodels._generated import AssetEventDagRunReference, TaskInstanceState, TIRunContext
+from airflow.sdk.execution_time import comms, task_runner
+from airflow.sdk.log import configure_logging
+
+from . import children, dates, legacy, loading
+from .names import step_name
+from .supervisor import Settings, Supervisor
+
+_PAST_POKE_S = 60
+_SKIPPED = {"error": {"code": "Skipped", "message": "the task was skipped"}}
+
+
+def main(_: Sequence[str]) -> int:
+    given = json.loads(Path(os.environ["CLOUDLESS_INPUT"]).read_bytes())
+    configure_logging()
+    task_runner.SUPERVISOR_COMMS = Settings()
+    legacy.install()
+    dag = {each.dag_id: each for each in loading.dags_in(given["file"])}.get(given["dag"])
+    if dag is None or given["task"] not in dag.task_dict:
+        output = _failed("TaskNotFound", f"{given['file']} no longer defines this task; apply the file again")
+    else:
+        if "callback" in given:  # as in Airflow, it gets the context of a task that failed
+            failed = (each for each in dag.task_ids if given["steps"][step_name(each)]["state"] == "failed")
+            given["task"] = next(failed, given["task"])
+        own = task_runner.SUPERVISOR_COMMS = Supervisor(given, dag, _run_of(given, dag))
+        output = _call_back(own) if "callback" in given else _attempt(own)
+    if output is not None:
+        Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output), encoding="utf-8")
+    return int(output is None or "error" in output)
+
+
+def _failed(code: str, message: str) -> dict[str, Any] | None:
+    return {"error": {"code": code, "message": redact(message)[:2000]}}
+
+
+def _not_ready(delay_s: float) -> dict[str, Any]:
+    return {"error": {"code": "NotReady", "retryAfter": max(1, round(delay_s))}}
+
+
+def _run_of(given: dict[str, Any], dag: Any) -> Any:
+    run = given["run"]
+    run_type, date = dates.RUN_TYPES.get(run["cause"], "manual"), datetime.fromisoformat(run["time"])
+    run_id = run["key"] or f"{run_type}__{date.isoformat()}_{run['id']}"
+    state = {"success": "success", "failure": "failed"}.get(given.get("callback", ""), "running")
+    conf = given["conf"] if isinstance(given["conf"], dict) and run_type != "asset_triggered" else {}
+    fields = {"conf": conf, "triggering_user_name": run["actor"], "start_date": given["started"], "end_date": None}
+    return dates.dag_run(dag, run_id, run_type, date, state=state, **fields)
+
+
+def _instance(own: Supervisor) -> tuple[Any, Any]:
+    """The task instance, and its context."""
+    task, attempt = own.dag.task_dict[own.task_id], own.given["failures"] + 1
+    retries = task.retries or 0
+    server = TIRunContext(
+        dag_run=own.run,
+        max_tries=retries,
+        should_retry=attempt <= retries,
+        task_reschedule_count=int("since" in own.given),
+    )
+    ti = task_runner.RuntimeTaskInstance.model_construct(
+        id=uuid.uuid4(),
+        dag_version_id=uuid.UUID(int=own.given["run"]["version"]),
+        dag_id=own.run.dag_id,
+        run_id=own.run.run_id,
+        task_id=own.task_id,
+        map_index=own.map_index,
+        try_number=attempt,
+        max_tries=retries,
+        task=task,
+        bundle_instance=SimpleNamespace(name="dags", version=None, path=Path("dags").absolute()),
+        start_date=datetime.now(UTC),
+        state=TaskInstanceState.RUNNING,
+        _ti_context_from_server=server,
+    )
+    context = ti.get_template_context()
+    context.update(legacy.context_of(own.run))
+    return ti, context
+
+
+def _attempt(own: Supervisor) -> dict[str, Any] | None:
+    """The step's output. None: the attempt has failed, and may be retried."""
+    task, log = own.dag.task_dict[own.task_id], structlog.get_logger(logger_name="task")
+    if _is_skipped(own, task):
+        return _SKIPPED
+    if task.depends_on_past or (own.given.get("producers") and own.run.run_type == "asset_triggered"):
+        from . import other_runs
+
+        if task.depends_on_past and not other_runs.past_allows(own):
+            log.info("depends_on_past: the task has not succeeded in the previous run")
+            return _not_ready(_PAST_POKE_S)
+        latest = {each["asset"]["uri"]: each for each in other_runs.asset_events(own, 3)}
+        own.run.consumed_asset_events = [AssetEventDagRunReference(**each) for each in latest.values()]
+    ti, context, state, error = _execute(own, log)
+    if state == "up_for_reschedule":
+        return _not_ready(own.delay_s)
+    context["exception"] = error
+    task_runner.finalize(ti, state, context, log, error)
+    if state == "up_for_retry":
+        return None
+    if own.has_state:
+        own.send(comms.ClearTaskStateStore(ti_id=ti.id))
+    if state in ("success", "skipped"):
+        return own.output if state == "success" else _SKIPPED
+    return _failed(type(error).__name__, str(error)) if error else _failed("TaskFailed", f"it ended as {state.value}")
+
+
+def _execute(own: Supervisor, log: Any) -> tuple[Any, Any, Any, BaseException | None]:
+    ti, context = _instance(own)
+    task = ti.task
+    children.listen(own)
+    while True:
+        state, message, error = task_runner.run(ti, context, log)
+        if state == "deferred":
+            from . import deferral
+
+            if ended := deferral.resume(message, ti):
+                return ti, context, TaskInstanceState(ended), None
+        elif state == "up_for_reschedule" and "since" not in own.given:  # the step has no way to wait
+            time.sleep(own.delay_s)
+            context["task_reschedule_count"] += 1
+        else:
+            return ti, context, state, error
+        ti.task = task  # its templates are rendered again
+
+
+def _is_skipped(own: Supervisor, task: Any) -> bool:
+    """Within a mapped task group, an instance follows the upstream instances of its own index. Elsewhere it follows
+    all of them, which the engine cannot check in a large output."""
+    group = task.get_closest_mapped_task_group()
+    inside = [each for each in task.upstream_list if group and each.get_closest_mapped_task_group() is group]
+    outputs = [own.outputs(each.task_id).get(own.map_index) for each in inside]
+    others = (own.given["steps"][step_name(x.task_id)]["output"] for x in task.upstream_list if x not in inside)
+    if task.trigger_rule in ("all_success", "none_skipped") and any(isinstance(x, list) and None in x for x in others):
+        return True
+    for choice in (each.get("xcom", {}).get("skipmixin_key", {}) for each in outputs if each):
+        if task.task_id in choice.get("skipped", ()) or task.task_id not in choice.get("followed", [task.task_id]):
+            return True
+    if task.trigger_rule in ("one_success", "none_failed_min_one_success"):
+        return bool(outputs) and outputs.count(None) == len(task.upstream_list)
+    return None in outputs and task.trigger_rule in ("all_success", "none_skipped")
+
+
+def _call_back(own: Supervisor) -> dict[str, Any] | None:
+    kind = own.given["callback"]
+    own.output = own.given["steps"][step_name(own.task_id)]["output"]
+    own.output = own.output if isinstance(own.output, dict) and "xcom" in own.output else {"xcom": {}}
+    context = _instance(own)[1] | {"reason": "success" if kind == "success" else "task_failure"}
+    callbacks = getattr(own.dag, f"on_{kind}_callback")
+    for callback in callbacks if isinstance(callbacks, list) else [callbacks]:
+        callback(context)
+    return {}

@@ -1,0 +1,88 @@
+"""DAGs as workflow manifests."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any, Final
+
+from cloudless.airflow_runtime import AIRFLOW_VERSION, VARIABLES
+from cloudless.airflow_runtime.names import step_name
+from cloudless.resources.workflow.airflow import identity, schedules
+from cloudless.resources.workflow.airflow.assets import Catalog
+from cloudless.resources.workflow.airflow.description import Dag, Description, Findings, ImportFailure, duration
+from cloudless.resources.workflow.airflow.tasks import TaskCompiler
+from cloudless.resources.workflow.bpmn.names import workflow_name
+from cloudless.workflow.engine.values import templates
+from cloudless.yamlfile.problem import Problem
+
+# The task checks a param against its whole schema. These keywords also refuse a bad value before a run starts.
+_KEYWORDS: Final = ("type", "enum", "minimum", "maximum", "minLength", "maxLength", "title")
+
+
+def compile_dags(
+    description: Description, findings: Findings, *, image: str, code_of: Callable[[str], str]
+) -> list[tuple[Dag, dict[str, Any]]]:
+    """Each DAG that is not refused, with its manifest. `code_of` a DAG file is its text with that of its helpers."""
+    findings.problems += map(_import_problem, description.errors)
+    catalog, found = Catalog(description.dags), []
+    named: dict[str, Dag] = {}
+    for dag in description.dags:
+        before, first = len(findings.problems), named.setdefault(workflow_name(dag.id), dag)
+        if first is not dag and (first.id, first.at) != (dag.id, dag.at):  # else one file imports the other
+            what = f"DAG {first.id} in {first.at[0]}:{first.at[1]} is also workflow/{workflow_name(dag.id)}"
+            findings.refuse(dag, what, "rename one of the two")
+        elif first is dag:
+            tasks = TaskCompiler(dag, catalog, findings, image=image, code=code_of(dag.file))
+            manifest = _manifest(dag, tasks, catalog, findings)
+            found += [(dag, manifest)] if len(findings.problems) == before else []
+    return found
+
+
+def _import_problem(failure: ImportFailure) -> Problem:
+    module, remedy = failure.missing_module, ""
+    if re.fullmatch(r"airflow\.providers(\.\w+){1,2}", module):
+        remedy = "add the provider's package, apache-airflow-providers-NAME, to requirements.txt"
+    elif module.startswith("airflow."):
+        remedy = f"Airflow {AIRFLOW_VERSION} has no such module; `ruff check --select AIR3` names its successor"
+    elif module:
+        remedy = "add its package to requirements.txt, or the module to the directory"
+    elif "VARIABLE_NOT_FOUND" in failure.message or re.search(r"Variable .* does not exist", failure.message):
+        remedy = f"put it into the config map {VARIABLES} first, or set AIRFLOW_VAR_NAME for this command"
+    return Problem(*failure.at, 0, "", " ".join(failure.message.split())[:1000], remedy)
+
+
+def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, Any]:
+    for name in dag.settings:
+        findings.warn(dag, f"{name} has no effect")
+    properties = {name: {key: each[key] for key in _KEYWORDS if key in each} for name, each in dag.params.items()}
+    spec = {
+        "description": dag.description[:4096],
+        **schedules.starts_of(dag, catalog, findings),
+        "maxActiveRuns": dag.max_active_runs,
+        "timeout": dag.timeout_s and duration(dag.timeout_s),
+        "inputSchema": properties and {"properties": properties},
+        "vars": {identity.VARIABLE: {"dag": dag.id, "file": templates.escape(dag.file)}, "started": "${{ now() }}"},
+        "outcome": "LastSteps",
+        "output": "${{ null }}",
+        "steps": [*map(tasks.step, dag.tasks), *_result(dag)],
+        "onExit": [tasks.callback(kind) for kind in dag.callbacks if dag.tasks],
+    }
+    tags = (re.sub(r"[^A-Za-z0-9_.-]+", "-", tag)[:63].strip("_.-") for tag in dag.tags)
+    return {
+        "apiVersion": "cloudless.dev/v1",
+        "kind": "Workflow",
+        "metadata": {"name": workflow_name(dag.id), "labels": dict.fromkeys(filter(None, tags), "")},
+        "spec": {key: value for key, value in spec.items() if value},
+    }
+
+
+def _result(dag: Dag) -> list[dict[str, Any]]:
+    """A teardown that succeeds must not hide the failure before it, so a step of its own follows the last work."""
+    work = [task for task in dag.tasks if task.fails_run]
+    if work and len(work) == len(dag.tasks):
+        return []
+    followed = {name for task in work for name in task.upstream}
+    needs = [step_name(task.id) for task in work if task.id not in followed]
+    order = {"needs": needs, "trigger": "noneFailed"} if needs else {}
+    return [{"name": f"{identity.ADDED}result", **order, "set": {"_empty": True}}]

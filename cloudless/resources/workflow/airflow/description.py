@@ -1,0 +1,131 @@
+"""DAGs as Airflow's SDK has built them. Durations of 0 and empty texts are not set."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec import Struct
+
+from cloudless.yamlfile.problem import Problem
+
+Place = tuple[str, int]  # a file, relative to the directory that contains dags/, and a line
+
+
+class Length(Struct, frozen=True):
+    """The number of a mapped task's instances."""
+
+    op: str  # count, task, product, sum, min or max
+    count: int = 0
+    task: str = ""
+    of: tuple[Length, ...] = ()
+
+    def tasks(self) -> set[str]:
+        return {self.task} if self.task else {name for each in self.of for name in each.tasks()}
+
+
+class Assets(Struct, frozen=True):
+    """One asset or alias, or a condition over several. A reference has only a name or only a URI."""
+
+    name: str = ""
+    uri: str = ""
+    alias: bool = False
+    watched: bool = False
+    all: tuple[Assets, ...] = ()
+    any: tuple[Assets, ...] = ()
+
+    def leaves(self) -> Iterator[Assets]:
+        if self.name or self.uri:
+            yield self
+        for each in (*self.all, *self.any):
+            yield from each.leaves()
+
+
+class Timetable(Struct, frozen=True):
+    kind: str = "NullTimetable"
+    cron: str = ""
+    zone: str = ""
+    every_s: float = 0
+    assets: Assets | None = None
+
+
+class Task(Struct, frozen=True):
+    id: str
+    at: Place
+    operator: str = ""
+    classes: tuple[str, ...] = ()  # the operator's, and its bases
+    upstream: tuple[str, ...] = ()
+    trigger_rule: str = "all_success"
+    retries: int = 0
+    retry_delay_s: float = 0
+    retry_factor: float = 1
+    retry_delay_s_max: float = 0
+    timeout_s: float = 0
+    pool: str = ""
+    pool_slots: int = 1
+    parallelism: int = 0
+    empty: bool = False  # Airflow would not execute it
+    setup: bool = False
+    fails_run: bool = True  # false for most teardowns
+    depends_on_past: bool = False
+    length: Length | None = None
+    mapped_group: str = ""
+    pulls: bool = False  # its operator or templates may read any task's XComs
+    inlets: tuple[Assets, ...] = ()
+    outlets: tuple[Assets, ...] = ()
+    job: dict[str, Any] = {}  # executor_config["cloudless"]
+    settings: tuple[str, ...] = ()  # that are set, and have no equivalent
+
+
+class Dag(Struct, frozen=True):
+    id: str
+    file: str
+    at: Place
+    tasks: tuple[Task, ...] = ()
+    description: str = ""
+    tags: tuple[str, ...] = ()
+    timetable: Timetable = Timetable()
+    start: str = ""  # this and `end` limit the due times
+    end: str = ""
+    catchup: bool = False
+    paused: bool = False
+    max_active_runs: int = 16
+    max_active_tasks: int = 16
+    timeout_s: float = 0
+    params: dict[str, Any] = {}  # the JSON Schema of each
+    callbacks: tuple[str, ...] = ()  # success, failure
+    settings: tuple[str, ...] = ()
+
+    def triggers(self) -> list[Assets]:
+        return list(self.timetable.assets.leaves()) if self.timetable.assets else []
+
+
+class ImportFailure(Struct, frozen=True):
+    at: Place
+    message: str
+    missing_module: str = ""
+
+
+class Description(Struct, frozen=True):
+    dags: tuple[Dag, ...] = ()
+    errors: tuple[ImportFailure, ...] = ()
+
+
+class Findings:
+    def __init__(self) -> None:
+        self.problems: list[Problem] = []
+        self.warnings: list[Problem] = []
+
+    def refuse(self, item: Dag | Task, message: str, remedy: str = "") -> None:
+        self.problems.append(_problem(item, message, remedy))
+
+    def warn(self, item: Dag | Task, message: str, remedy: str = "") -> None:
+        self.warnings.append(_problem(item, message, remedy))
+
+
+def _problem(item: Dag | Task, message: str, remedy: str) -> Problem:
+    return Problem(*item.at, 0, f"{'DAG' if isinstance(item, Dag) else 'task'} {item.id}", message, remedy)
+
+
+def duration(seconds: float) -> str:
+    return f"{round(seconds * 1000)}ms"

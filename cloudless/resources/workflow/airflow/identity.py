@@ -1,0 +1,27 @@
+"""Airflow's ids allow more characters than our names do, so a workflow and its steps keep them in a variable."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.workflow.engine.graph import Graph, Language, Node
+from cloudless.workflow.engine.values import json_values
+
+VARIABLE: Final = "_airflow"
+ADDED: Final = "_-"  # begins the name of a step that is no task
+
+
+def stated(node: Node, name: str) -> str:
+    """`dag` or `file` of the root, and `task` or `operator` of a step. Empty if no DAG file made the node."""
+    for value in (each.value for each in node.inputs):
+        if value.language in (Language.JSON, Language.TEMPLATE) and value.text.startswith(f'{{"{VARIABLE}":{{'):
+            return str(json_values.decode(value.text)[VARIABLE].get(name, ""))
+    return ""
+
+
+def task_id(node: Node) -> str:
+    return stated(node, "task") or node.id
+
+
+def is_task(graph: Graph, node: Node) -> bool:
+    return bool(stated(node, "task") or not stated(graph.root, "dag"))

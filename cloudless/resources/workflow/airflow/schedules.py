@@ -1,0 +1,47 @@
+"""A DAG's timetable as the `schedule` and `startOn` of its workflow."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.resources.workflow.airflow.assets import ALTERNATIVES_MAX, Catalog
+from cloudless.resources.workflow.airflow.description import Dag, Findings, duration
+
+ONCE: Final = "OnceTimetable"
+_UNTIMED: Final = ("NullTimetable", "AssetTriggeredTimetable", ONCE)
+_CRON: Final = ("CronTriggerTimetable", "CronDataIntervalTimetable")
+_DELTA: Final = ("DeltaTriggerTimetable", "DeltaDataIntervalTimetable")
+_REMEDY: Final = "use a cron expression, a timedelta, assets, or schedule=None"
+
+
+def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, Any]:
+    spec: dict[str, Any] = {}
+    if dag.timetable.kind not in _UNTIMED and (schedule := _schedule(dag, findings)):
+        spec["schedule"] = schedule
+    if any(each.watched for each in dag.triggers()):
+        findings.refuse(dag, "asset watchers need Airflow's triggerer", "use a sensor that has the asset as its outlet")
+    try:
+        if dag.timetable.assets and (found := catalog.alternatives(dag.timetable.assets)):
+            spec["startOn"] = [{"datasets": each} for each in found]
+    except OverflowError:
+        findings.refuse(dag, f"the condition on assets has more than {ALTERNATIVES_MAX} alternatives", "simplify it")
+    return spec
+
+
+def _schedule(dag: Dag, findings: Findings) -> dict[str, Any] | None:
+    timetable = dag.timetable
+    if timetable.kind == "ContinuousTimetable":
+        findings.warn(dag, "with @continuous, the next run starts at the next full minute")
+        return {"cron": "* * * * *", "concurrency": "Forbid"}
+    if timetable.kind in _CRON:
+        schedule = {"cron": timetable.cron.replace("@quarterly", "0 0 1 */3 *"), "timeZone": timetable.zone}
+    elif timetable.kind in _DELTA and timetable.every_s:
+        schedule = {"every": duration(timetable.every_s)}
+    else:
+        what = "a relativedelta" if timetable.kind in _DELTA else timetable.kind
+        findings.refuse(dag, f"the schedule is not supported: {what}", _REMEDY)
+        return None
+    if dag.catchup:
+        findings.warn(dag, f"with catchup, a new workflow starts the runs since {dag.start[:10]}")
+    schedule |= {key: time for key, time in (("start", dag.start), ("end", dag.end)) if time > "1971"}
+    return schedule | {"concurrency": "Allow", "missed": "RunAll" if dag.catchup else "RunOnce"}

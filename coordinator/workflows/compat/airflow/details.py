@@ -1,0 +1,87 @@
+"""The routes for the details, versions, tags and statistics of DAGs."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import airflow_pb2, workflow_pb2
+from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
+from cloudless.coordinator.workflows.compat.airflow import dags, views
+from cloudless.coordinator.workflows.compat.airflow.parameters import LIMIT_MAX, page_of
+from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, unsupported
+from cloudless.core.spec import MissedRuns
+from cloudless.workflow.engine.values import json_values
+
+_UNKNOWN: Final = ("asset_expression", "doc_md", "start_date", "end_date", "is_paused_upon_creation", "default_args")
+
+
+async def _all(exchange: Exchange) -> list[Any]:
+    return list((await dags.call(exchange, "AirflowService/ListDags", airflow_pb2.ListDagsRequest())).dags)
+
+
+async def _count(exchange: Exchange, dag_id: str, state: str) -> int:
+    request = airflow_pb2.SearchDagRunsRequest(namespace=exchange.namespace, workflow=dag_id, limit=1)
+    request.conditions.add(field="state", operator="eq", texts=[state])
+    return int((await exchange.call("AirflowService/SearchDagRuns", request)).total)
+
+
+async def _versions(exchange: Exchange) -> list[views.Body]:
+    dag_id, found = (await dags.get_dag(exchange)).body["dag_id"], []
+    request = workflow_pb2.ListWorkflowVersionsRequest(name=dags.name_of(exchange))
+    while True:
+        page = await dags.call(exchange, "WorkflowService/ListWorkflowVersions", request)
+        found += [views.version(dag_id, each, each.created_at_ms) for each in page.versions]
+        request.page_token = page.next_page_token
+        if not request.page_token:
+            return sorted(found, key=lambda each: each["version_number"])
+
+
+async def get_details(exchange: Exchange) -> Reply:
+    dag, (graph, _) = (await dags.get_dag(exchange)).body, await dags.graph_of(exchange)
+    schedule, schema = graph.definition.schedule, json_values.decode(graph.root.schema or "{}")
+    properties = schema.get("properties", {}) if isinstance(schema, dict) else {}
+    more = {
+        "catchup": schedule is not None and schedule.missed == MissedRuns.RUN_ALL,
+        "timezone": (schedule and schedule.time_zone) or "UTC",
+        "dag_run_timeout": f"PT{graph.root.timeout_ms // 1000}S" if graph.root.timeout_ms else None,
+        "params": {name: {"schema": each} for name, each in properties.items()},
+        "concurrency": dag["max_active_tasks"],
+        "last_parsed": dag["last_parsed_time"],
+        "latest_dag_version": (await _versions(exchange))[-1],
+        "active_runs_count": await _count(exchange, dag["dag_id"], "running"),
+        "render_template_as_native_obj": False,
+    }
+    return Reply(dag | more | dict.fromkeys((*_UNKNOWN, "template_search_path")))
+
+
+async def list_versions(exchange: Exchange) -> Reply:
+    return Reply(page_of(exchange, "dag_versions", await _versions(exchange)))
+
+
+async def get_version(exchange: Exchange) -> Reply:
+    number = exchange.variables["number"]
+    for each in await _versions(exchange):
+        if str(each["version_number"]) == number:
+            return Reply(each)
+    raise Refusal(404, f"The DAG has no version {number[:20]}")
+
+
+async def list_tags(exchange: Exchange) -> Reply:
+    return Reply(page_of(exchange, "tags", sorted({tag for each in await _all(exchange) for tag in views.tags(each)})))
+
+
+async def get_stats(exchange: Exchange) -> Reply:
+    wanted = {name for each in exchange.query.getall("dag_ids", []) for name in each.split(",")}
+    names, found = [each.dag_id for each in await _all(exchange) if not wanted or each.dag_id in wanted], []
+    if len(names) > LIMIT_MAX:
+        raise unsupported("query", "dag_ids", f"name at most {LIMIT_MAX} DAGs")
+    for name in names:
+        states = ("queued", "running", "success", "failed")
+        stats = [{"state": state, "count": await _count(exchange, name, state)} for state in states]
+        found.append({"dag_id": name, "dag_display_name": name, "stats": stats})
+    return Reply({"dags": found, "total_entries": len(found)})
+
+
+async def list_findings(name: str, exchange: Exchange) -> Reply:
+    """There are none: `apply` prints errors and warnings, and stores no file that has an error."""
+    return Reply(page_of(exchange, name, []))

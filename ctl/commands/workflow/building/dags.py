@@ -1,0 +1,180 @@
+"""Builds the images of DAG files, sends them to the nodes, and points the workflows at them."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import os
+import subprocess
+import sys
+import tarfile
+import tempfile
+from collections.abc import Collection, Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.airflow_runtime import AIRFLOW_VERSION
+from cloudless.api.v1 import bucket_pb2, run_pb2, trigger_pb2
+from cloudless.core.quick import replace
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.image import builder as builders
+from cloudless.ctl.commands.image import compose_builds, source, transfer
+from cloudless.ctl.commands.workflow.building import archive, layer
+from cloudless.ctl.commands.workflow.building.base import BaseImage, python_of, read_base
+from cloudless.ctl.resources.dags import interpreter
+from cloudless.ctl.resources.dags.reading import BASE_VARIABLE
+from cloudless.ctl.resources.node.resource import exact_node
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.manifest import Parsed, Source, parse
+from cloudless.manifest.built_images import PinnedImage, spec_using
+from cloudless.manifest.local_work import DagImage, ImageBuild
+from cloudless.resources.workflow.airflow.tasks import ACCOUNTS
+from cloudless.resources.workflow.manifest import WorkflowManifest
+from cloudless.resources.workflow.model import WorkflowStep
+
+_BUCKET: Final = "airflow"
+# Python's official images have no bytecode for the standard library, which each task would then compile.
+_DOCKERFILE: Final = """\
+FROM {base}
+COPY requirements.txt /app/
+RUN python3 -m pip install --no-cache-dir --disable-pip-version-check -r /app/requirements.txt && \
+(python3 -m compileall -qq -j0 "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" || true)
+COPY app /app
+WORKDIR /app
+ENV PYTHONPATH=/app PYTHONUNBUFFERED=1
+"""
+
+
+def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
+    """`parsed` with the digests of its DAGs' images, and their service accounts. Without `build`, an image that no node
+    has keeps its tag. Raises CloudlessError."""
+    pinned = {}
+    for image in parsed.dags:
+        if found := _on_nodes(app, image) or (build and _built(app, image)):
+            pinned[image.reference] = found
+    tags = {image.reference for image in parsed.dags}
+    jobs = (step.job for each in parsed.of(WorkflowManifest) for step in (*each.spec.steps, *each.spec.on_exit))
+    used = {job.service_account for job in jobs if job and job.containers[0].image in tags}
+    used -= {each.metadata.name for each in parsed.rest if each.kind.name == "ServiceAccount"}
+    head = {"apiVersion": "cloudless.dev/v1", "kind": "ServiceAccount"}
+    accounts = [
+        Source("Airflow's tasks", json.dumps(head | {"metadata": {"name": name}, "spec": {"role": role}}))
+        for name, role in ACCOUNTS.items()
+        if name in used
+    ]
+    bucket = _bucket(app)
+    rest = [_using(each, pinned, bucket) if isinstance(each, WorkflowManifest) else each for each in parsed.rest]
+    return dataclasses.replace(parsed, rest=(*parse(accounts, namespace=app.namespace).rest, *rest))
+
+
+def begin(app: App, images: Iterable[DagImage], created: Collection[str]) -> None:
+    """Does what a DAG asks for at its creation: a pause, or the one run of @once."""
+    for image in images:
+        for name in (each for each in image.paused if each in created):
+            pause = trigger_pb2.PauseWorkflowRequest(namespace=app.namespace, workflow=name)
+            app.client.call("Trigger", "PauseWorkflow", pause, write=True)
+        for name in (each for each in image.once if each in created):
+            start = run_pb2.StartWorkflowRunRequest(namespace=app.namespace, workflow=name)
+            run = app.client.call("WorkflowRun", "StartWorkflowRun", start, write=True).run
+            app.note(f"note: started run/{run.id} of workflow/{name}, whose schedule is @once")
+
+
+def _bucket(app: App) -> str:
+    """The bucket for large XComs and whole logs, if the namespace has it."""
+    try:
+        app.client.call("Bucket", "GetBucket", bucket_pb2.GetBucketRequest(namespace=app.namespace, name=_BUCKET))
+    except NotFound:
+        return ""
+    return _BUCKET
+
+
+def _using(document: WorkflowManifest, pinned: Mapping[str, PinnedImage], bucket: str) -> WorkflowManifest:
+    def steps(listed: Iterable[WorkflowStep]) -> tuple[WorkflowStep, ...]:
+        return tuple(replace(each, job=spec_using(each.job, pinned)) if each.job else each for each in listed)
+
+    spec = replace(document.spec, bucket=bucket) if document.file.endswith(".py") else document.spec
+    return dataclasses.replace(document, spec=replace(spec, steps=steps(spec.steps), on_exit=steps(spec.on_exit)))
+
+
+def _on_nodes(app: App, image: DagImage) -> PinnedImage | None:
+    """One node is enough: the others fetch it from there."""
+    for node, digest in compose_builds.already_there(app, transfer.ready_nodes(app), image.reference).items():
+        return _pinned(image, digest, exact_node(app, node).node.device.arch)
+    return None
+
+
+def _pinned(image: DagImage, digest: str, architecture: str) -> PinnedImage:
+    return PinnedImage(f"{image.reference.rpartition(':')[0]}@{digest}", architecture)
+
+
+def _built(app: App, image: DagImage) -> PinnedImage:
+    app.note(f"building the image of the DAG files on {image.base}")
+    try:
+        with tempfile.TemporaryDirectory(prefix="cloudless-build-") as name:
+            work = Path(name).resolve()
+            interpreter.stage(image.code, work / "context/app")
+            (work / "context/requirements.txt").write_text("\n".join(image.requirements), encoding="utf-8")
+            architecture = _on_archive(image, work) if os.path.isfile(image.base) else _with_builder(app, image, work)
+            nodes = transfer.ready_nodes(app, architecture=architecture)
+            with source.opened(str(work / "image")) as built:
+                outcomes: list[Any] = transfer.send(app, built, nodes)
+    except OSError as error:
+        remedy = "check that TMPDIR has free space for three times the image"
+        raise InvalidArgument(f"cannot build: {error}", reason="BuildFailed", remedy=remedy) from None
+    imported = [each for each in outcomes if not isinstance(each, CloudlessError)]
+    if not imported:
+        raise outcomes[0]
+    app.note(f"the image is on {len(imported)} of {len(nodes)} ready {architecture} nodes")
+    return _pinned(image, imported[0][0].digest, architecture)
+
+
+def _with_builder(app: App, image: DagImage, work: Path) -> str:
+    try:
+        builder = builders.find(app.environment)
+    except FailedPrecondition as error:
+        save = f"skopeo copy docker://{image.base} oci-archive:base.tar"
+        remedy = f"install docker, podman or buildah; or run `{save}` and set {BASE_VARIABLE}=base.tar"
+        raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
+    kinds = [exact_node(app, node).node.device.arch for node in transfer.ready_nodes(app)]
+    wanted = ImageBuild(
+        "requirements.txt",
+        "the DAG files",
+        "cloudless-dags",
+        str(work / "context"),
+        dockerfile_inline=_DOCKERFILE.format(base=image.base),
+        options=(f"--platform=linux/{max(sorted(kinds), key=kinds.count)}",),
+    )
+    built = builder.build(wanted, work)
+    builder.save(built, image.reference, work / "image")
+    return built.architecture
+
+
+def _on_archive(image: DagImage, work: Path) -> str:
+    with open(work / "base", "w+b") as plain:
+        with source.opened(image.base) as given:
+            plain.writelines(given.chunks())
+        plain.seek(0)
+        base = read_base(plain, image.base, "")
+        python, packages = python_of(base), None
+        if image.requirements != (f"apache-airflow=={AIRFLOW_VERSION}",) or not _has_airflow(base):
+            packages = work / "packages"
+            layer.install(work / "context/requirements.txt", packages, python, base.architecture)
+            if python.version == "{}.{}".format(*sys.version_info):
+                _compile(packages)
+        layer.write_layer(work / "layer", work / "context/app", packages, left_out=frozenset())
+        archive.write_archive(work / "image", base, work / "layer", image.reference)
+        return base.architecture
+
+
+def _has_airflow(base: BaseImage) -> bool:
+    for name in base.layers:
+        with tarfile.open(fileobj=base.open(name), mode="r|*") as members:
+            if any(f"/apache_airflow_core-{AIRFLOW_VERSION}.dist-info" in each.name for each in members):
+                return True
+    return False
+
+
+def _compile(directory: Path) -> None:
+    """Without bytecode, each task would compile Airflow again. A layer has no times to check it against."""
+    options = ["-qq", "-j0", "--invalidation-mode=unchecked-hash", "-d", layer.PACKAGES]
+    subprocess.run([sys.executable, "-I", "-m", "compileall", *options, str(directory)], check=False)

@@ -1,0 +1,118 @@
+"""Turns bundles of DAG files into workflow documents, and the images that they need."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import sys
+import tempfile
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.airflow_runtime import VARIABLES
+from cloudless.api.v1 import configmap_pb2
+from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
+from cloudless.ctl.app import App
+from cloudless.ctl.resources.dags import interpreter
+from cloudless.ctl.resources.dags.files import Bundle
+from cloudless.errors import InvalidArgument, NotFound
+from cloudless.manifest import Parsed, Problem, Source, parse
+from cloudless.manifest.local_work import DagImage
+from cloudless.resources.document import Document
+from cloudless.resources.workflow.airflow.dags import compile_dags
+from cloudless.resources.workflow.airflow.description import Dag, Description, Findings
+from cloudless.resources.workflow.airflow.schedules import ONCE
+
+BASE_VARIABLE: Final = "CLOUDLESS_AIRFLOW_BASE"
+_TEXT: Final = (".py", ".sql", ".sh", ".bash", ".j2", ".jinja", ".html")
+
+
+def with_dags(app: App, parsed: Parsed, bundle: Bundle, namespace: str, *, offline: bool) -> Parsed:
+    """`parsed` with the bundle's workflows, problems and warnings. Runs the files. Raises CloudlessError."""
+    findings = Findings()
+    try:
+        image, description = _describe(app, bundle, offline=offline)
+        compiled = compile_dags(description, findings, image=image.reference, code_of=_texts(image.code))
+    except OSError as error:
+        raise InvalidArgument(f"cannot read the DAG files: {error}", reason="BadFile") from None
+    if not description.dags and not description.errors:
+        remedy = "create a DAG at the top level of the file, or call its @dag function there"
+        findings.problems.append(Problem(bundle.name_of(bundle.dag_files[0]), 0, 0, "", "no DAG is defined", remedy))
+
+    def located(items: Iterable[Any]) -> list[Any]:
+        return [replace(each, file=os.path.relpath(image.code.get(each.file, each.file))) for each in items]
+
+    documents = [each for dag, manifest in compiled for each in _checked(dag, manifest, namespace, parsed, findings)]
+    names = [(dag, manifest["metadata"]["name"]) for dag, manifest in compiled]
+    once = tuple(name for dag, name in names if dag.timetable.kind == ONCE and not dag.paused)
+    return replace(
+        parsed,
+        rest=(*parsed.rest, *located(documents)),
+        problems=(*parsed.problems, *located(findings.problems)),
+        warnings=(*parsed.warnings, *located(findings.warnings)),
+        dags=(*parsed.dags, replace(image, once=once, paused=tuple(name for dag, name in names if dag.paused))),
+    )
+
+
+def _describe(app: App, bundle: Bundle, *, offline: bool) -> tuple[DagImage, Description]:
+    code, requirements = bundle.code(), tuple(bundle.requirements())
+    base = app.environment.get(BASE_VARIABLE) or "docker.io/library/python:{}.{}-slim".format(*sys.version_info)
+    if not os.path.isfile(base) and (not is_image_reference(base) or ".tar" in base):
+        raise InvalidArgument(f"{BASE_VARIABLE}: {base[:200]!r} is neither a file nor the name of an image")
+    python, names = interpreter.python_with(app, requirements), list(map(bundle.name_of, bundle.dag_files))
+    with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
+        staged = Path(work).resolve()
+        interpreter.stage(code, staged)
+        reference = f"{BUILT_REGISTRY}/dags:{_digest(staged, requirements, base)}"
+        environment = {**({} if offline else _variables(app)), **app.environment}
+        return DagImage(reference, code, requirements, base), interpreter.describe(python, staged, names, environment)
+
+
+def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:
+    files = {each.relative_to(staged).as_posix(): each for each in sorted(staged.rglob("*")) if each.is_file()}
+    parts = [*requirements, *(() if os.path.isfile(base) else (base,))]
+    for name, path in (files | ({"": Path(base)} if os.path.isfile(base) else {})).items():
+        with path.open("rb") as file:
+            parts.append(f"{name} {path.stat().st_mode & 0o100} {hashlib.file_digest(file, 'sha256').hexdigest()}")
+    return hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:16]
+
+
+def _variables(app: App) -> dict[str, str]:
+    """For files that read a variable while they are imported."""
+    request = configmap_pb2.GetConfigMapRequest(namespace=app.namespace, name=VARIABLES)
+    try:
+        data = app.client.call("ConfigMap", "GetConfigMap", request).configmap.spec.data
+    except NotFound:
+        return {}
+    return {f"AIRFLOW_VAR_{name}": value for name, value in data.items()}
+
+
+def _texts(code: Mapping[str, Path]) -> Callable[[str], str]:
+    """A DAG file's text, with that of the files whose names it mentions, directly or not."""
+    texts = {name: path.read_text("utf-8", "replace") for name, path in code.items() if path.suffix in _TEXT}
+
+    def code_of(file: str) -> str:
+        found = [file]
+        for name in found:
+            words = set(re.findall(r"[\w-]+", texts[name]))
+            found += [x for x in texts if x not in found and Path(x.removesuffix("/__init__.py")).stem in words]
+        return "\n".join(texts[name] for name in found)
+
+    return code_of
+
+
+def _checked(dag: Dag, manifest: Any, namespace: str, others: Parsed, findings: Findings) -> list[Document]:
+    """Reports a problem of the manifest at the line of its task or DAG."""
+    read = parse([Source(dag.file, json.dumps(manifest, ensure_ascii=False))], namespace=namespace)
+    for problem in read.problems:
+        step = re.match(r"spec\.steps\[(\d+)\]\.?", problem.path)
+        item = dag.tasks[int(step[1])] if step and int(step[1]) < len(dag.tasks) else dag
+        findings.refuse(item, f"{problem.path[step.end() if step else 0 :]}: {problem.message}", problem.remedy)
+    for first in (old for old in others.rest for new in read.rest if (old.kind, old.key) == (new.kind, new.key)):
+        what = f"workflow/{first.metadata.name} is already defined in {first.file}:{first.line}"
+        findings.refuse(dag, what, "rename one of the two")
+    return [replace(each, file=dag.at[0], line=dag.at[1]) for each in read.rest]

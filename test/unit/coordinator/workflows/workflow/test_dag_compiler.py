@@ -1,0 +1,82 @@
+"""Compiled DAGs in the real engine, with stubs in the place of Airflow."""
+
+import json
+import tempfile
+
+import pytest
+
+from cloudless.airflow_runtime.names import step_name
+from cloudless.client import WorkflowTest
+from cloudless.resources.workflow.airflow.dags import compile_dags
+from cloudless.resources.workflow.airflow.description import Assets, Dag, Description, Findings, Length, Task, Timetable
+
+AT = ("dags/a.py", 7)
+FAILS, SKIPS = {"error": "ValueError"}, {"error": "Skipped", "business": True}
+
+
+def task(name, *upstream, **fields):
+    return Task(name, AT, upstream=upstream, **fields)
+
+
+def compiled(*tasks, **fields):
+    findings, dag = Findings(), Dag("a", AT[0], AT, tasks, **fields)
+    found = compile_dags(Description((dag,)), findings, image="dags:1", code_of=lambda _: "")
+    return found[0][1] if found else list(map(str, findings.problems))
+
+
+def run(*tasks, **stubs):
+    plain = {each.id: {"output": {"xcom": {"return_value": 1}}} for each in tasks if not each.empty}
+    with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
+        print(json.dumps(compiled(*tasks)), file=file, flush=True)
+        return WorkflowTest(file.name).run(None, stubs=plain | stubs)
+
+
+def test_a_short_circuit_skips_a_later_task_despite_its_rule():
+    tasks = task("a", classes=("SkipMixin",)), task("b", "a"), task("c", "b", trigger_rule="all_done")
+    assert run(*tasks, a={"output": {"skip": ["b", "c"]}}).steps["c"]["state"] == "skipped"
+    assert run(*tasks, a={"output": {"skip": ["b"]}}).steps["c"]["state"] == "succeeded"
+
+
+@pytest.mark.parametrize(("op", "count"), [("product", 6), ("sum", 5), ("min", 2), ("max", 3)])
+def test_the_number_of_mapped_instances(op, count):
+    length = Length(op, of=(Length("task", task="a"), Length("count", 2)))
+    tasks = task("a"), task("b", "a", length=length), task("c", "b", length=Length("task", task="b"))
+    assert len(run(*tasks, a={"output": {"length": 3}}).steps["c"]["output"]) == count
+
+
+def test_one_skipped_instance_skips_only_a_strict_successor():
+    tasks = task("a", length=Length("count", 2)), task("b", "a"), task("c", "a", trigger_rule="none_failed")
+    steps = run(*tasks, a=[SKIPS, {"output": {}}]).steps
+    assert (steps["b"]["state"], steps["c"]["state"]) == ("skipped", "succeeded")
+
+
+@pytest.mark.parametrize(
+    ("failing", "phase", "teardown"),
+    [("up", "Failed", "skipped"), ("work", "Failed", "succeeded"), ("down", "Succeeded", "failed")],
+)
+def test_a_teardown_does_not_decide_the_run(failing, phase, teardown):
+    down = task("down", "up", "work", trigger_rule="all_done_setup_success", fails_run=False)
+    found = run(task("up", setup=True), task("work", "up"), down, **{failing: FAILS})
+    assert (found.phase, found.steps["down"]["state"]) == (phase, teardown)
+
+
+def test_a_condition_on_assets_becomes_alternatives():
+    a, b, c = (Assets(name, f"s3://{name}") for name in "abc")
+    spec = compiled(task("t"), timetable=Timetable(assets=Assets(all=(a, Assets(any=(b, c))))))["spec"]
+    assert spec["startOn"] == [{"datasets": ["s3://a", "s3://b"]}, {"datasets": ["s3://a", "s3://c"]}]
+
+
+def test_a_custom_timetable_is_refused_with_its_line():
+    (problem,) = compiled(task("t"), timetable=Timetable("Workdays"))
+    assert problem.startswith("dags/a.py:7: DAG a: the schedule is not supported: Workdays")
+
+
+def test_all_task_ids_get_valid_and_distinct_steps():
+    ids = ("a.b", "a--b", "a-.b", "a.-b", "1st", "größe", "x" * 250, "x" * 249, "_-result")
+    found = run(*(task(each, empty=True) for each in ids))
+    assert (found.phase, len(found.steps), step_name("a.b")) == ("Succeeded", len(ids), "a--b")
+
+
+def test_a_task_maps_over_instances_whose_outputs_are_large_together():
+    tasks = task("a", length=Length("count", 4)), task("b", "a", length=Length("task", task="a"))
+    assert len(run(*tasks, a={"output": {"xcom": {"return_value": "x" * 100_000}}}).steps["b"]["output"]) == 4
