@@ -8,7 +8,9 @@ from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.testing.workflow.bpmn import element
 from cloudless.testing.workflow.dmn import cell, decision, file, literal, process, table
+from cloudless.testing.workflow.expressions import evaluated
 from cloudless.testing.workflow.workflows import drive
+from cloudless.workflow.engine.graph import Language
 
 OVERLAPPING = (("> 0", "20"), ("> 1", "10"), ("> 2", "30"), ("> 9", "40"))
 RANKED = element("output", "", cell("outputValues", "40, 30, 10, 20"))
@@ -123,3 +125,21 @@ def test_refusals(content, words):
 def test_a_file_is_recognized_by_name_or_content(name, encoding):
     xml = file(decision("d", literal('"Größe"')))
     assert parsed(xml.encode(encoding), name).documents[0].spec.bpmn.decisions == {"d": xml}
+
+
+def test_a_stored_model_keeps_its_meaning():
+    stored = """{"result_variable": "r", "names": ["f"], "decisions": [
+        {"id": "k", "variable": "f", "logic": "2 * n", "parameters": ["n"]},
+        {"id": "d", "variable": "d", "requires": ["k"], "logic": {
+            "inputs": [{"expression": "x", "temporal": true}], "hit_policy": "PRIORITY",
+            "outputs": [{"name": "a", "priorities": "4, 1", "default": "0"}, {"name": "b"}],
+            "rules": [{"tests": ["?.day > 0"], "results": ["1", ""]},
+                      {"tests": ["?.day > 1"], "results": ["f(2)", "5"]}]
+        }}]}"""
+    found = [evaluated(Language.DMN, stored, {"x": x})["r"] for x in ("2026-01-02", None)]
+    assert found == [{"a": 4, "b": 5}, {"a": 0, "b": None}]
+
+
+@pytest.mark.slow
+def test_a_table_of_5000_rules_stays_within_the_limits():
+    assert result(table(*((f"[{n}..{n + 1})", f'"zone {n}"') for n in range(5000))), x=4999) == "zone 4999"
