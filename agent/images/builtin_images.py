@@ -51,7 +51,7 @@ class Program:
 _OWN: Final = ("aio", "api", "core", "host", "identity", "notifications", "workflow")
 _LIBRARIES: Final = ("grpcio", "protobuf", "jsonschema", "google-re2", "msgspec")
 PROGRAMS: Final = (
-    Program(builtin.IMAGE, builtin.FEATURE, "builtin_worker", _OWN, (*_LIBRARIES, "httpx")),
+    Program(builtin.IMAGE, builtin.FEATURE, "builtin_worker", _OWN, (*_LIBRARIES, "httpx", "cronsim", "tzdata")),
     Program(
         git_follower.IMAGE,
         git_follower.FEATURE,

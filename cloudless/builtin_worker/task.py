@@ -19,11 +19,19 @@ class Failed(Exception):
     """`permanent`: a retry would fail too. `incident`: an operator must act. `delay_ms` replaces the backoff."""
 
     def __init__(
-        self, code: str, message: str, *, permanent: bool = False, incident: bool = False, delay_ms: int = 0
+        self,
+        code: str,
+        message: str,
+        *,
+        permanent: bool = False,
+        incident: bool = False,
+        delay_ms: int = 0,
+        business_payload: str = "",
     ) -> None:
         super().__init__(message)
         self.code, self.message = code, message
         self.permanent, self.incident, self.delay_ms = permanent, incident, delay_ms
+        self.business_payload = business_payload  # JSON; makes it a business error
 
 
 @dataclass

@@ -29,9 +29,17 @@ INFO_BYTES_MAX: Final = 8192
 _ABANDON_TIMEOUT_S: Final = 5.0
 _ENDED: Final = frozenset({"TaskNotFound", "AttemptEnded"})
 
+
+async def _rest(task: Task, outside: OutboundClient) -> Any:
+    from cloudless.builtin_worker import rest_connector  # only connectors need FEEL
+
+    return await rest_connector.execute(task, outside)
+
+
 # Each with the seconds that an attempt may take if its step has no timeout.
 EXECUTORS: Final[Mapping[str, tuple[Callable[[Task, OutboundClient], Awaitable[Any]], float]]] = {
     "http": (http_step.execute, 60),
+    "rest": (_rest, 3600),
     "ai": (ai_step.execute, 600),
     "notify": (notifications.execute, 60),
     "lineage": (lineage.execute, 30),
@@ -167,6 +175,7 @@ def _report(leased: Any, task: Task, result: str | Failed) -> Any:
                 permanent=result.permanent,
                 incident=result.incident,
                 delay_ms=result.delay_ms,
+                business_payload_json=result.business_payload,
             )
         )
     ending = "succeeded" if isinstance(result, str) else f"failed: {result.code}"

@@ -4,6 +4,7 @@ In the order in which a run meets them:
 
 definitions  the Workflow kind: compiles a spec to a graph, and stores it as a version
 triggers     starts runs from schedules, backfills, messages and datasets
+inbound      serves the webhooks of BPMN processes
 runs         commits each change of a run, leases tasks to workers and fires timers; start at `runs.engine`
 jobs         keeps one job workload for each attempt of a `job` step, and takes its result
 builtin      keeps the built-in worker, which does the `http` and `ai` steps, in each namespace that needs one
@@ -45,7 +46,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 SUBSYSTEM: Final = Subsystem(
     state=("api", "definitions", "jobs", "runs"),
-    api=("api", "builtin", "compat.airflow", "definitions", "jobs", "triggers"),
-    routes=("compat.airflow", "compat.camunda"),
+    api=("api", "builtin", "compat.airflow", "definitions", "inbound", "jobs", "triggers"),
+    routes=("compat.airflow", "compat.camunda", "inbound"),
     loops=_loops,
 )

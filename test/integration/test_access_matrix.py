@@ -62,7 +62,8 @@ EXPECTED = {
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MigrateWorkflowRun
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
-        PauseWorkflow ResumeWorkflow CreateBackfill CancelBackfill PublishMessage CorrelateMessage PutPool DeletePool
+        PauseWorkflow ResumeWorkflow CreateBackfill CancelBackfill PublishMessage CorrelateMessage
+        CallWebhook PutPool DeletePool
     """,
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """
@@ -102,7 +103,7 @@ EXPECTED = {
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin
-        ExchangeCiToken NotifyAppPush
+        ExchangeCiToken NotifyAppPush CallPublicWebhook
     """,
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}

@@ -33,6 +33,7 @@ from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
 from cloudless.testing.network.web_server import Reply, WebServer, web_server
+from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.workflow_api import workflow_api
 from cloudless.workflow.engine import builtin
 
@@ -368,3 +369,20 @@ async def test_a_quota_that_refuses_the_worker_is_an_incident(fabric: Fabric, mo
     await fabric.apply("Quota", "small", hard={"memory": "1Mi"})
     error = (await fabric.step(await fabric.start(MOCK_STEP), "incident")).error
     assert (error.code, "quota" in error.message) == ("WorkerUnavailable", True)
+
+
+async def test_a_rest_connector_reads_its_secret_and_raises_a_business_error(fabric: Fabric, web: WebServer) -> None:
+    web.routes["/"] = Reply(404, {"why": "sold"})
+    inputs = {"url": web.url, "headers": '={key: "{{secrets.SHOP}}"}', "readTimeoutInSeconds": "0"}
+    xml = bpmn.definitions(
+        bpmn.rest("x", inputs, errorExpression="=bpmnError(error.code, error.message, error.variables.response.body)"),
+        bpmn.element("boundaryEvent", "gone", bpmn.element("errorEventDefinition"), attachedToRef="x"),
+    )
+    await fabric.add_node(builtin.FEATURE)
+    await fabric.client.secrets.put("connectors", {"SHOP": "open-sesame"})
+    await fabric.apply("Workflow", "flow", bpmn={"xml": xml})
+    run_id = (await fabric.client.runs.start("flow")).id
+    async with fabric.worker():
+        await fabric.step(run_id, "succeeded")
+    assert [each.headers["key"] for each in web.requests] == ["open-sesame"]
+    assert (await fabric.client.runs.get(run_id)).output == {"why": "sold"}

@@ -14,6 +14,7 @@ from cloudless.dev.image import build_web_image
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import WEB, require_containerd, running_fabric
 from cloudless.testing.network.web_server import Reply, completion, web_server
+from cloudless.testing.workflow import bpmn
 from cloudless.testing.workflow.openlineage import check_run_event
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("builtin-worker"), pytest.mark.timeout(600)]
@@ -91,6 +92,10 @@ def test_steps_and_notifications_run_under_the_namespaces_rules(fabric: LocalFab
         until(fabric, "the lineage events", lambda: events() >= wanted)
         for each in web.to("/lineage"):
             check_run_event(each.json)
+
+    connector = bpmn.rest("x", page, resultExpression="={loud: upper case(body)}")
+    apply(fabric, "Workflow", "process", bpmn={"xml": bpmn.definitions(connector)}, onError="Fail")
+    assert "HELLO" in fabric.ctl("run", "workflow/process", "--wait", "-o", "json").stdout
 
     apply(fabric, "NetworkPolicy", "closed", selector={"matchLabels": {"app": "cloudless-worker"}}, egress={})
     apply(fabric, "Workflow", "probe", steps=[{"name": "fetch", "http": page}])

@@ -60,6 +60,7 @@ OPERATOR = """
     POST:/deployments POST:/process-instances POST:/process-instances/{key}/cancellation
     POST:/process-instances/{key}/modification POST:/jobs/activation POST:/jobs/{key}/completion
     POST:/jobs/{key}/failure POST:/jobs/{key}/error PATCH:/jobs/{key} POST:/messages/publication
+    POST:/signals/broadcast
     POST:/messages/correlation POST:/incidents/{key}/resolution PUT:/element-instances/{key}/variables
 """
 
@@ -231,7 +232,7 @@ async def test_unsupported_requests_are_refused(c):
             (f"{job}/completion", {}, 404, "never existed"),
             (f"{job}/completion", b"{", 400, "not JSON"),
             ("/deployments", {}, 400, "multipart"),
-            ("/signals/broadcast", {}, 404, "not supported"),
+            ("/clock/reset", {}, 404, "not supported"),
             ("/topology", {}, 405, "not supported"),
         ):
             answer = await api.ask("POST", BASE + path, body)
@@ -362,7 +363,7 @@ async def test_each_route_admits_exactly_the_expected_callers(c, monkeypatch):
     needs = dict.fromkeys(VIEWER.split(), "viewer") | dict.fromkeys(OPERATOR.split(), "operator")
     needs |= dict.fromkeys(TASKS.split(), "tasks")
     assert sorted(needs) == sorted(f"{route.verb}:{route.path}" for route in API.routes)
-    assert len(needs) == 25
+    assert len(needs) == 26
 
     async def statuses(session):
         found = {}

@@ -103,18 +103,20 @@ class RenewBuiltinTaskResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class BuiltinTaskFailure(_message.Message):
-    __slots__ = ("code", "message", "permanent", "incident", "delay_ms")
+    __slots__ = ("code", "message", "permanent", "incident", "delay_ms", "business_payload_json")
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     PERMANENT_FIELD_NUMBER: _ClassVar[int]
     INCIDENT_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    BUSINESS_PAYLOAD_JSON_FIELD_NUMBER: _ClassVar[int]
     code: str
     message: str
     permanent: bool
     incident: bool
     delay_ms: int
-    def __init__(self, code: _Optional[str] = ..., message: _Optional[str] = ..., permanent: bool = ..., incident: bool = ..., delay_ms: _Optional[int] = ...) -> None: ...
+    business_payload_json: str
+    def __init__(self, code: _Optional[str] = ..., message: _Optional[str] = ..., permanent: bool = ..., incident: bool = ..., delay_ms: _Optional[int] = ..., business_payload_json: _Optional[str] = ...) -> None: ...
 
 class SettleBuiltinTaskRequest(_message.Message):
     __slots__ = ("task", "output_json", "failure", "abandoned", "info_json")

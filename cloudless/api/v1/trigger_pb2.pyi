@@ -227,20 +227,22 @@ class MessageReceiver(_message.Message):
     def __init__(self, workflow: _Optional[str] = ..., run: _Optional[int] = ..., started: bool = ...) -> None: ...
 
 class PublishMessageRequest(_message.Message):
-    __slots__ = ("namespace", "name", "correlation_key", "payload_json", "ttl_ms", "id")
+    __slots__ = ("namespace", "name", "correlation_key", "payload_json", "ttl_ms", "id", "signal")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CORRELATION_KEY_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_JSON_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     correlation_key: str
     payload_json: str
     ttl_ms: int
     id: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload_json: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
+    signal: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload_json: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., id: _Optional[str] = ..., signal: bool = ...) -> None: ...
 
 class PublishMessageResponse(_message.Message):
     __slots__ = ("key", "receivers", "buffered", "duplicate", "retried")

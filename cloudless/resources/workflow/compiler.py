@@ -98,6 +98,7 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
     definition = Definition(
         (root, *flow.nodes[1:], *hidden, *([lineage] if lineage else [])),
         start_events=flow.start_events,
+        webhooks=flow.webhooks,
         retention_ms=spec.retention_ms or limits.RETENTION_MS,
         redact=tuple(dict.fromkeys(spec.redact)),
         max_active_runs=c.within("spec.maxActiveRuns", spec.max_active_runs, 0, limits.LIVE_RUNS_MAX),

@@ -296,6 +296,37 @@ class StartEvent(Stored, frozen=True):
     at: str = ""
 
 
+class Webhook(Stored, frozen=True):
+    """An HTTP request publishes `message`, or without one starts a run. Expressions are FEEL, and read `request`."""
+
+    id: str
+    method: str = ""  # empty: any
+    message: str = ""
+    ttl_ms: int = 0
+    variable: str = ""  # for the whole request
+    ignores_unmatched: bool = False  # a request that fails `condition` is no error
+
+    verification: str = ""  # a result other than null is the response, and nothing else happens
+    condition: str = ""
+    key: str = ""
+    message_id: str = ""
+    result: str = ""
+    response: str = ""
+
+    user: str = ""
+    password: str = ""
+    api_key: str = ""
+    api_key_locator: str = ""
+    hmac_key: str = ""
+    hmac_header: str = ""
+    digest: str = ""
+
+    @property
+    def credentials(self) -> tuple[str, ...]:
+        """They may refer to secrets. If all are empty, only operators may call it."""
+        return self.user, self.password, self.api_key, self.hmac_key
+
+
 class Schedule(Stored, frozen=True):
     """The first five fields and their values are those of a cron's schedule."""
 
@@ -324,6 +355,7 @@ class Definition(Stored, frozen=True):
     redact: Annotated[tuple[str, ...], Since(17)] = ()  # keys of `redaction.PATTERNS`
     start_datasets: Annotated[tuple[tuple[str, ...], ...], Since(17)] = ()  # a change of all of one group starts a run
     input_defaults: Annotated[str, Since(17)] = ""  # a JSON object, or empty
+    webhooks: Annotated[tuple[Webhook, ...], Since(17)] = ()
 
 
 class Graph:

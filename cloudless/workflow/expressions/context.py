@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
@@ -68,3 +68,27 @@ class References:
             frozenset(name for one in each for name in one.variables),
             frozenset(name for one in each for name in one.facts),
         )
+
+
+class Detached:
+    """The `Context` where no run exists, as for a start event."""
+
+    def __init__(self, now_ms: int, variables: Mapping[str, Any]) -> None:
+        self.now_ms, self._variables = now_ms, variables
+
+    def variable(self, name: str) -> Any:
+        return self._variables[name]
+
+    def variable_names(self) -> list[str]:
+        return sorted(self._variables)
+
+    def step(self, name: str) -> Any:
+        raise KeyError(name)
+
+    fact = step
+
+    def step_names(self) -> list[str]:
+        return []
+
+    def charge(self, cost: int) -> None:
+        pass

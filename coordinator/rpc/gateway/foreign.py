@@ -62,7 +62,7 @@ class Reply:
 class ForeignRoute:
     """`path` is below the prefix, with variables in braces. The caller must be allowed to call `rpc` (`Service/Method`)
     in the namespace before `handle` runs. That RPC must stream nothing for an empty request. `rpc` is None for a login,
-    whose body has the credential. Query parameters outside `query` are refused."""
+    whose body has the credential. Query parameters outside `query` are refused, unless it has `*`."""
 
     verb: str
     path: str
@@ -175,7 +175,7 @@ class ForeignGateway:
             variables = {name: unquote(text) for name, text in match.groupdict().items()}
             exchange = Exchange(request, context, self._pipeline, variables)
             await self._admit(route, exchange, context)
-            if unknown := [name for name in exchange.query if name not in route.query]:
+            if unknown := [name for name in exchange.query if name not in route.query and "*" not in route.query]:
                 raise InvalidArgument(f"the parameter {unknown[0][:60]!r} is not supported", reason="NotSupported")
             return _response(await route.handle(exchange))
         except CloudlessError as error:

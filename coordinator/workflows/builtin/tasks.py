@@ -46,7 +46,6 @@ class BuiltinTasks:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._engine = engine_of(backend)
-        self._envelope = Envelope.of(backend.keyring)
 
     async def PollBuiltinTasks(self, request: pb.PollBuiltinTasksRequest, context: Any) -> pb.PollBuiltinTasksResponse:
         caller = current().caller
@@ -72,26 +71,10 @@ class BuiltinTasks:
             resource=f"workflow/{found[0].name}",
             detail=f"run {request.task.run_id}: secrets {', '.join(sorted(set(named.values())))}",
         )
-        values = {purpose: self._value(caller.claims, reference) for purpose, reference in named.items()}
+        values = {
+            purpose: secret_value(self._backend, caller.claims, reference) for purpose, reference in named.items()
+        }
         return pb.GetBuiltinTaskSecretsResponse(values=values)
-
-    def _value(self, namespace: str, reference: str) -> bytes:
-        name, _, key = reference.partition("/")
-        record = self._backend.state.table(SecretRecord).get((namespace, name))
-        if record is None:
-            remedy = f"cloudlessctl secret create generic {name} -n {namespace}"
-            raise FailedPrecondition(f"secret {name} does not exist", reason="SecretMissing", remedy=remedy)
-        if not consumers.admits(record.secret, builtin.NAME):
-            raise FailedPrecondition(
-                f"the built-in worker is not an audience of secret {name}",
-                reason="SecretWrongAudience",
-                remedy=f"write the secret again, with --audience {builtin.NAME} too",
-            )
-        refuse_expired(record.secret, now_ms=self._backend.clock.now_ms())
-        values = self._envelope.open(record)
-        if key not in values:
-            raise FailedPrecondition(f"secret {name} has no key {key}", reason="SecretKeyMissing")
-        return values[key]
 
     async def RenewBuiltinTask(self, request: pb.RenewBuiltinTaskRequest, context: Any) -> pb.RenewBuiltinTaskResponse:
         await self._send(request.task, events.Renew(request.task.token, request.task.attempt, LEASE_MS))
@@ -124,6 +107,26 @@ class BuiltinTasks:
             return token.task_type
 
         return await self._engine.transact(decide, namespace=namespace)
+
+
+def secret_value(backend: Backend, namespace: str, reference: str) -> bytes:
+    """`reference` is NAME/KEY. Raises FailedPrecondition."""
+    name, _, key = reference.partition("/")
+    record = backend.state.table(SecretRecord).get((namespace, name))
+    if record is None:
+        remedy = f"cloudlessctl secret create generic {name} -n {namespace}"
+        raise FailedPrecondition(f"secret {name} does not exist", reason="SecretMissing", remedy=remedy)
+    if not consumers.admits(record.secret, builtin.NAME):
+        raise FailedPrecondition(
+            f"the built-in worker is not an audience of secret {name}",
+            reason="SecretWrongAudience",
+            remedy=f"write the secret again, with --audience {builtin.NAME} too",
+        )
+    refuse_expired(record.secret, now_ms=backend.clock.now_ms())
+    values = Envelope.of(backend.keyring).open(record)
+    if key not in values:
+        raise FailedPrecondition(f"secret {name} has no key {key}", reason="SecretKeyMissing")
+    return values[key]
 
 
 def secrets_of(work: Work) -> dict[str, str]:
@@ -160,10 +163,11 @@ def _event(request: pb.SettleBuiltinTaskRequest, info: str) -> tuple[events.Even
     event = events.Fail(
         token,
         attempt,
-        Failure(failure.code or "WorkerError", failure.message),
+        Failure(failure.code or "WorkerError", failure.message, bool(failure.business_payload_json)),
         retries=0 if failure.permanent else None,
         delay_ms=_within(failure.delay_ms, 0, DELAY_MS_MAX) or None,
         incident=failure.incident,
+        payload=json_values.canonical(failure.business_payload_json, "the payload"),
         info=info,
     )
     return event, "failed"

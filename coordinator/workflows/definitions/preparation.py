@@ -18,6 +18,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
+from cloudless.coordinator.workflows.definitions import processes
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.jobs.jobs import WORKFLOW_LABEL
 from cloudless.core.quick import replace
@@ -47,9 +48,12 @@ class WorkflowAdmission:
                 remedy="split it into workflows that call each other",
             )
         namespace = namespace_or_default(request.metadata.namespace)
-        put, spec, warnings = await work_pool.run(namespace, _compiled, request, size_bytes=size)
+        put, spec, definition, warnings = await work_pool.run(namespace, _compiled, request, size_bytes=size)
         _refuse_other_process(self._backend.state, put.metadata, spec)
         _refuse_newer_fields(self._backend.state, spec)
+        if spec.bpmn is not None:
+            processes.refuse_newer_elements(self._backend.state, definition)
+            warnings += tuple(processes.missing_secrets(self._backend, namespace, definition))
         await self._admit(put.metadata, spec)
         put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))
         return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
@@ -68,7 +72,7 @@ class WorkflowAdmission:
                 await asyncio.sleep(0)
 
 
-def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, tuple[str, ...]]:
+def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, graph.Definition, tuple[str, ...]]:
     from cloudless.resources.workflow.compiler import compile_workflow  # a fabric without workflows never loads it
 
     check_parts(request)
@@ -81,7 +85,7 @@ def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, tuple[str, ...]]
     put = PutWorkflow(
         metadata, convert.encode(spec, workflow_pb2.WorkflowSpec), expected, graph.encode(compiled.definition)
     )
-    return put, spec, compiled.warnings
+    return put, spec, compiled.definition, compiled.warnings
 
 
 def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) -> None:

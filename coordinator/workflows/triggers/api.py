@@ -170,7 +170,7 @@ class Triggers:
         return changed
 
     async def PublishMessage(self, request: pb.PublishMessageRequest, context: Any) -> pb.PublishMessageResponse:
-        message = await _message(request, ttl_ms=request.ttl_ms, id=request.id)
+        message = await _message(request, ttl_ms=request.ttl_ms, id=request.id, signal=request.signal)
         receipt, duplicate = await self._publish(message)
         return pb.PublishMessageResponse(
             key=receipt.number,

@@ -71,6 +71,7 @@ class Catalog:
     def __init__(self, engine: RunEngine) -> None:
         self.agenda, self.buffer, self.index = Agenda(), Buffer(), engine.index
         self.started_by: dict[tuple[str, str], set[str]] = {}  # by namespace and message name: workflows
+        self.webhooks: dict[tuple[str, str], set[str]] = {}  # the same by the id of a webhook
         self.datasets: dict[str, set[Key]] = {}  # the workflows that declare each
         self.pools: dict[str, set[str]] = {}  # by namespace: those that have a size
         self._pools_of: dict[tuple[str, int], set[str]] = {}  # by live run: those that it has used
@@ -123,11 +124,14 @@ class Catalog:
         workflow = self._workflows.setdefault(key, Workflow())
         if (before := workflow.declarations) is not None:
             _unlist(self.started_by, ((namespace, message) for message in before.messages), name)
+            _unlist(self.webhooks, ((namespace, each) for each in before.webhooks), name)
             _unlist(self.datasets, before.datasets, key)
         workflow.declarations = None if current is None else declared(current)
         if (after := workflow.declarations) is not None:
             for message in after.messages:
                 self.started_by.setdefault((namespace, message), set()).add(name)
+            for each in after.webhooks:
+                self.webhooks.setdefault((namespace, each), set()).add(name)
             for dataset in after.datasets:
                 self.datasets.setdefault(dataset, set()).add(key)
         self._wake(key, *_OF_WORKFLOW)

@@ -13,40 +13,22 @@ from cloudless.coordinator.workflows.runs.index import SIGNAL
 from cloudless.workflow.engine import evaluation
 from cloudless.workflow.engine.graph import Graph, Node, StartEvent, Value
 from cloudless.workflow.engine.values import json_values, schemas
-from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.context import Detached, ExpressionError
 
 
 @dataclass(frozen=True, slots=True)
 class Declarations:
     messages: Mapping[str, tuple[str, ...]]  # by the name of a message that starts a run: `Origin.at`
+    webhooks: frozenset[str]
     timers: tuple[StartEvent, ...]
     readers: Mapping[str, list[Node]]  # by dataset
     writers: Mapping[str, list[Node]]
     datasets: tuple[str, ...]
 
 
-class _Constants:
-    """The context of a start event, where no run exists yet."""
-
-    def __init__(self, now_ms: int) -> None:
-        self.now_ms = now_ms
-
-    def variable(self, name: str) -> Any:
-        raise KeyError(name)
-
-    def variable_names(self) -> list[str]:
-        return []
-
-    step = fact = variable
-    step_names = variable_names
-
-    def charge(self, cost: int) -> None:
-        pass
-
-
 def constant(value: Value | None, now_ms: int = 0) -> Any:
     """Raises ExpressionError."""
-    return None if value is None else evaluation.evaluate(value, _Constants(now_ms))
+    return None if value is None else evaluation.evaluate(value, Detached(now_ms, {}))
 
 
 def no_input(version: WorkflowVersion) -> str:
@@ -87,4 +69,6 @@ def _declared(graph: Graph) -> Declarations:
                 steps.setdefault(dataset, []).append(node)
     timers = tuple(event for event in definition.start_events if event.wait.timer is not None)
     datasets = {*readers, *writers, *definition.freshness}.union(*definition.start_datasets)
-    return Declarations(messages, timers, readers, writers, tuple(sorted(datasets)))
+    return Declarations(
+        messages, frozenset(each.id for each in definition.webhooks), timers, readers, writers, tuple(sorted(datasets))
+    )

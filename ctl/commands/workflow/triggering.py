@@ -70,6 +70,7 @@ def send(
     sets: run_options.Sets = (),
     ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Keep it for runs that wait later.")] = "",
     id: Annotated[str, typer.Option("--id", metavar="TEXT", help="Message ID; duplicates are ignored.")] = "",
+    signal: Annotated[bool, typer.Option("--signal", help="Broadcast a BPMN signal to all that wait for it.")] = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Send a message to the runs that wait for it, and start the workflows that start on it.
@@ -79,6 +80,7 @@ def send(
     \b
     cloudlessctl workflow send paid --key order-17 --set amount=120
     cloudlessctl workflow send paid --key order-18 -f payment.json --ttl 1h --id payment-9041
+    cloudlessctl workflow send shop-closed --signal
     """
     value = values.build("the payload", text=text, file=file, sets=sets, schema=lambda: None)
     ttl_ms = duration_ms(ttl, "--ttl") if ttl else 0
@@ -86,8 +88,8 @@ def send(
         raise usage("--id needs --ttl", "the id is remembered while the message is kept")
     payload = json_values.checked(value, "the payload")
     fields: Any = {"namespace": app.namespace, "name": name, "correlation_key": key, "payload_json": payload}
-    if ttl_ms:
-        request = pb.PublishMessageRequest(**fields, ttl_ms=ttl_ms, id=id)
+    if ttl_ms or signal:
+        request = pb.PublishMessageRequest(**fields, ttl_ms=ttl_ms, id=id, signal=signal)
         response = app.client.call("Trigger", "PublishMessage", request, write=True)
     else:
         response = app.client.call("Trigger", "CorrelateMessage", pb.CorrelateMessageRequest(**fields), write=True)
@@ -100,3 +102,7 @@ def send(
             app.print(f"run/{each.run} of workflow/{each.workflow} {'started' if each.started else 'received it'}")
         if ttl_ms:
             app.print(f"message {name} is kept for {ttl}")
+        elif signal and response.buffered:
+            app.print(f"signal {name} is on its way to further runs")
+        elif not response.receivers:
+            app.print(f"nothing waits for signal {name}")

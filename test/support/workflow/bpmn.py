@@ -49,6 +49,17 @@ def timer(time: str, kind: str = "timeDuration") -> str:
     return element("timerEventDefinition", "", text(kind, time))
 
 
+def rest(element_id: str, inputs: dict[str, str], **headers: str) -> str:
+    """A task of the REST connector."""
+    return element(
+        "serviceTask",
+        element_id,
+        element("zeebe:taskDefinition", type="io.camunda:http-json:1"),
+        element("zeebe:ioMapping", "", *(element("zeebe:input", target=k, source=v) for k, v in inputs.items())),
+        element("zeebe:taskHeaders", "", *(element("zeebe:header", key=k, value=v) for k, v in headers.items())),
+    )
+
+
 def undone(activity: str) -> str:
     """The compensation handler undo-ACTIVITY, with its boundary event."""
     event, handler = f"on-undo-{activity}", f"undo-{activity}"

@@ -49,6 +49,8 @@ def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = Fal
         what = "it has no trigger" if trigger == NONE else f"a {trigger[:40]} trigger is not supported here"
         source.refuse(event, what, f"use one of: {', '.join(supported)}")
         return {"kind": Kind.SET}
+    if event.tag == "startEvent" and event.extension("zeebe:formDefinition") is not None:
+        source.warn(event, "its start form is not shown or published", "pass the fields as the input of the run")
     if event.tag in THROWING:
         return _throwing(source, event, trigger, definition)
     if not opens_scope:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
+from cloudless.resources.workflow.bpmn import rest_connector
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
 from cloudless.workflow.engine import limits
@@ -25,7 +26,7 @@ def mappings(source: Source, owner: Element, direction: str) -> tuple[Assignment
             text = each.attributes.get("source", "")
             value = source.text(owner, f"the {direction} mapping", text, each) if text else constant(None)
             found.append(assignment(source, owner, value, each.get("target").split(".")))
-            if "{{secrets." in text:
+            if re.search(r"\{\{\s*secrets\.", text) and not (direction == "input" and rest_connector.is_rest(owner)):
                 source.warn(owner, "{{secrets.NAME}} is not replaced", "give the secret to the worker", at=each)
         for each in holder.all(f"camunda:{direction}Parameter") if holder.tag == "camunda:inputOutput" else ():
             if each.children:

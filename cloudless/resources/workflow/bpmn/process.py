@@ -11,12 +11,24 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from cloudless.resources.workflow.bpmn import compensation, document, events, mappings, tasks
+from cloudless.resources.workflow.bpmn import compensation, document, events, mappings, tasks, webhooks
 from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
 from cloudless.resources.workflow.bpmn.source import Source
 from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.graph import ROOT, Catch, Definition, Edge, Join, Kind, Node, OnError, Split, StartEvent
+from cloudless.workflow.engine.graph import (
+    ROOT,
+    Catch,
+    Definition,
+    Edge,
+    Join,
+    Kind,
+    Node,
+    OnError,
+    Split,
+    StartEvent,
+    Webhook,
+)
 from cloudless.workflow.engine.values.budget import OverBudget
 
 _FINDINGS_MAX: Final = 100
@@ -84,6 +96,7 @@ class _Compiler:
         self._source, self._on_error = source, on_error
         self._nodes: dict[str, Node] = {}
         self._bytes = 0
+        self._webhooks: list[Webhook] = []
 
     def process(self, process: Element) -> Definition:
         source = self._source
@@ -96,7 +109,7 @@ class _Compiler:
         if not starts and not process.all("startEvent"):
             source.refuse(process, "the process has no element to start at", "add a start event")
         root = Node(ROOT, Kind.SCOPE, name=process.id, element="process", line=process.line, starts=starts, merge=True)
-        return Definition((root, *self._nodes.values()), tuple(triggered))
+        return Definition((root, *self._nodes.values()), tuple(triggered), webhooks=tuple(self._webhooks))
 
     def _scope(self, container: Element, scope: str, depth: int) -> tuple[str, ...]:
         """Compiles the contents of a process or subprocess. Returns where its tokens begin."""
@@ -116,6 +129,7 @@ class _Compiler:
             members[element.id] = element
             self._nodes[element.id] = Node(element.id, Kind.SET)  # reserves its id, and its place before its contents
             node = self._nodes[element.id] = self._node(element, container, scope, depth)
+            self._webhooks += filter(None, [webhooks.webhook_of(source, element, node)])
             self._bytes += len(msgspec.json.encode(node))
         edges = self._flows(container, members)
         self._links(members, edges)

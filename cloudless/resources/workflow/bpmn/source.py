@@ -19,7 +19,6 @@ _LISTENERS: Final = "model it as a service task"
 _MAPPINGS: Final = "use input and output mappings"
 # Extensions that change what a process does. Others are for modelling tools, or for engines that are not read here.
 _REFUSED: Final = {
-    "zeebe:executionListeners": ("execution listeners", _LISTENERS),
     "zeebe:taskListeners": ("task listeners", _LISTENERS),
     "camunda:executionListener": ("execution listeners", _LISTENERS),
     "camunda:taskListener": ("task listeners", _LISTENERS),
@@ -29,12 +28,18 @@ _REFUSED: Final = {
     "other:postScript": ("scripts of another engine", _MAPPINGS),
 }
 _NOT_APPLIED: Final = {
+    "zeebe:executionListeners": ("its execution listeners are not called", "model each as a service task"),
     "zeebe:taskSchedule": ("the due and follow-up dates are not applied", "use a timer boundary event"),
     "zeebe:priorityDefinition": ("the priority is not applied", ""),
     "zeebe:linkedResources": ("linked resources are not passed to the worker", "name them in a header"),
     "camunda:formData": ("generated form fields are not shown or checked", "link a Camunda form"),
     "camunda:failedJobRetryTimeCycle": ("the retry cycle is not applied", "let the worker set retries and backoff"),
 }
+# What Flowable and similar engines would act on, as an attribute or an extension.
+_OF_OTHER_ENGINES: Final = re.compile(
+    r"other:(class|delegateExpression|expression|skipExpression|formKey|formProperty|dueDate|initiator|in|out"
+    r"|elementVariable|candidateStarter\w+|\w+Listener)"
+)
 
 
 def constant(value: Any) -> Value:
@@ -78,6 +83,9 @@ class Source:
         return found
 
     def check_extensions(self, owner: Element) -> None:
+        for name in (*filter(owner.get, owner.attributes), *(each.tag for each in owner.extensions())):
+            if found := _OF_OTHER_ENGINES.fullmatch(name):
+                self.warn(owner, f"its {found[1][:60]} is for another engine, and is not applied")
         for each in owner.extensions():
             if each.tag in _REFUSED and (each.children or each.attributes or each.text):
                 what, remedy = _REFUSED[each.tag]
@@ -119,6 +127,11 @@ class Source:
         if _SIMPLE.match(text):
             return self.checked(owner, what, Value(Language.SIMPLE, text), at)
         return self.checked(owner, what, Value(Language.FEEL, text.removeprefix("=")), at)
+
+    def feel(self, owner: Element, what: str, text: str) -> str:
+        """An optional expression of a connector, without its `=`."""
+        text = text.strip().removeprefix("=")
+        return text and self.checked(owner, what, Value(Language.FEEL, text)).text
 
     def formal(self, owner: Element, what: str, element: Element | None) -> Value | None:
         """The expression in a standard element such as `conditionExpression`. None if there is none."""

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cloudless.resources.workflow.bpmn import mappings
+from cloudless.resources.workflow.bpmn import mappings, rest_connector
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
 from cloudless.workflow.engine import limits, timers
@@ -36,16 +36,25 @@ def worker(source: Source, owner: Element, holder: Element | None = None) -> dic
 
 
 def _job(source: Source, owner: Element, task_type: str, attempts: str = "", **more: str) -> dict[str, Any]:
+    if attempts.startswith("=") and not attempts.strip('=" ').isdecimal():
+        source.warn(
+            owner, f"the expression for retries is not applied, so it has {_ATTEMPTS} attempts", "write a number"
+        )
+        attempts = ""
     count = source.fixed(owner, "retries", source.text(owner, "retries", attempts or _ATTEMPTS))
     valid = re.fullmatch(r"[1-9][0-9]{0,8}|0", str(count))
     if count is not None and not valid:
         source.refuse(owner, "retries is not a number", "write one such as 3")
     listed = owner.extension("zeebe:taskHeaders") or owner
     headers = {each.get("key"): each.attributes.get("value", "") for each in listed.all("zeebe:header")}
+    retries = max(int(valid[0]) - 1, 0) if valid else 0
+    if task_type == rest_connector.TASK_TYPE:
+        retry = Retry(retries, rest_connector.backoff_ms(source, owner, headers), factor_percent=100)
+        return {"kind": Kind.WORK, "work": rest_connector.work(source, owner, headers), "retry": retry}
     if task_type.startswith("io.camunda"):
         source.warn(owner, f"the connector {task_type[:100]} is not built in", "run a worker for this task type")
     work = Work(Executor.WORKER, source.name(owner, "the task type", task_type), headers=headers | more)
-    return {"kind": Kind.WORK, "work": work, "retry": Retry(max(int(valid[0]) - 1, 0) if valid else 0)}
+    return {"kind": Kind.WORK, "work": work, "retry": Retry(retries)}
 
 
 def service(source: Source, owner: Element) -> dict[str, Any]:
@@ -150,7 +159,8 @@ def send(source: Source, owner: Element, holder: Element | None = None) -> dict[
 def user(source: Source, owner: Element) -> dict[str, Any]:
     zeebe = owner.extension("zeebe:assignmentDefinition") or owner
     assignee, users, groups = (
-        zeebe.get(name) or owner.get(f"camunda:{name}") for name in ("assignee", "candidateUsers", "candidateGroups")
+        zeebe.get(name) or owner.get(f"camunda:{name}") or owner.get(f"other:{name}")
+        for name in ("assignee", "candidateUsers", "candidateGroups")
     )
     people = {"user": _people(source, owner, users), "group": _people(source, owner, groups)}
     for role in (each for each in owner.children if each.tag in ("humanPerformer", "potentialOwner", "performer")):
@@ -180,7 +190,7 @@ def user(source: Source, owner: Element) -> dict[str, Any]:
         constant("user"),
         headers={each.get("key"): each.attributes.get("value", "") for each in listed}
         | {name: value for name, value in headers.items() if value},
-        assignee=source.name(owner, "the assignee", assignee) if assignee else None,
+        assignee=_person(source, owner, "the assignee", assignee) if assignee else None,
         candidates=tuple(people["user"]),
         candidate_groups=tuple(people["group"]),
     )
@@ -189,7 +199,12 @@ def user(source: Source, owner: Element) -> dict[str, Any]:
 
 def _people(source: Source, owner: Element, text: str) -> list[Value]:
     names = [text] if text.startswith(("=", "${", "#{")) else filter(None, map(str.strip, text.split(",")))
-    return [source.name(owner, "a candidate", name) for name in names]
+    return [_person(source, owner, "a candidate", name) for name in names]
+
+
+def _person(source: Source, owner: Element, what: str, text: str) -> Value:
+    """Flowable writes `${...}` too."""
+    return (source.expression if text.startswith(("${", "#{")) else source.name)(owner, what, text)
 
 
 def call(source: Source, owner: Element) -> dict[str, Any]:

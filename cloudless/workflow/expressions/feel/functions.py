@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.workflow.expressions.feel import lists, numbers, strings, times
+from cloudless.workflow.expressions.feel import connector_errors, lists, numbers, strings, times
 from cloudless.workflow.expressions.feel.builtin import SIGNATURES, call
 
-__all__ = ["CLOCK", "NAMES", "SIGNATURES", "call", "lists", "numbers", "strings", "times"]
+__all__ = ["CLOCK", "NAMES", "SIGNATURES", "call", "connector_errors", "lists", "numbers", "strings", "times"]
 
 CLOCK: Final = ("now", "today")
 NAMES: Final = frozenset({*SIGNATURES, *CLOCK})

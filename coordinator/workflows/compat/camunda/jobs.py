@@ -129,3 +129,12 @@ async def correlate(exchange: Exchange) -> Reply:
     response = await exchange.call("TriggerService/CorrelateMessage", request)
     run = str(response.receivers[0].run)
     return Reply({"messageKey": str(response.key), "tenantId": TENANT, "processInstanceKey": run})
+
+
+async def broadcast(exchange: Exchange) -> Reply:
+    given = await body(exchange, signalName=str, variables=dict)
+    request = trigger_pb2.PublishMessageRequest(
+        namespace=exchange.namespace, name=given.need("signalName"), payload_json=given.json("variables"), signal=True
+    )
+    response = await exchange.call("TriggerService/PublishMessage", request)
+    return Reply({"signalKey": str(response.key), "tenantId": TENANT})

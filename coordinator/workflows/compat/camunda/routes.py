@@ -43,6 +43,7 @@ API: Final = ForeignApi(
         ForeignRoute("PATCH", "/jobs/{key}", "WorkerService/RenewTask", jobs.update),
         ForeignRoute("POST", "/messages/publication", "TriggerService/PublishMessage", jobs.publish),
         ForeignRoute("POST", "/messages/correlation", "TriggerService/CorrelateMessage", jobs.correlate),
+        ForeignRoute("POST", "/signals/broadcast", "TriggerService/PublishMessage", jobs.broadcast),
         ForeignRoute("POST", "/user-tasks/search", TASKS + "ListHumanTasks", tasks.search),
         ForeignRoute("GET", "/user-tasks/{key}", TASKS + "GetHumanTask", tasks.get),
         ForeignRoute("GET", "/user-tasks/{key}/form", TASKS + "GetHumanTask", tasks.form),

@@ -401,3 +401,9 @@ def test_an_input_mapping_into_an_object_passes_only_the_mapped_fields() -> None
     )
     assert run.input("x") == {"order": {"id": 1, "sum": 2}}
     assert run.complete("x", {}).output == {"order": order}
+
+
+def test_the_assignee_and_candidates_of_flowable_apply():
+    people = {"f__candidateGroups": "management", "f__assignee": "${who}"}
+    token = line(element("userTask", "x", xmlns__f="http://flowable.org/bpmn", **people)).token("x")
+    assert (token.holder, token.candidates) == ("alice", ("group/management",))

@@ -123,19 +123,19 @@ def test_a_file_is_refused(data: str | bytes, words: str) -> None:
 
 def test_the_migration_report() -> None:
     xml = definitions(
-        element("serviceTask", "rest", element("zeebe:taskDefinition", type="io.camunda:http-json:1")),
+        element("serviceTask", "rest", element("zeebe:taskDefinition", type="io.camunda:sendgrid:1")),
         element("businessRuleTask", "rule", element("zeebe:calledDecision", decisionId="risk", resultVariable="r")),
         element("userTask", "u", element("zeebe:formDefinition", formId="f"), camunda__candidateGroups="sales"),
         element("callActivity", "c", calledElement="Sub_Process"),
     )
     result = compile_process(xml)
     assert [(each.element, each.message) for each in result.warnings] == [
-        ("serviceTask rest", "the connector io.camunda:http-json:1 is not built in"),
+        ("serviceTask rest", "the connector io.camunda:sendgrid:1 is not built in"),
         ("businessRuleTask rule", "the decision risk is missing"),
         ("userTask u", "the form f is missing"),
     ]
     assert list(migration.requirements(result.definition)) == [
-        "run workers for the task types: io.camunda:http-json:1, risk",
+        "run workers for the task types: io.camunda:sendgrid:1, risk",
         "apply the called workflows: sub-process",
         "put users into the groups: sales",
     ]

@@ -1,0 +1,47 @@
+"""The webhooks of processes: /inbound/NAMESPACE/ID."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from cloudless.api.v1 import webhook_pb2 as pb
+from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignApi, ForeignRoute, Reply
+from cloudless.coordinator.workflows.inbound.api import BODY_BYTES_MAX
+from cloudless.workflow.engine.values import json_values
+
+# The console has the same origin, so a reply must never be a page. An anonymous connection's bytes are limited in sum.
+_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Connection": "close"}
+
+
+async def _call(method: str, exchange: Exchange) -> Reply:
+    exchange.bytes_max, namespace = BODY_BYTES_MAX, exchange.namespace
+    call = pb.WebhookCall(
+        id=exchange.variables["id"],
+        method=method,
+        headers={name.lower(): value for name, value in _texts(exchange.headers).items()},
+        params=_texts(exchange.query),
+        body=await exchange.body(),
+    )
+    public = pb.CallPublicWebhookRequest(namespace=namespace, call=call)
+    response = await exchange.call("WebhookService/CallPublicWebhook", public)
+    if not response.HasField("reply"):
+        response = await exchange.call(
+            "WebhookService/CallWebhook", pb.CallWebhookRequest(namespace=namespace, call=call)
+        )
+    body, status = json_values.decode(response.reply.body_json), response.reply.status
+    if isinstance(body, str):
+        return Reply(body.encode(), status, "text/plain; charset=utf-8", _HEADERS)
+    return Reply(body, status, headers=_HEADERS)
+
+
+def _texts(given: Mapping[str, str]) -> dict[str, str]:
+    return {k.encode(errors="replace").decode(): v.encode(errors="replace").decode() for k, v in given.items()}
+
+
+API: Final = ForeignApi(
+    "/inbound/{namespace}",
+    tuple(ForeignRoute(verb, "/{id}", None, partial(_call, verb), ("*",)) for verb in ("GET", "POST", "PUT", "DELETE")),
+    lambda error, status, path: Reply({"error": {"reason": error.reason, "message": str(error)}}, status),
+)
