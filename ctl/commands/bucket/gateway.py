@@ -41,7 +41,7 @@ def obtain(app: App, request: Any, *, endpoint: str) -> GatewayAccess:
     """Takes an IssueBucketKeyRequest. Raises FailedPrecondition (NoGateway), Unavailable (GatewayUnreachable)."""
     if endpoint:
         _check(endpoint)
-    if not _gateways(app).nodes:
+    elif not _gateways(app).nodes and not (endpoint := _ingress_endpoint(app, request.bucket)):
         raise FailedPrecondition(
             "no node serves S3 to clients outside the fabric",
             reason="NoGateway",
@@ -70,6 +70,29 @@ def _check(endpoint: str) -> None:
 
 def _gateways(app: App) -> Any:
     return app.client.call("Bucket", "ListS3Endpoints", bucket_pb2.ListS3EndpointsRequest(namespace=app.namespace))
+
+
+def _ingress_endpoint(app: App, bucket: str) -> str:
+    """The URL of an ingress that serves S3 over HTTPS for the bucket, or without one for all. Empty if none does."""
+    from cloudless.ctl.resources import Query
+    from cloudless.ctl.resources.ingress.resource import STUB
+    from cloudless.resources.ingress.buckets import SITE
+
+    try:
+        ingresses = STUB.items(app, Query(app.namespace))[0]
+    except FailedPrecondition as error:
+        if error.reason != "UpgradeNotFinished":
+            raise
+        return ""  # an older coordinator does not know the method
+    urls = [
+        f"https://{rule.host}:{address.rpartition(':')[2]}".removesuffix(":443")
+        for each in ingresses
+        for rule in each.spec.rules
+        if rule.bucket.name in ("*", bucket or "*") and rule.bucket.mode != SITE and "*" not in rule.host
+        if any((one.host, one.state) == (rule.host, "Ready") for one in each.status.certificates)
+        for address in each.status.https_addresses[:1]
+    ]
+    return min(urls, key=len, default="")  # a longer name may be BUCKET.HOST
 
 
 def _reachable_endpoint(app: App, bundle: str) -> str:

@@ -11,8 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless.api.v1 import bucket_pb2, ingress_pb2
 from cloudless.ctl.commands.bucket import gateway
-from cloudless.errors import Unavailable
+from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.s3 import trust
 
 pytestmark = pytest.mark.slow
@@ -62,3 +63,20 @@ def test_the_bundle_verifies_the_gateway(endpoint, tmp_path, monkeypatch):
     assert not access.public
     monkeypatch.setattr(trust, "public_cas", lambda: own)
     assert obtain(endpoint, other).public
+
+
+def test_an_ingress_needs_no_gateway(monkeypatch):
+    monkeypatch.setattr(gateway, "_handshake", lambda *_: None)
+    hosts = {"m.test": {"name": "media", "mode": "site"}, "s3.test": {"name": "media"}}
+    ingress = ingress_pb2.Ingress(
+        spec={"rules": [{"host": host, "bucket": bucket} for host, bucket in hosts.items()]},
+        status={"https_addresses": ["[::1]:443"], "certificates": [{"host": each, "state": "Ready"} for each in hosts]},
+    )
+    answer = SimpleNamespace(nodes=[], key=None, secret_access_key="")
+    client = SimpleNamespace(call=lambda *_, **__: answer, pages=lambda *_: ([ingress], 1))
+    app = SimpleNamespace(client=client, context=SimpleNamespace(bundle=""), namespace="default", rotated=None)
+    media, other = (bucket_pb2.IssueBucketKeyRequest(bucket=name) for name in ("media", "other"))
+    assert gateway.obtain(app, media, endpoint="").endpoint == "https://s3.test"
+    assert gateway.obtain(app, other, endpoint="http://own.test").endpoint == "http://own.test"
+    with pytest.raises(FailedPrecondition, match="no node serves S3"):
+        gateway.obtain(app, other, endpoint="")
