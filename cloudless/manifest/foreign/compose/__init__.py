@@ -11,11 +11,11 @@ from typing import Final
 from cloudless.core.image_port import IMAGE_PORT
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
-from cloudless.manifest.foreign.compose import app_names, fields, sharing, sleeping, static_addresses
+from cloudless.manifest.foreign.compose import app_names, fields, sharing, sleeping, static_addresses, traefik_defaults
 from cloudless.manifest.foreign.compose.binds import note_local_paths
 from cloudless.manifest.foreign.compose.build import built
 from cloudless.manifest.foreign.compose.configs import granted
-from cloudless.manifest.foreign.compose.container import from_files, init_containers, program
+from cloudless.manifest.foreign.compose.container import init_containers, labels_of, program
 from cloudless.manifest.foreign.compose.dependencies import Need, check_needs, cycle_in, dependencies
 from cloudless.manifest.foreign.compose.deploying import deployed
 from cloudless.manifest.foreign.compose.files.loading import load_project
@@ -32,6 +32,7 @@ from cloudless.manifest.foreign.compose.networks import (
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
+from cloudless.manifest.foreign.compose.proxies import TRAEFIK, Proxy, behind, take_proxies
 from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled
 from cloudless.manifest.foreign.compose.routes import routed
 from cloudless.manifest.foreign.compose.security import privileges
@@ -43,7 +44,6 @@ from cloudless.manifest.foreign.compose.values import (
     at_of,
     document,
     native,
-    pairs,
     put,
     set_entry,
     strings,
@@ -103,6 +103,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     defined = root.detached("services")
     declared = list(defined.names())
     enabled = dict(_enabled(defined, project))
+    proxies = take_proxies(project, enabled)
     used = {"default", *(name for each in enabled.values() for name in _networks(each))}
     networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, of_app=bool(project.app))
     own = root.inner("x-cloudless")
@@ -117,7 +118,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
         attachment = connected(source, workload, networks, ports)
         mounts = {target: replace(mount, owner=name) for target, mount in mounts_of(source).items()}
         services[name] = _Service(name, label, short[name], source, workload, attachment, ports, mounts)
-    if not _relate(project, services, defined):
+    if not _relate(project, services, defined, proxies):
         return []
     _check_aliases(project, services)
     for service in services.values():
@@ -131,7 +132,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     _order(project, services, hosts)
     members = {name: Member(each.name, each.workload, each.attachment, each.ports) for name, each in hosts.items()}
     static_addresses.redirect(project, members)
-    for name, numbers in _routes(project, services).items():
+    for name, numbers in _routes(project, services, proxies).items():
         services[name].routed = numbers
         members[project.workloads[name]].routed.update(numbers)
     isolate(project, list(members.values()), networks)
@@ -141,8 +142,12 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     return made + [each.node for each in project.documents.values()]
 
 
-def _routes(project: Project, services: dict[str, _Service]) -> dict[str, dict[int, At]]:
+def _routes(project: Project, services: dict[str, _Service], proxies: dict[str, Proxy]) -> dict[str, dict[int, At]]:
     labelled = {name: _labelled(each) for name, each in services.items()}
+    if proxy := next((each for each in proxies.values() if each.program), None):
+        labelled = behind(proxy, labelled)
+        if proxy.program == TRAEFIK:
+            labelled = traefik_defaults.configured(project, proxy, labelled)
     return routed(project, labelled, {name: each.label for name, each in services.items()})
 
 
@@ -184,7 +189,7 @@ def _networks(source: Reader) -> list[str]:
     return list(listed.items) if isinstance(listed, Mapping) else []
 
 
-def _relate(project: Project, services: dict[str, _Service], defined: Reader) -> bool:
+def _relate(project: Project, services: dict[str, _Service], defined: Reader, proxies: dict[str, Proxy]) -> bool:
     """Resolves references between services. Returns False if that reported a problem."""
     lenders, before = {}, len(project.translation.problems)
     containers = {
@@ -200,6 +205,11 @@ def _relate(project: Project, services: dict[str, _Service], defined: Reader) ->
         joined.guest_of = sharing.service_named(joined.guest_of, containers, project.translation, joined.at)
         if joined.guest_of:
             service.needs[joined.guest_of] = replace(service.needs.get(joined.guest_of, Need(joined.at)), required=True)
+        for name in sorted(service.needs.keys() & proxies.keys()):
+            at = service.needs.pop(name).at
+            if name in (joined.guest_of, *(each[0] for each in lenders[service.name])):
+                what = f"the ingress replaces {name[:60]}, so it has no network or volumes to share"
+                project.translation.report(at, "", what, "remove this service, or its network_mode or volumes_from")
     graph = {name: service.needs for name, service in services.items()}
     check_needs(project.translation, graph, defined.node.items if defined.node is not None else {})
     if len(project.translation.problems) > before:
@@ -238,9 +248,7 @@ def _workload(project: Project, service: _Service) -> None:
     deploy = source.inner("deploy")
     if deploy.peek("endpoint_mode") == "dnsrr":
         service.is_headless = bool(deploy.word("endpoint_mode")) and not service.ports.published
-    labels = from_files(source, "label_file", project)
-    for reader, key in ((deploy, "labels"), (source, "labels"), (source, "annotations")):
-        labels |= {name: (value or "", place) for name, value, place in pairs(reader, key)}
+    labels = labels_of(source, deploy, project)
     _label(project, service, target)
     service.labels = labels
     annotate(target, {key: each for key, each in labels.items() if not _CREDENTIALS.fullmatch(key)})

@@ -25,7 +25,7 @@ from cloudless.manifest.foreign.compose.values import put, set_entry, strings
 from cloudless.manifest.foreign.reading import Reader, Translation
 from cloudless.manifest.local_work import Holds, VolumeUpload
 
-_ENGINE_SOCKET: Final = re.compile(r"/(docker|podman|containerd)\.sock(\.raw)?$")
+ENGINE_SOCKET: Final = re.compile(r"/(docker|podman|containerd)\.sock(\.raw)?$")
 _TIME_ZONE: Final = ("/etc/localtime", "/etc/timezone")
 _SYSTEM: Final = re.compile(r"/(dev|sys|proc|run|etc|usr|lib|bin|sbin|boot|var/run|var/log)(/|$)|/$")
 _HAS_SUFFIX: Final = re.compile(r"[^/]\.(?!d$)[A-Za-z][A-Za-z0-9]{0,9}$")
@@ -63,9 +63,13 @@ def note_local_paths(source: Reader, own: Reader, project: Project) -> None:
 
 
 def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
-    if _ENGINE_SOCKET.search(mount.source):
+    if ENGINE_SOCKET.search(mount.source):
         what = "nodes do not run Docker, so this socket does not exist, and it would give full control of the node"
-        mounter.refuse(mount.at, what, "remove the mount, and configure the program without Docker's API")
+        remedy = (
+            "remove the mount or the service; the ingress replaces Traefik, caddy-docker-proxy and nginx-proxy if "
+            "they have their usual image and mount the socket themselves"
+        )
+        mounter.refuse(mount.at, what, remedy)
         return
     path = local_path(mount, project)
     try:

@@ -18,7 +18,7 @@ from cloudless.manifest.foreign.reading import Reader
 from cloudless.yamlfile.loader import Mapping
 
 # A small file is part of the source that a revision records, from which the console renders the project again.
-_RECORDED_BYTES_MAX: Final = 32 * 2**10
+RECORDED_BYTES_MAX: Final = 32 * 2**10
 
 
 def granted(mounter: Mounter, project: Project) -> None:
@@ -104,7 +104,7 @@ def _files(definition: Reader, project: Project, key: str, *, is_secret: bool) -
         definition.warn("file", f"{project.shown(path)} {state}, {waiting}", "create it and apply again")
     else:
         is_file = not stat.S_ISDIR(status.st_mode)
-        if sum(len(each.data) for each in content.files) <= _RECORDED_BYTES_MAX:
+        if sum(len(each.data) for each in content.files) <= RECORDED_BYTES_MAX:
             project.files |= {path if is_file else path / each.path: each.data for each in content.files}
         return [
             replace(each, path=key if is_file else each.path, mode=each.mode & 0o555 | 0o444) for each in content.files

@@ -100,6 +100,13 @@ def command_line(source: Reader, key: str) -> list[Scalar] | None:
     return [Scalar(*at, "str", each) for each in words]
 
 
+def labels_of(source: Reader, deploy: Reader, project: Project) -> Values:
+    labels = from_files(source, "label_file", project)
+    for reader, key in ((deploy, "labels"), (source, "labels"), (source, "annotations")):
+        labels |= {name: (value or "", place) for name, value, place in pairs(reader, key)}
+    return labels
+
+
 def from_files(source: Reader, key: str, project: Project) -> Values:
     """The entries of the files under `env_file` or `label_file`. A later file overrides an earlier one."""
     found: Values = {}

@@ -224,7 +224,7 @@ def _policies(project: Project, member: Member, networks: Networks) -> Iterator[
         rule = {"peers": [{"cidr": "0.0.0.0/0"}, {"cidr": "::/0"}], "ports": _ranges(member.ports)}
         yield named(f"{member.service}-ports", "ports"), {"ingress": {"allow": [rule]}}
     if member.routed and not member.attachment.is_cut_off:
-        what = "the proxy is on none of the project's networks, so this route's port is open to all of them"
+        what = "a routed port is also open to services on other networks"
         project.translation.warn(next(iter(member.routed.values())), "", what)
         rule = {"ports": [{"protocol": "TCP", "port": port or IMAGE_PORT} for port in member.routed]}
         yield named(f"{member.service}-routes", "routes"), {"ingress": {"allow": [rule]}}

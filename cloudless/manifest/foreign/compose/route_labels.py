@@ -12,7 +12,8 @@ from cloudless.manifest.foreign.route_effects import listed
 _PREFIX: Final = "cloudless.dev/"
 _LOGIN: Final = {f"{_PREFIX}login-users": "users", f"{_PREFIX}login-groups": "groups"}
 _LIMITS: Final = {f"{_PREFIX}timeout": "timeout", f"{_PREFIX}max-body-size": "maxBodySize"}
-_SHARE_HOSTS: Final = f"{_PREFIX}share-hosts-with"
+TRUSTED_PROXIES: Final = f"{_PREFIX}trusted-proxies"
+_LISTS: Final = {f"{_PREFIX}share-hosts-with": "shareHostsWith", TRUSTED_PROXIES: "trustedProxies"}
 
 
 def apply(router: Router, services: Mapping[str, Labelled]) -> None:
@@ -25,8 +26,7 @@ def apply(router: Router, services: Mapping[str, Labelled]) -> None:
         if login := {field: listed(labels[key][0]) for key, field in _LOGIN.items() if key in labels}:
             options["login"] = login
         options |= {field: labels[key][0] for key, field in _LIMITS.items() if key in labels}
-        if _SHARE_HOSTS in labels:
-            options["shareHostsWith"] = labels[_SHARE_HOSTS][0].replace(",", " ").split()
+        options |= {field: labels[key][0].replace(",", " ").split() for key, field in _LISTS.items() if key in labels}
 
 
 def check(translation: Translation, services: Mapping[str, Labelled], routers: list[Router]) -> None:

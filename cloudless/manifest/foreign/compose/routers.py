@@ -26,6 +26,7 @@ class Labelled:
     names: frozenset[str] = frozenset()
     is_guest: bool = False  # it runs in the replica of another service
     is_published: bool = False
+    is_replaced: bool = False  # a proxy that does not run, but whose labels count
 
     @property
     def is_private(self) -> bool:

@@ -76,6 +76,11 @@ def _check(translation: Translation, router: Router, services: Mapping[str, Labe
             translation.warn(router.at, "", f"a host of {title(router.name)} is not served: {problem[0]}")
         elif problem := path_problem(match.path):
             router.obstacle = problem[0]
+    if router.service and services[router.service].is_replaced:
+        if router.effects.has("redirect"):
+            router.service = ""
+        else:
+            router.obstacle = "it routes to the proxy itself"
     if router.service and router.port == FROM_IMAGE and services[router.service].is_guest:
         router.obstacle = "its port is not known; name it in the labels"
 
