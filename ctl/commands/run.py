@@ -32,6 +32,9 @@ def run(
     key: Annotated[
         str, typer.Option("--key", metavar="TEXT", help="Idempotency key: a run that has it is not started again.")
     ] = "",
+    date: Annotated[
+        str, typer.Option("--date", metavar="DATE", help="Run for this day or time, in the schedule's time zone.")
+    ] = "",
     wait: run_options.Wait = False,
     timeout: run_options.Timeout = "",
     format: options.Output = "table",
@@ -45,11 +48,12 @@ def run(
     \b
     cloudlessctl run backup
     cloudlessctl run workflow/orders --set customer=ada --set count=3 --wait
+    cloudlessctl run workflow/orders --date 2026-01-31
     cloudlessctl run workflow/orders -f order.json --key order-1041 -o name
     cloudlessctl run workflow/orders --wait -o jsonpath='{.output.total}'
     """
     if (workflow := run_options.workflow_name(name)) == name:
-        if sets or file or input or key or wait or timeout or format != "table":
+        if sets or file or input or key or date or wait or timeout or format != "table":
             remedy = (
                 f"write workflow/{name}; for a job, follow `run` with `cloudlessctl wait workload/NAME --for complete`"
             )
@@ -67,9 +71,22 @@ def run(
     request = run_pb2.StartWorkflowRunRequest(
         namespace=app.namespace, workflow=workflow, input_json=json_values.checked(value, "the input"), key=key
     )
+    if date:
+        _set_date(app, request, date, has_input=bool(sets or file or input))
     response = app.client.call(calls.SERVICE, "StartWorkflowRun", request, write=True)
     what = "started" if response.created or not key else "already has this key"
     waiting.report(app, response.run, what, format, wait=wait, timeout_ms=timeout_ms)
+
+
+def _set_date(app: App, request: Any, date: str, *, has_input: bool) -> None:
+    """Gives the run the time, and by default the input, that the schedule would give it."""
+    from cloudless.ctl.resources.run import calls
+    from cloudless.workflow.engine import timetable
+
+    schedule = calls.graph_of(app, app.namespace, request.workflow, 0).definition.schedule
+    request.date_ms = timetable.run_time(schedule, date)
+    if schedule is not None and schedule.input and not has_input:
+        request.input_json = schedule.input
 
 
 def _get_workflow(app: App, name: str) -> Any:

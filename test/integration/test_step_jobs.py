@@ -101,6 +101,28 @@ def wait_for_cleanup(fabric, run_id):
     fabric.wait_for(lambda: not fabric.get("workloads", "-l", selector), what="no job", timeout_s=PATIENCE_S)
 
 
+def test_wait_shows_the_redacted_log_of_the_failed_item(fabric):
+    job = process('echo "item $N: ada@example.org" >&2; exit $N', env=[{"name": "N", "value": "${{ item }}"}])
+    steps = [{"name": "a", "job": job, "forEach": {"items": [3, 0], "parallelism": 1}}]
+    apply(fabric, "Workflow", "noisy", {"steps": steps, "redact": ["email"]})
+    assert "  item 3: ***\n" in fabric.ctl("run", "workflow/noisy", "--wait", check=False).stderr
+
+
+def test_a_missing_bucket_is_named_and_its_job_is_not_retried(fabric, client):
+    steps = [{"name": "a", "job": process('echo x > "$CLOUDLESS_FILES/x"'), "retry": {"maxRetries": 2}}]
+    assert "bucket typo does not exist" in apply(fabric, "Workflow", "typo", {"steps": steps, "bucket": "typo"}).stderr
+    run = finished(client, client.runs.start("typo").id)
+    assert "bucket create typo" in run.error.message
+    assert len(attempts(client, run.id)) == 1
+
+
+def test_a_sensor_job_chooses_the_time_of_its_next_attempt(fabric, client):
+    error = json.dumps({"error": {"code": "NotReady", "retryAfter": 1}})
+    job = process(f"""[ $CLOUDLESS_ATTEMPT = 2 ] || {{ echo '{error}' > "$CLOUDLESS_OUTPUT"; exit 1; }}""")
+    run = finished(client, start(fabric, client, "sensor", [{"name": "a", "job": job, "sensor": {"every": "1d"}}]))
+    assert (run.phase, len(attempts(client, run.id))) == ("Succeeded", 2)
+
+
 def test_values_pass_through_a_container_a_process_and_a_module_as_they_are(fabric, client):
     (fabric.directory / "copy.wasm").write_bytes(wasmtime.wat2wasm(MODULE))
     fabric.ctl("image", "import", str(fabric.directory / "copy.wasm"), "--reference", "copy:1", "--node", "n1")

@@ -341,3 +341,22 @@ def test_the_live_view_of_a_large_run_fits_the_screen() -> None:
     assert all(line.isprintable() and table.width(line) < 60 for line in lines)
     assert lines[0].startswith("step-200 ")
     assert lines[-1].endswith("250 succeeded, 50 failed")
+
+
+async def test_a_run_for_a_date_waits_for_its_pool(ctl: Ctl, client: AsyncClient) -> None:
+    spec = """
+  schedule: {every: 1d, start: "2026-01-01T03:00", timeZone: Asia/Tokyo, suspend: true, input: {a: 1}}
+  steps: [{name: a, pool: db, worker: {type: echo}, input: "${{ [input.a, run.date, run.intervalStart] }}"}]
+"""
+    assert "pool db has no limit" in (await ctl("apply -f -", stdin=HEAD + spec)).err
+    assert "unchanged" in (await ctl("apply -f -", stdin=(await ctl("get workflow w -o yaml")).out)).out
+    assert "every " in (await ctl("describe workflow/w")).out
+    assert (await ctl("workflow pool db --slots 0")).out == "pool/db now has 0 slots\n"
+    assert "not a date" in (await ctl("run workflow/w --date soon", code=2)).err
+    await ctl("run workflow/w --date 2026-01-31")
+    assert "for a slot of pool db" in (await ctl("describe run/1")).out
+    assert (await ctl("workflow pool")).out.split()[4:] == ["db", "0", "0", "1"]
+    await ctl("workflow pool --slots 1", code=2)
+    await ctl("workflow pool db --delete")
+    assert (await client.runs.wait(1, timeout_s=60)).output == [1, "2026-01-31", "2026-01-29T18:00:00Z"]
+    assert json.loads((await ctl("workflow pool -o json")).out) == {"items": []}

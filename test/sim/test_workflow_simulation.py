@@ -53,6 +53,12 @@ def test_runs_are_migrated_and_fan_outs_resumed_under_faults():
     assert not missing
 
 
+def test_pools_sensors_and_dataset_starts_work_under_faults():
+    outcome = run_seed(0, profile=Profile(pipelines=True, fault_phase_s=25.0, stalls=0.0, start_pause_s=10.0))
+    assert outcome.violation == ""
+    assert all(dict(outcome.counts)[each] for each in ("waits for a pool", "sensors not ready", "runs by dataset"))
+
+
 def test_only_greedy_and_quota_limited_namespaces_are_refused():
     outcome = run_seed(0, profile=Profile(neighbours=True, fault_phase_s=15.0, stalls=0.0, start_pause_s=4.0))
     assert outcome.violation == ""

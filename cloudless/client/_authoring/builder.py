@@ -13,12 +13,13 @@ import yaml
 from cloudless.client._authoring.expression import Expression, cel_of
 from cloudless.core.syntax import quantity
 from cloudless.errors import InvalidArgument
-from cloudless.manifest import Source, parse
+from cloudless.manifest import Problem, Source, parse
 from cloudless.yamlfile.loader import plain_kind
 
 _T = TypeVar("_T")
 _Text = str | Expression
-_STEP_INDEX: Final = re.compile(r"\.steps\[([0-9]+)\]")
+_STEP_INDEX: Final = re.compile(r"\.(steps|onExit)\[([0-9]+)\]")
+_MISSING_NEED: Final = re.compile(r"add (\S+) to the needs of (\S+)")  # a remedy of the compiler
 
 
 class _Steps:
@@ -121,7 +122,8 @@ class _Steps:
 
 
 class StepBuilder(_Steps):
-    """A step of a `WorkflowBuilder`. `a >> b` adds `a` to the needs of `b`; either side may be a list."""
+    """A step of a `WorkflowBuilder`. `a >> b` adds `a` to the needs of `b`; either side may be a list. A step
+    also needs each step whose result or files it reads."""
 
     def __init__(self, name: str, fields: dict[str, Any]) -> None:
         super().__init__({"name": name, "needs": [], **fields})
@@ -133,8 +135,9 @@ class StepBuilder(_Steps):
         fields = self._fields
         if "when" in fields:
             fields["when"] = _condition(fields["when"])
-        if isinstance(fields.get("loop"), Mapping):
-            fields["loop"] = {key: _condition(each) for key, each in fields["loop"].items()}
+        for name in ("loop", "sensor"):
+            if isinstance(fields.get(name), Mapping):
+                fields[name] = {key: _condition(each) for key, each in fields[name].items()}
         if isinstance(checks := fields.get("checks"), Mapping):
             checks = [{"name": key, "cel": each} for key, each in checks.items()]
         if isinstance(checks, list | tuple) and all(isinstance(each, Mapping) for each in checks):
@@ -165,7 +168,10 @@ class StepBuilder(_Steps):
 
 
 class WorkflowBuilder(_Steps):
-    """Builds the manifest of a workflow. `spec` has its fields other than the steps, in snake case."""
+    """Builds the manifest of a workflow. `spec` has its fields other than the steps, in snake case.
+
+    `on_exit` has the same methods, and adds exit steps. `item` and `index` are those of `for_each`.
+    """
 
     def __init__(self, name: str, *, namespace: str = "", labels: Mapping[str, str] | None = None, **spec: Any) -> None:
         super().__init__(_camel(spec))
@@ -174,6 +180,9 @@ class WorkflowBuilder(_Steps):
         self.input = Expression("input")
         self.vars = Expression("vars")
         self.run = Expression("run")
+        self.item = Expression("item")
+        self.index = Expression("index")
+        self.on_exit = _Steps({})
 
     def returns(self, output: Any) -> None:
         """Sets the output of a run."""
@@ -181,24 +190,49 @@ class WorkflowBuilder(_Steps):
 
     def to_yaml(self) -> str:
         """The manifest. Raises InvalidArgument, which names the file and line of each step that has a problem."""
-        head = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": _plain(self._metadata)}
-        document = {**head, "spec": self._document()}
-        text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
+        while True:
+            text = self._text()
+            problems = parse([Source(self.name, text.encode())]).problems
+            if not sum(map(self._add_need, problems)):
+                break
         lines = []
-        for problem in parse([Source(self.name, text.encode())]).problems:
-            owner, path = self._owner(problem.path)
+        for problem in problems:
+            steps, rest = self._steps_at(problem.path)
+            owner: _Steps = steps[-1] if steps else self
+            path = steps[-1].name + rest if steps else problem.path
             what = ": ".join(filter(None, (owner._place, path, problem.message)))
             lines.append(f"{what}; {problem.remedy}" if problem.remedy else what)
         if lines:
             raise InvalidArgument("\n".join(lines), reason="InvalidManifest")
         return text
 
-    def _owner(self, path: str) -> tuple[_Steps, str]:
-        owner: _Steps = self
+    def _text(self) -> str:
+        head = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": _plain(self._metadata)}
+        spec = self._document()
+        if self.on_exit._steps:
+            spec["onExit"] = [*self.on_exit._document()["steps"], *spec.get("onExit", ())]
+        return yaml.dump({**head, "spec": spec}, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
+
+    def _add_need(self, problem: Problem) -> bool:
+        """Adds only what the compiler misses, because a redundant need would change a trigger rule's meaning."""
+        if found := _MISSING_NEED.fullmatch(problem.remedy):
+            for step in reversed(self._steps_at(problem.path)[0]):
+                if step.name == found[2] and found[1] not in _plain(step._fields["needs"]):
+                    step._fields["needs"].append(found[1])
+                    return True
+        return False
+
+    def _steps_at(self, path: str) -> tuple[list[StepBuilder], str]:
+        """The steps along a manifest's path, outermost first, and the rest of the path."""
+        steps: list[StepBuilder] = []
         rest = path.removeprefix("spec")
-        while (found := _STEP_INDEX.match(rest)) and int(found[1]) < len(owner._steps):
-            owner, rest = owner._steps[int(found[1])], rest[found.end() :]
-        return owner, f"{owner.name}{rest}" if isinstance(owner, StepBuilder) else path
+        while found := _STEP_INDEX.match(rest):
+            owner = steps[-1] if steps else self.on_exit if found[1] == "onExit" else self
+            if int(found[2]) >= len(owner._steps):
+                break
+            steps.append(owner._steps[int(found[2])])
+            rest = rest[found.end() :]
+        return steps, rest
 
 
 class _Dumper(yaml.SafeDumper):

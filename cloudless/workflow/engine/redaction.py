@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 MASKED: Final = "***"
+_LINE_BYTES_MAX: Final = 256 * 2**10
 
 _EMAIL: Final = re.compile(r"(?<![\w.%+-])[\w.%+-]++(?:'[\w.%+-]++)?@(?:[\w-]++\.)+[^\W\d_]{2,}")
 # Payment cards begin with 2 to 6, which excludes Unix times. They are written whole, as 4-4-4-4, or as 4-6-5 or 4-6-4.
@@ -42,3 +43,20 @@ def redact(text: str, patterns: Iterable[str]) -> str:
     for name in patterns:
         text = PATTERNS[name](text)
     return text
+
+
+class LogRedactor:
+    """Redacts a log that arrives in chunks. It holds back an unfinished line, in which a match may continue."""
+
+    def __init__(self, patterns: Iterable[str]) -> None:
+        self._patterns, self._held = tuple(patterns), b""
+
+    def feed(self, chunk: bytes, *, last: bool = False) -> bytes:
+        if not self._patterns:
+            return chunk
+        data = self._held + chunk
+        end = data.rfind(b"\n") + 1
+        if last or len(data) - end > _LINE_BYTES_MAX:
+            end = len(data)
+        self._held = data[end:]
+        return redact(data[:end].decode(errors="surrogateescape"), self._patterns).encode(errors="surrogateescape")

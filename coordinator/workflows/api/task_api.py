@@ -29,6 +29,7 @@ from cloudless.workflow.engine import events
 from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.masking import Mask, mask_of
 from cloudless.workflow.engine.run import Failure, Run, Token
+from cloudless.workflow.engine.sensors import NOT_READY
 from cloudless.workflow.engine.values import json_values
 
 LEASE_MS: Final = 30_000
@@ -216,7 +217,8 @@ class WorkerService:
             then = _poll(request.next, task.namespace)
         output = await canonical_json(request.namespace, request.output_json, "the output")
         failure, leased = await workers.complete(self._engine, task, output, actor=current().caller.actor, then=then)
-        rejection = "" if failure is None else f"{failure.code}: {failure.message}"
+        # A sensor's worker has done nothing wrong if its output is not the awaited one.
+        rejection = "" if failure is None or failure.code == NOT_READY else f"{failure.code}: {failure.message}"
         return pb.CompleteTaskResponse(tasks=await self._tasks(leased), rejection=rejection)
 
     async def FailTask(self, request: pb.FailTaskRequest, _: Any) -> pb.FailTaskResponse:

@@ -17,11 +17,12 @@ from cloudless.workflow.engine import events
 from cloudless.workflow.engine.graph import Executor, Node
 from cloudless.workflow.engine.history import HistoryRecord, Type
 from cloudless.workflow.engine.run import Failure, Role, Token
+from cloudless.workflow.engine.sensors import NOT_READY
 from cloudless.workflow.engine.values import json_values
 
 _TOO_LATE: Final = frozenset({"TaskNotFound", "AttemptEnded"})
 # The failures that the engine makes of a result.
-_REJECTIONS: Final = frozenset({"InvalidOutput", "VariablesTooLarge", "RunTooLarge", "LiveRunsTooLarge"})
+_REJECTIONS: Final = frozenset({"InvalidOutput", "VariablesTooLarge", "RunTooLarge", "LiveRunsTooLarge", NOT_READY})
 
 
 @dataclass(frozen=True, slots=True)

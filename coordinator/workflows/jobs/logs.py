@@ -26,6 +26,7 @@ from cloudless.core.model import NodeState, Replica
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.workflow.engine.graph import Executor
 from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.redaction import LogRedactor
 from cloudless.workflow.engine.run import Status
 
 _POLL_S: Final = 0.25
@@ -41,6 +42,7 @@ class _Attempt(NamedTuple):
     token: int
     number: int
     job: str
+    redact: tuple[str, ...]
 
 
 class _Stored(NamedTuple):
@@ -60,10 +62,13 @@ async def step_logs(backend: Backend, request: Any) -> AsyncIterator[GetStepLogs
     if min(request.token, request.attempt, request.tail_lines) < 0 or not (request.step or request.token):
         raise InvalidArgument("a step or a token is required, and no number may be negative", reason="BadLogsRequest")
     attempt = await backend.store.tables.read(lambda view: _find(view, request))
+    redactor = LogRedactor(attempt.redact)
     async with contextlib.aclosing(_pieces(backend, attempt, request)) as pieces:
         async for piece in pieces:
-            data, note = (piece, "") if isinstance(piece, bytes) else (b"", piece)
+            data, note = (redactor.feed(piece), "") if isinstance(piece, bytes) else (b"", piece)
             yield GetStepLogsResponse(data=data, note=note, token=attempt.token, attempt=attempt.number)
+    if rest := redactor.feed(b"", last=True):
+        yield GetStepLogsResponse(data=rest, token=attempt.token, attempt=attempt.number)
 
 
 def _find(view: View, request: Any) -> _Attempt:
@@ -72,7 +77,8 @@ def _find(view: View, request: Any) -> _Attempt:
     version = view.get(tables.VERSIONS, (run.version,)) if run else None
     if run is None or version is None or run.namespace != namespace:
         raise NotFound(f"run {request.run} was not found in namespace {namespace[:63]}", reason="RunNotFound")
-    nodes = graph_of(WorkflowVersion(*version[:5])).nodes
+    graph = graph_of(WorkflowVersion(*version[:5]))
+    nodes = graph.nodes
     if request.step and request.step not in nodes:
         raise NotFound(f"workflow {run.workflow} has no step {request.step[:80]!r}", reason="StepNotFound")
     found = view.query(_LATEST, (run.id, Type.ATTEMPT_STARTED.value, request.step, request.token, request.attempt))
@@ -84,9 +90,8 @@ def _find(view: View, request: Any) -> _Attempt:
         which = f"has no attempt {request.attempt}" if request.attempt else "has not started"
         raise NotFound(f"{what} of run {run.id} {which}", reason="AttemptNotFound")
     step, token, number = found[0]
-    return _Attempt(
-        namespace, run.id, token, number, job_name(run.workflow, step, run=run.id, token=token, attempt=number)
-    )
+    job = job_name(run.workflow, step, run=run.id, token=token, attempt=number)
+    return _Attempt(namespace, run.id, token, number, job, graph.definition.redact)
 
 
 async def _pieces(backend: Backend, attempt: _Attempt, request: Any) -> AsyncGenerator[bytes | str, None]:

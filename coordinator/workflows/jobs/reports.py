@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 from typing import Final
 
@@ -15,8 +16,10 @@ from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import UPGRADED_SCHEMA
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.resources.bucket.model import Bucket
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import Failure
 
 JOBS = Counter("cloudless_workflow_jobs_total", "Attempts of job steps that have ended, by result.", ["result"])
 _RESULTS: Final = {events.Complete: "succeeded", events.Fail: "failed", events.Lose: "lost"}
@@ -28,7 +31,13 @@ async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
     replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
     if schema_of_all(engine.store.snapshot.state) < UPGRADED_SCHEMA:
         result = replace(result, output_stored=False)
-    await end_attempt(engine, replica.namespace, step.run, event_of(replica, step, result))
+    event = event_of(replica, step, result)
+    missing = step.bucket and (replica.namespace, step.bucket) not in engine.store.snapshot.state.table(Bucket)
+    if missing and isinstance(event, events.Fail) and event.failure.code == "OutputNotStored":
+        create = f"cloudlessctl bucket create {step.bucket} -n {replica.namespace}"
+        failure = Failure(event.failure.code, f"bucket {step.bucket} does not exist; `{create}` creates it")
+        event = dataclasses.replace(event, failure=failure, retries=0)  # a retry would repeat the work in vain
+    await end_attempt(engine, replica.namespace, step.run, event)
 
 
 async def end_attempt(engine: RunEngine, namespace: str, run_id: int, event: events.Event) -> None:

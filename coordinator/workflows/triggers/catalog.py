@@ -89,8 +89,8 @@ class Catalog:
         for namespace, run_id in sorted(self._state.table(LiveRun)):
             self._track(namespace, int(run_id))
         for bucket in (*self.index.buckets(POOL_HOLDER), *self.index.buckets(POOL_WAITER)):
-            for namespace, run_id, token in self.index.members(bucket):
-                self._wake_pools(namespace, run_id, [(bucket, token)])
+            for namespace, run, token in self.index.members(bucket):
+                self._wake_pools(namespace, run, [(bucket, token)])
 
     @property
     def _state(self) -> State:

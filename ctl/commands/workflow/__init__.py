@@ -26,6 +26,7 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "send": ("workflow.triggering:send", "Send a message to runs, or start runs with it."),
     "pause": ("workflow.triggering:pause", "Pause a workflow's schedule."),
     "resume": ("workflow.triggering:resume", "Resume a paused schedule."),
+    "pool": ("workflow.pool:pool", "List pools, or limit the tasks that run at a time."),
     "backfill": ("workflow.backfill:backfill", "Start runs for past due times of a schedule."),
 }
 

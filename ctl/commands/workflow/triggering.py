@@ -21,7 +21,7 @@ Workflow = Annotated[str, typer.Argument(metavar="WORKFLOW", autocompletion=opti
 
 @command("pause")
 def pause(app: App, *, workflow: Workflow, format: options.DataOutput = "table") -> None:
-    """Pause a workflow's schedule and its timer start events.
+    """Pause a workflow's schedule, timer start events and dataset starts.
 
     Live runs and backfills continue, and users and messages still start runs. `apply` does not end the pause.
 

@@ -91,6 +91,10 @@ def detail(step: Any, token: Any | None, now_ms: int | None) -> str:
 
 
 def _waits_for(token: Any, left: str) -> str:
+    if token.status == "pooled":
+        return f"for a slot of pool {token.task_type}"
+    if token.status == "backoff":
+        return f"next attempt{left or ' soon'}"
     if token.status == "queued":
         return f"for a worker of type {token.task_type}" if token.executor == "worker" else "for the built-in worker"
     if token.status == "running":

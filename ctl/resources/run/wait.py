@@ -10,7 +10,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.client.client import deadline
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import span
-from cloudless.ctl.resources.run import calls, progress, status
+from cloudless.ctl.resources.run import calls, last_lines, progress, status
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, Unavailable
 
 CONDITIONS: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
@@ -56,6 +56,7 @@ def outcome(app: App, id: int, timeout_ms: int | None, format: str = "table") ->
         if run.output_json not in ("", "null", "{}"):
             app.print(formats.to_json(calls.data(run)["output"]))
     if run.phase != "Succeeded":
+        last_lines.show(app, run)
         raise _unsuccessful(app, run)
 
 

@@ -15,6 +15,10 @@ from cloudless.ctl.resources.resource import TableContext
 _RUNS_SHOWN: Final = 5
 
 
+def timing(schedule: Any) -> str:
+    return f"every {format_duration(schedule.every_ms)}" if schedule.every_ms else str(schedule.cron)
+
+
 def describe(app: App, workflow: Any) -> Iterator[str]:
     from cloudless.api.v1 import run_pb2, trigger_pb2
     from cloudless.ctl.resources.run import calls, drawing, status
@@ -28,13 +32,18 @@ def describe(app: App, workflow: Any) -> Iterator[str]:
     optional = {
         "Description": spec.description,
         "Process": spec.bpmn.process_id,
-        "Schedule": spec.schedule.cron and f"{spec.schedule.cron} ({spec.schedule.time_zone or 'UTC'})",
+        "Schedule": timing(spec.schedule) and f"{timing(spec.schedule)} ({spec.schedule.time_zone or 'UTC'})",
+        "From": spec.schedule.start,
+        "Until": spec.schedule.end,
         "Paused": f"by {triggers.paused_by}" if triggers.paused else triggers.suspended and "by schedule.suspend",
         "Next run": triggers.next_due_ms and instant(triggers.next_due_ms),
         "Skipped": triggers.skipped and f"{triggers.skipped} due times; the last: {triggers.skip_reason}",
         "Active runs": spec.max_active_runs
         and f"{triggers.active_runs} of at most {spec.max_active_runs}; {triggers.queued_runs} queued",
-        "Starts on": ", ".join(f"message {each.message}" for each in spec.start_on),
+        "Starts on": ", ".join(
+            f"message {each.message}" if each.message else f"writes of {' and '.join(each.datasets)}"
+            for each in spec.start_on
+        ),
         "Input schema": status.cut(spec.input_schema_json, 400),
         "Timeout": spec.timeout_ms and format_duration(spec.timeout_ms),
         "Bucket": spec.bucket,

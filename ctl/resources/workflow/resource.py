@@ -11,7 +11,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
-from cloudless.ctl.resources.workflow.describe import describe
+from cloudless.ctl.resources.workflow.describe import describe, timing
 from cloudless.resources import registered
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]
 def _schedule(workflow: Any) -> str:
     schedule = workflow.spec.schedule
     state = " (paused)" if workflow.paused else " (suspended)" if schedule.suspend else ""
-    return f"{schedule.cron or '-'}{state}"
+    return f"{timing(schedule) or '-'}{state}"
 
 
 WORKFLOW: Final = dataclasses.replace(

@@ -189,6 +189,8 @@ class _Checker:
             visit.attempt, visit.attempt_ms, visit.retry_ms = record.attempt, record.time_ms, None
         elif verb == "succeeded":
             visit.has_result, visit.retry_ms = True, None
+        elif verb == "failed" and code == "NotReady" and node.sensor is not None:
+            visit.retry_ms = min(record.time_ms + node.sensor.every_ms, visit.start.time_ms + node.sensor.timeout_ms)
         elif verb == "failed":
             assert node.work is not None
             if code == "Timeout" and node.work.executor is not Executor.CALL and node.id not in self.changed:

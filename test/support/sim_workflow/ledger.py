@@ -29,6 +29,7 @@ class Ledger:
         self.runs: dict[int, StoredRun] = {}
         self.deleted: set[int] = set()
         self.history: dict[int, list[HistoryRecord]] = defaultdict(list)
+        self.ordered: list[tuple[int, HistoryRecord]] = []  # the records of all runs, in the order of the log
         self.versions: dict[int, WorkflowVersion] = {}
         self.entries: dict[int, tuple[bytes, int]] = {}  # with the term
         self.state = State.empty(TRUST_DOMAIN)  # after the newest entry
@@ -69,6 +70,7 @@ class Ledger:
             history, record = self.history[row[0]], HistoryRecord(*row[1:])
             assert record.sequence == len(history) + 1, f"the history of run {row[0]} is overwritten: {record}"
             history.append(record)
+            self.ordered.append((row[0], record))
         elif change.table is tables.RUNS:
             run = StoredRun(*row)
             before = self.runs.get(run.id, run)

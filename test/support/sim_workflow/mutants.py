@@ -29,6 +29,7 @@ _CALM: Final = Profile(
 _BPMN: Final = replace(_CALM, bpmn=True, unreliable=0.1, fault_phase_s=6.0)
 _RACES: Final = replace(_CALM, coordinators=3, keys=1.0, unreliable=0.1, fault_phase_s=6.0)
 _OPERATED: Final = replace(_CALM, operators=True)
+_PIPELINES: Final = replace(_CALM, pipelines=True, start_pause_s=10.0, unreliable=0.1)
 _NEIGHBOURS: Final = replace(_RACES, neighbours=True, start_pause_s=10.0)
 
 
@@ -143,6 +144,18 @@ MUTANTS: Final = (
         (_RUN + "transaction:Transaction.guard", "raise Outdated", "pass"),
         "a start key gives two runs",
         _RACES,
+    ),
+    Mutant(
+        "a pool forgets its running tasks",
+        ("coordinator.workflows.triggers.pools:used_slots", "return used", "return 0"),
+        "a pool is exceeded",
+        _PIPELINES,
+    ),
+    Mutant(
+        "a change of a dataset wakes nobody",
+        ("coordinator.workflows.triggers.catalog:Catalog._on_dataset", "if records.CONSUMED in", "if None in"),
+        "is stuck",
+        _PIPELINES,
     ),
     Mutant(
         "a namespace may take all live runs",

@@ -38,6 +38,7 @@ class Profile:
     short_turns: bool = False  # runs pause after a few moves and decisions are deferred, so events come in between
     snapshot_entries: int = 100
     neighbours: bool = False  # other namespaces compete for a small pool of live runs
+    pipelines: bool = False  # a pool, sensors and a dataset trigger
 
 
 def draw(rng: random.Random) -> Profile:
@@ -55,4 +56,5 @@ def draw(rng: random.Random) -> Profile:
         bpmn=rng.random() < 0.35,
         fault_phase_s=rng.choice((40.0, 70.0)),  # a schedule is first due after a minute
         neighbours=rng.random() < 0.2,
+        pipelines=rng.random() < 0.4,
     )

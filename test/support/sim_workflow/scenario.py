@@ -17,7 +17,7 @@ from cloudless.testing.sim_raft.processes import ProcessLoop
 from cloudless.testing.sim_storage import profile as storage
 from cloudless.testing.sim_storage.scenario import Outcome, describe
 from cloudless.testing.sim_storage.world import World
-from cloudless.testing.sim_workflow import neighbours, oracle
+from cloudless.testing.sim_workflow import neighbours, oracle, pipelines
 from cloudless.testing.sim_workflow.executors import Executors
 from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.faults import Faults
@@ -83,6 +83,7 @@ async def _phases(fabric: Fabric) -> None:
             group.create_task(_watch(fabric))
             until_s, world.stalling = world.loop.time() + fabric.profile.fault_phase_s, True
             others = [neighbours.Neighbours(fabric).run(until_s)] if fabric.profile.neighbours else []
+            others += [pipelines.run(fabric, until_s)] if fabric.profile.pipelines else []
             await asyncio.gather(faults.run(until_s), users.run(until_s), *others)
             fabric.calm, world.stalling = True, False
             await users.deploy_all()  # without triggers
@@ -92,6 +93,7 @@ async def _phases(fabric: Fabric) -> None:
     except* _Finished:
         pass
     oracle.check_runs(fabric, users, executors)
+    pipelines.check_starts(fabric)
     await oracle.check_members(fabric)
 
 
@@ -99,6 +101,8 @@ async def _watch(fabric: Fabric) -> None:
     world, calm_s = fabric.world, 0.0
     while not world.failures:
         await asyncio.sleep(_LOOK_S)
+        if fabric.profile.pipelines:
+            pipelines.check_pool(fabric)
         calm_s += _LOOK_S * fabric.calm
         if calm_s > _RECOVERY_S or not fabric.profile.faults:
             oracle.check_timers(fabric)
@@ -109,7 +113,12 @@ async def _drain(fabric: Fabric, users: Users) -> None:
     loop, ledger = fabric.world.loop, fabric.ledger
     earliest_s = loop.time() + fabric.profile.stall_s + 2  # a delayed request may still start a run
     changed_s, records = loop.time(), 0
-    while ledger.state.table(LiveRun) or ledger.state.workloads or loop.time() < earliest_s:
+    while (
+        ledger.state.table(LiveRun)
+        or ledger.state.workloads
+        or loop.time() < earliest_s
+        or pipelines.has_unconsumed_write(fabric)
+    ):
         await users.help()
         await asyncio.sleep(_LOOK_S)
         if records != (records := sum(map(len, ledger.history.values()))):

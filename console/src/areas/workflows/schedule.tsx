@@ -45,16 +45,17 @@ export function PauseButton(key: Key) {
 export function WorkflowFacts({ of, ...key }: Key & { of: Schema<"Workflow"> }) {
   const triggers = useTriggers(key);
   const schedule = of.spec?.schedule;
-  const messages = of.spec?.startOn.map(({ message }) => message).join(", ");
+  const timing = schedule?.cron || `every ${Number(schedule?.everyMs) / 60_000} min`;
+  const messages = of.spec?.startOn.map(({ message, datasets }) => message || datasets.join(" and ")).join(", ");
   return (
     <Facts
       items={[
         ["Namespace", key.namespace],
         ["Version", of.generation],
-        schedule && ["Schedule", `${schedule.cron} (${schedule.timeZone || "UTC"})`],
+        schedule && ["Schedule", `${timing} (${schedule.timeZone || "UTC"})`],
         hasSchedule(of) && ["Next run", <NextRun key="next" {...key} />],
         Number(triggers?.skipped) > 0 && ["Skipped", `${formatCount(triggers?.skipped)} (${triggers?.skipReason})`],
-        !!messages && ["Starts on message", messages],
+        !!messages && ["Starts on", messages],
         ["Active runs", triggers?.activeRuns ?? NONE],
         !!triggers?.queuedRuns && ["Queued runs", triggers.queuedRuns],
         ["Updated", <Time key="updated" ms={of.updatedAtMs} />],

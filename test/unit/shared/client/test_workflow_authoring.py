@@ -212,3 +212,17 @@ def test_two_runs_are_compared_by_their_normalised_outputs() -> None:
 def test_a_wrong_test_file_names_the_line(text: str, message: str) -> None:
     with pytest.raises(InvalidArgument, match=message):
         scenario.read(text.encode(), "t.yaml")
+
+
+def test_the_builder_infers_needs_and_has_items_sensors_and_exit_steps() -> None:
+    flow = WorkflowBuilder("w", bucket="lake", outcome="LastSteps", on_failure=[{"channel": "ops"}])
+    look = flow.worker("look", sensor={"until": Expression("output").size() > 0}, pool="db", start_timeout="1m")
+    part = flow.job("part", "etl:1", [f"--part={flow.item}"], for_each=look.output, skip_on=["Empty"])
+    merge = flow.job("merge", "etl:1", files=[part])
+    flow.group("report").set("note", {"n": merge.output})
+    flow.on_exit.set("clean", {"phase": flow.run.phase, "state": merge.state})
+    steps = yaml.safe_load(flow.to_yaml())["spec"]["steps"]
+    assert [each.get("needs") for each in steps] == [None, ["look"], ["part"], ["merge"]]
+    stubs = {"look": [{"output": []}, {"output": [1, 2]}], "part": {}, "merge": {"output": 3}}
+    result = WorkflowTest(flow).run(stubs=stubs)
+    assert (result.variables, result.elapsed_ms) == ({"n": 3, "phase": "Succeeded", "state": "succeeded"}, 60_000)

@@ -76,6 +76,12 @@ def test_patterns(text: str, shown: str | None) -> None:
     assert redaction.redact(text, redaction.PATTERNS) == (shown or text)
 
 
+def test_a_log_is_redacted_across_its_chunks() -> None:
+    redactor = redaction.LogRedactor(["email"])
+    shown = [redactor.feed(bytes([each])) for each in b"\xff ada@example.org\nbob@example.org"]
+    assert b"".join(shown) + redactor.feed(b"", last=True) == b"\xff ***\n***"
+
+
 def test_views_are_redacted_and_the_task_gets_the_real_values() -> None:
     values = {"note": "ask ada@example.org", "number": 4111111111111111, "count": 3}
     run = drive(from_yaml("redact: [email, card]\n" + one_step("input: '${{ input }}'")), values)

@@ -140,6 +140,16 @@ def test_catch_up_runs_follow_the_concurrency_policy():
         assert started == sorted(started)
 
 
+def test_a_time_that_is_due_during_a_catch_up_waits_for_its_turn():
+    fabric = fabric_at()
+    fabric.lasts_ms = lambda replica: 30 * MINUTE
+    put(fabric, missed=RUN_ALL)
+    fabric.sleep(2 * HOUR + 10 * MINUTE)
+    fabric.settle()
+    fabric.advance(3 * HOUR)
+    assert scheduled(fabric) == [0, 1, 2, 3, 4, 5]
+
+
 def test_catch_up_runs_are_limited():
     fabric = fabric_at()
     put(fabric, "* * * * *", missed=RUN_ALL)

@@ -1,0 +1,40 @@
+"""Shows the end of the log of the job at which a run failed."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any, Final
+
+from cloudless.api.v1 import step_job_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.resources.run import calls
+from cloudless.errors import CloudlessError
+
+_LINES: Final = 20
+_LINE_CHARS_MAX: Final = 500
+
+
+def show(app: App, run: Any) -> None:
+    """API errors are ignored, because this only supplements the run's error. A viewer may not read logs."""
+    if run.phase != "Failed" or not any(step.id == run.error.step and step.type == "job" for step in run.steps):
+        return
+    with contextlib.suppress(CloudlessError):
+        if lines := _log(app, run).decode(errors="replace").splitlines()[-_LINES:]:
+            app.note(f"last lines of step {run.error.step}:")
+            for line in lines:
+                app.note(f"  {safe(line[:_LINE_CHARS_MAX])}")
+
+
+def _log(app: App, run: Any) -> bytes:
+    # In a fan-out, the latest attempt may be that of an item that succeeded.
+    history = calls.history(app, run.id, run.error.step)
+    failed = [each.token for each in history if each.type == "step.failed" and each.attempt]
+    request = step_job_pb2.GetStepLogsRequest(
+        namespace=run.namespace, run=run.id, step=run.error.step, token=failed[-1] if failed else 0, tail_lines=_LINES
+    )
+    messages, cancel = app.client.stream("StepJob", "GetStepLogs", request)
+    try:
+        return b"".join(each.data for each in messages)
+    finally:
+        cancel()
