@@ -210,3 +210,14 @@ async def test_a_workflow_sends_to_a_channel_that_is_open_to_its_namespace(
     assert (second.json["body"], second.json["data"]["step"]) == ("Order 7", "review")
     assert second.json["link"] == f"{CONSOLE}/tasks/shop/{run.id}/{second.json['data']['token']}"
     assert not coordinator.state.workloads  # no built-in worker
+
+
+async def test_a_run_that_times_out_tells_a_channel(coordinator: RunningCoordinator, servers: Receivers) -> None:
+    servers.web.routes["/hook/s3cr3t"] = lambda _: Reply(200)
+    await ctl(coordinator, "notify", "add", "team", servers.url("webhook"), "--severity", "none", "--workflows", "shop")
+    spec = {"timeout": "1s", "onFailure": [{"channel": "team"}], "steps": [{"name": "a", "wait": {"after": "1h"}}]}
+    async with AsyncClient.from_context(config_file=coordinator.admin_context) as client:
+        await client.apply(workflow("shop", "team") | {"spec": spec})
+        run = await client.runs.start("orders", namespace="shop")
+    sent = (await eventually(lambda: servers.web.requests, what="the message"))[0].json
+    assert (sent["data"]["code"], sent["link"]) == ("Timeout", f"{CONSOLE}/runs/shop/{run.id}")

@@ -27,6 +27,7 @@ from cloudless.workflow.engine.run import (
     INPUT,
     OUTPUT,
     PREVIOUS,
+    REFERENCE,
     ROOT_TOKEN,
     STEP_ERROR,
     STEP_OUTPUT,
@@ -202,7 +203,7 @@ def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
             groups = _names(scope, work.candidate_groups)
             candidates = (*_names(scope, work.candidates), *(f"group/{name}" for name in groups))
             if work.input is not None:
-                text = scope.json(work.input, "input")
+                text = scope.passed_on(work.input, "input")
                 _require_readable(draft, text, work.executor)
                 draft.require_room([(token.id, INPUT, text)])
                 draft.put(token.id, INPUT, text)
@@ -283,7 +284,7 @@ def _open(draft: RunDraft, token: Token, node: Node) -> Token:
 
 def forget_steps(draft: RunDraft, scope: int, nodes: Sequence[Node]) -> None:
     for node in nodes:
-        for prefix in (STEP_STATE, STEP_OUTPUT, STEP_ERROR):
+        for prefix in (STEP_STATE, STEP_OUTPUT, STEP_ERROR, REFERENCE):
             draft.put(scope, prefix + node.id, None)
 
 
@@ -296,7 +297,7 @@ def _close(draft: RunDraft, token: Token) -> None:
         if token.id == ROOT_TOKEN and draft.hidden_entry:
             output = draft.values(token.id).get(STEP_OUTPUT + draft.hidden_entry, NULL)
         else:
-            output = Scope(draft, token).json(node.result, "output")
+            output = Scope(draft, token).passed_on(node.result, "output")
         draft.put(token.id, OUTPUT, output)
     draft.update(token, stage=Stage.COMPLETE, deadline_ms=0)
 

@@ -15,6 +15,7 @@ from cloudless.workflow.engine.hooks import error_json
 from cloudless.workflow.engine.run import (
     INPUT,
     OUTPUT,
+    REFERENCE,
     ROOT_TOKEN,
     STEP_ERROR,
     STEP_OUTPUT,
@@ -84,6 +85,7 @@ def keep_result(draft: RunDraft, token: Token, state: StepState, output: str | N
     if keeps_result(draft, token):
         draft.put(token.parent, STEP_STATE + token.node, state.value)
         draft.put(token.parent, STEP_OUTPUT + token.node, None if output == json_values.NULL else output)
+        draft.put(token.parent, REFERENCE + token.node, output and draft.values(token.id).get(REFERENCE))
         draft.put(token.parent, STEP_ERROR + token.node, error_json(failure))
 
 

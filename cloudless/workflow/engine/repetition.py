@@ -13,6 +13,7 @@ from cloudless.workflow.engine.run import (
     ITEM_OUTPUT,
     ITEMS,
     OUTPUT,
+    REFERENCE,
     ROOT_TOKEN,
     TALLY,
     VARIABLE,
@@ -25,6 +26,7 @@ from cloudless.workflow.engine.run import (
 from cloudless.workflow.engine.values import json_values, large
 from cloudless.workflow.engine.variables import Scope, assign, item_at, stored
 
+_SHORT_LIST_CHARS: Final = 4096
 _SPARE_TOKENS: Final = 100  # that a fan-out leaves to the rest of the run
 
 
@@ -97,6 +99,8 @@ def _collected(draft: RunDraft, body: Token, each: Each) -> str | None:
     text = f"[{','.join(outputs)}]"
     if tally.large or (json_values.size(text) > limits.VALUE_BYTES_MAX and items.are_independent(draft, body)):
         return items.reference(draft, body)
+    if len(text) > _SHORT_LIST_CHARS and items.are_independent(draft, body):
+        draft.put(body.id, REFERENCE, items.reference(draft, body))
     collected = json_values.decode(text)
     text = stored(collected, "the list of outputs")
     assign(draft, body.parent, {each.into: collected} if each.into else {}, local=False)

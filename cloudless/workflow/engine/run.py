@@ -35,6 +35,7 @@ STEP_OUTPUT: Final = "s:"
 STEP_ERROR: Final = "x:"
 VISITS: Final = "n:"
 PREVIOUS: Final = "p:"
+REFERENCE: Final = "ref:"  # stands in for a list of outputs that is too large only together with other values
 TALLY: Final = "tally"  # this and the next two belong to `items`
 KEPT_ITEMS: Final = "kept:"
 RESUMES: Final = "resumes:"

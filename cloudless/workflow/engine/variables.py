@@ -16,6 +16,7 @@ from cloudless.workflow.engine.run import (
     ITEMS,
     OUTPUT,
     PREVIOUS,
+    REFERENCE,
     ROOT_TOKEN,
     STEP_ERROR,
     STEP_OUTPUT,
@@ -45,6 +46,7 @@ class Scope:
         self.now_ms = draft.now_ms
         self.extra: dict[str, Any] = {}
         self._draft, self._token, self._facts = draft, token, facts
+        self._by_reference = False
         self._chain = list(ancestry(draft.tokens, token.id))
 
     def charge(self, cost: int) -> None:
@@ -82,9 +84,10 @@ class Scope:
         for owner, node in self._steps():
             if node.name == name:
                 values = self._draft.values(owner)
+                reference = values.get(REFERENCE + node.id) if self._by_reference else None
                 return {
                     "state": values.get(STEP_STATE + node.id, "pending"),
-                    "output": self._decode(values.get(STEP_OUTPUT + node.id)),
+                    "output": self._decode(reference or values.get(STEP_OUTPUT + node.id)),
                     "error": self._decode(values.get(STEP_ERROR + node.id)),
                 }
         raise KeyError(name)
@@ -143,6 +146,21 @@ class Scope:
         text = json_values.NULL if value is None else stored(self.value(value, what), what)
         self.charge(len(text) // _BYTES_PER_COST)
         return text
+
+    def passed_on(self, value: Value | None, what: str) -> str:
+        """As `json`. If the value is too large with the lists of fan-outs in it, it gets references to them."""
+        try:
+            return self.json(value, what)
+        except Blocked as cause:
+            if cause.failure.code != "ValueTooLarge":
+                raise
+            self._by_reference = True
+            try:
+                return self.json(value, what)
+            except Blocked:
+                raise cause from None
+            finally:
+                self._by_reference = False
 
     def name(self, value: Value | None, what: str) -> str:
         """Short text, such as a task type or a correlation key. A whole number counts as its digits."""

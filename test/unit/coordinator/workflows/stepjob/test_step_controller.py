@@ -9,7 +9,7 @@ import pytest
 
 from cloudless import contexts
 from cloudless.api.v1 import step_job_pb2, step_job_pb2_grpc
-from cloudless.client import AsyncClient
+from cloudless.client import AsyncClient, AsyncWorker
 from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
 from cloudless.coordinator.workflows.jobs import controller
@@ -23,7 +23,7 @@ JOB = {"containers": [{"name": "main", "image": "etl:1", "args": ["${{ input }}"
 
 class World:
     def __init__(self, coordinator, client):
-        self.coordinator, self.runs = coordinator, client.runs
+        self.coordinator, self.client, self.runs = coordinator, client, client.runs
 
     async def apply(self, kind, spec):
         manifest = {"apiVersion": "cloudless.dev/v1", "kind": kind, "metadata": {"name": "w"}, "spec": spec}
@@ -162,3 +162,17 @@ async def test_a_job_that_cannot_start_is_replaced_by_that_of_the_fixed_version(
     assert (await world.runs.wait(run, timeout_s=60)).output == {"x": 1}
     assert "other" in await ctl("describe")
     assert "run.migrated" in await ctl("workflow", "history")
+
+
+@pytest.mark.slow
+async def test_a_worker_gets_the_large_list_of_a_fan_out(world):
+    parts = {"name": "a", "forEach": {"items": 450}, "set": {"x": "${{ input }}${{ item }}"}}
+    merge = {"name": "b", "needs": ["a"], "worker": {"type": "merge"}, "input": "${{ steps.a.output }}"}
+    await world.apply("Workflow", {"steps": [parts, merge]})
+    worker, text = AsyncWorker(world.client), "ü" * 500
+    worker.handler("merge")(lambda task: task.input == [{"x": f"{text}{number}"} for number in range(450)])
+    async with asyncio.TaskGroup() as group:
+        group.create_task(worker.run())
+        run = await world.runs.wait((await world.runs.start("w", text)).id, timeout_s=60)
+        worker.stop()
+    assert run.output is True

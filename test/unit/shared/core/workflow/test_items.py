@@ -130,3 +130,12 @@ def test_a_reference_to_itself_ends():
 )
 def test_files_that_cannot_arrive_are_refused(first, second, spec, said):
     assert said in str(parsed(f"a, {first}", f"b, {second}, files: [a]", **spec).problems)
+
+
+def test_lists_that_are_too_large_only_together_are_merged():
+    both = '"${{ [steps.a.output, steps.b.output] }}"'
+    merge = f"c, {WORKER}, needs: [a, b], when: 'size(steps.a.output[0]) > 0', input: {both}"
+    run = drive(workflow(THREE, THREE.replace("a", "b", 1), merge))
+    for step in "aaabbb":
+        run.complete(step, step * 60_000)
+    assert whole_input(run, "c") == [[step * 60_000] * 3 for step in "ab"]
