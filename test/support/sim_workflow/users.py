@@ -17,9 +17,9 @@ from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.core.quick import replace
 from cloudless.core.spec import ConcurrencyPolicy
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.resources.workflow.model import WorkflowBpmn, WorkflowSchedule, WorkflowSpec, WorkflowStart
+from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, WorkflowStart
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
-from cloudless.testing.workflow import bpmn
+from cloudless.testing.workflow import bpmn, dmn
 from cloudless.testing.workflow.random_workflows import MESSAGES, random_spec, revised
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.run import Role, Status
@@ -52,7 +52,7 @@ class Users:
         if name == "child":
             return random_spec(rng, steps_max=3)
         if self._profile.bpmn and name != "second":
-            spec = WorkflowSpec(bpmn=WorkflowBpmn(bpmn.generate(rng.getrandbits(32), races=True).xml))
+            spec = WorkflowSpec(bpmn=dmn.with_decisions(bpmn.generate(rng.getrandbits(32), races=True).xml))
         else:
             spec = random_spec(rng, callees=["child"])
         spec = replace(spec, retention_ms=2000 if name == BRIEF else 0)

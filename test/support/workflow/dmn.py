@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import html
+import re
 from collections.abc import Sequence
 
+from cloudless.resources.workflow.model import WorkflowBpmn
 from cloudless.testing.workflow.bpmn import definitions, element, text
 
 
@@ -38,3 +41,20 @@ def process(process_id: str = "main", **attributes: str) -> str:
     """Its task `rule` puts the result of the decision `d` into the variable `r`."""
     called = element("zeebe:calledDecision", decisionId="d", resultVariable="r", **attributes)
     return definitions(element("businessRuleTask", "rule", called), process_id=process_id)
+
+
+def with_decisions(xml: str) -> WorkflowBpmn:
+    """The generated process, in which the first two scripts are decision tables with the same results."""
+    files = {}
+
+    def task(script: re.Match[str]) -> str:
+        task_id, expression, variable = script.groups()
+        files[task_id] = file(decision(task_id, table(("-", html.unescape(expression)))))
+        called = element("zeebe:calledDecision", decisionId=task_id, resultVariable=variable)
+        return element("businessRuleTask", task_id, called)
+
+    scripts = (
+        r'<scriptTask id="([^"]+)"><extensionElements><zeebe:script expression="=([^"]+)" resultVariable="([^"]+)">'
+        r"</zeebe:script>\s*</extensionElements></scriptTask>"
+    )
+    return WorkflowBpmn(re.sub(scripts, task, xml, count=2), decisions=files)

@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
-from cloudless.testing.workflow.bpmn import element
-from cloudless.testing.workflow.dmn import cell, decision, file, literal, process, table
+from cloudless.testing.workflow.bpmn import element, generate
+from cloudless.testing.workflow.dmn import cell, decision, file, literal, process, table, with_decisions
 from cloudless.testing.workflow.expressions import evaluated
 from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine.graph import Language
@@ -143,3 +143,7 @@ def test_a_stored_model_keeps_its_meaning():
 @pytest.mark.slow
 def test_a_table_of_5000_rules_stays_within_the_limits():
     assert result(table(*((f"[{n}..{n + 1})", f'"zone {n}"') for n in range(5000))), x=4999) == "zone 4999"
+
+
+def test_the_processes_of_the_simulator_have_decisions():
+    assert any(with_decisions(generate(seed).xml).decisions for seed in range(5))
