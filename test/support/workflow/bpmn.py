@@ -135,7 +135,7 @@ class _Generator:
             gateway = self._gateway("exclusiveGateway", end)
             self._parts += [flow(last, gateway), flow(gateway, error, self._condition(known)), flow(gateway, end)]
         else:
-            self._parts.append(flow(last, self._add("endEvent")))
+            self._parts.append(flow(last, self._add("endEvent", _SIGNAL if self._races else "")))
         if self._races and self._rng.random() < 0.2:
             wait, end = self._wait(known, 0)[0], self._add("endEvent", element("terminateEventDefinition"))
             self._parts.append(flows(start, wait, end))
