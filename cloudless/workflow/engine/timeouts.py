@@ -28,7 +28,8 @@ def offered(draft: RunDraft, token: Token) -> Token:
 
 def began(draft: RunDraft, token: Token) -> Token:
     timeout_ms = draft.node(token).timeout_ms
-    return draft.update(token, pending=False, deadline_ms=draft.now_ms + timeout_ms if timeout_ms else 0)
+    since_ms = max(draft.now_ms, token.attempt_ms)  # this clock may be far behind the one that offered the attempt
+    return draft.update(token, pending=False, deadline_ms=since_ms + timeout_ms if timeout_ms else 0)
 
 
 def failure_of(node: Node, token: Token) -> Failure:

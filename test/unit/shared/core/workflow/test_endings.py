@@ -7,6 +7,7 @@ from cloudless.notifications.tasks import task_message
 from cloudless.testing.workflow.manifests import JOB, WORKER, listed, parsed, workflow
 from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine import events
+from cloudless.workflow.engine.advance import advance
 
 TIDY = listed(
     f"tidy, {WORKER}, input: " + '"${{ [run.phase, run.error == null ? 0 : run.error.code, steps.a.state] }}"'
@@ -90,3 +91,10 @@ def test_waiting_and_running_have_their_own_limits(step, wait_ms):
     run.send(events.Begin(token, 1) if JOB in step else events.Lease(token, "w", 60_000))
     assert run.sleep(9999).send(events.Begin(token, 1)).active == ["a"]
     assert run.sleep(1).run.header.failure.message == "it did not finish within 10 s"
+
+
+def test_a_lease_by_a_clock_that_is_far_behind_does_not_shorten_the_timeout():
+    run = drive(workflow(f"a, {WORKER}, timeout: 10s"))
+    token = run.token("a")
+    leased = advance(run.graph, run.run, events.Lease(token.id, "w", 1000), run.runs.now_ms - 3_600_000).run
+    assert leased.tokens[token.id].deadline_ms == run.runs.now_ms + 10_000
