@@ -12,6 +12,7 @@ from cloudless.testing.sim_workflow.fabric import NAMESPACE
 from cloudless.testing.sim_workflow.mutants import MUTANTS, hunt
 from cloudless.testing.sim_workflow.profile import Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
+from cloudless.testing.workflow import bpmn
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.variables import timestamp
 
@@ -33,14 +34,11 @@ def test_bpmn_processes_run_under_faults_and_a_seed_gives_the_same_run():
     assert run_seed(1, profile=profile) == outcome
 
 
-def test_each_kind_of_bpmn_event_occurs_under_faults():
-    missing = {"event subprocesses", "escalations caught", "signals caught", "compensations"}
-    for seed in range(30):
-        outcome = run_seed(seed, profile=Profile(bpmn=True, fault_phase_s=15.0))
-        assert outcome.violation == ""
-        if not (missing := missing - set(dict(outcome.counts))):
-            break
-    assert not missing
+def test_each_kind_of_bpmn_event_occurs_under_faults(monkeypatch):
+    monkeypatch.setattr(bpmn, "generate", lambda *_, **__: bpmn.with_every_event())  # random ones rarely catch a signal
+    outcome = run_seed(1, profile=Profile(bpmn=True, fault_phase_s=15.0, start_pause_s=1.0))
+    assert outcome.violation == ""
+    assert {"event subprocesses", "escalations caught", "signals caught", "compensations"} <= set(dict(outcome.counts))
 
 
 def test_runs_are_migrated_and_fan_outs_resumed_under_faults():

@@ -112,6 +112,17 @@ def generate(seed: int, *, depth: int = 2, python: bool = False, races: bool = F
     return Generated(definitions(body, roots=roots), start)
 
 
+def with_every_event() -> Generated:
+    """Each run catches its own escalation and signal in event subprocesses, and compensates a task."""
+    parts = [element("task", "book"), undone("book"), element("endEvent", "end", element("compensateEventDefinition"))]
+    for name, trigger in (("escalate", _ESCALATION), ("broadcast", _SIGNAL)):
+        start = element("startEvent", f"on-{name}", trigger, isInterrupting="false")
+        parts.append(element("subProcess", f"in-{name}", start, triggeredByEvent="true"))
+        parts.append(element("intermediateThrowEvent", name, trigger))
+    parts.append(flows("book", "escalate", "broadcast", "end"))
+    return Generated(definitions(*parts, roots=[element("signal", "signal", name="S")]), {})
+
+
 _SIGNAL: Final = element("signalEventDefinition", signalRef="signal")
 _ESCALATION: Final = element("escalationEventDefinition")
 _Block = tuple[str, str]  # the ids of its first and its last element
