@@ -29,6 +29,7 @@ VARYING = (
     *(f"example_bash_{kind}/describe_dag_folder" for kind in ("decorator", "operator")),
     *(f"example_bash_{kind}/show_dag_folder_stats" for kind in ("decorator", "operator")),
 )
+HURRIED = "example_passing_params_via_test_command"  # its dagrun_timeout would pass in the queue behind the others
 WAITING = (None, "scheduled", "queued", "running", "deferred", "up_for_reschedule", "up_for_retry")
 
 
@@ -73,7 +74,9 @@ def test_the_examples_end_as_under_airflow(home, tmp_path):
         accepted = [dag_id for dag_id in expected if files[dag_id] not in refused]
         for dag_id in accepted:  # as under Airflow, only the triggered runs take place
             api.patch(f"/dags/{dag_id}", json={"is_paused": True}).raise_for_status()
-        for dag_id in accepted:
+        reference.trigger(api, HURRIED)
+        until(lambda: api.get(f"/dags/{HURRIED}/dagRuns/{reference.RUN_ID}").json()["state"] in ENDED)
+        for dag_id in (each for each in accepted if each != HURRIED):
             reference.trigger(api, dag_id)
         left = [dag_id for dag_id in accepted if expected[dag_id]["state"] in ENDED]
 

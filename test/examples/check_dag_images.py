@@ -51,7 +51,9 @@ def running(tmp_path_factory):
 
 def run(running, dag_id):
     fabric, api = running
-    done = fabric.ctl("run", f"workflow/{dag_id}", "--key", "k", "--date", "2026-03-02", "--wait", check=False)
+    body = {"dag_run_id": "k", "logical_date": "2026-03-02T00:00:00Z"}
+    api.post(f"/dags/{dag_id}/dagRuns", json=body).raise_for_status()
+    done = fabric.ctl("run", f"workflow/{dag_id}", "--key", "k", "--wait", check=False)
     assert done.returncode == 0, done.stderr
     tasks = result(api, dag_id, "k")["tasks"]
     return {name: each["xcom"].get("return_value", each["state"]) for name, each in tasks.items()}
@@ -64,8 +66,8 @@ def test_requirements_are_installed_for_the_import_and_into_the_image(running, t
         (dags / name).write_text(text)
     monkeypatch.delenv("CLOUDLESS_AIRFLOW_PYTHON")
     monkeypatch.setenv("CLOUDLESS_AIRFLOW_BASE", str(base_image(tmp_path / "python.tar", with_airflow=False)))
-    connection = 'memory={"conn_type": "sqlite", "host": "/tmp/a.db"}'
-    fabric.ctl("secret", "create", "generic", "airflow-connections", "--from-literal", connection)
+    connection = '{"conn_type": "sqlite", "host": "/tmp/a.db"}'
+    fabric.ctl("secret", "create", "generic", "airflow-connections", "--from-file", "memory=-", stdin=connection)
     fabric.ctl("configmap", "create", "airflow-variables", "--from-literal", "region=north")
     fabric.ctl("apply", "-f", str(dags))
     assert run(running, "old") == {

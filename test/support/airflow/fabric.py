@@ -25,7 +25,7 @@ from cloudless.testing.missing import missing
 
 # What every manylinux wheel may expect of the system.
 _SYSTEM = ("libstdc++.so.6", "libgcc_s.so.1", "libz.so.1", "libpthread.so.0", "libdl.so.2", "librt.so.1")
-_UNUSED = {"test", "site-packages", "dist-packages", "ui", "uvloop", "airflowctl"}
+_UNUSED = {"test", "site-packages", "dist-packages", "ui", "uvloop", "airflowctl", "EXTERNALLY-MANAGED"}
 
 
 def require_airflow() -> None:
