@@ -41,7 +41,7 @@ RUN python3 -m pip install --no-cache-dir --disable-pip-version-check -r /app/re
 (python3 -m compileall -qq -j0 "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" || true)
 COPY app /app
 WORKDIR /app
-ENV PYTHONPATH=/app PYTHONUNBUFFERED=1
+ENV PYTHONPATH=/app${{PYTHONPATH:+:$PYTHONPATH}} PYTHONUNBUFFERED=1
 """
 
 
