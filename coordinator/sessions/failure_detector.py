@@ -26,12 +26,14 @@ from cloudless.coordinator.core.health.accrual_detector import (
     stretch_patience_ms,
 )
 from cloudless.coordinator.core.health.liveness import (
+    ALONE,
     NO_CONTACT,
     Contact,
     LivenessDecision,
     SessionLocation,
     Timeouts,
     extended_grace_start,
+    fell_silent_alone,
     is_heard,
     judge,
     leased,
@@ -453,7 +455,19 @@ class FailureDetector(LeaderLoop):
                 self._look_again_at_ms = min(self._look_again_at_ms, verdict.again_at_ms)
         self._to_judge = {}
         verdicts.sort(key=lambda row: row[0].id)
-        return verdicts
+        return [self._mark_alone(*verdicts[0], now_ms)] if len(verdicts) == 1 else verdicts
+
+    def _mark_alone(self, node: Node, verdict: LivenessDecision, now_ms: int) -> tuple[Node, LivenessDecision]:
+        others = [
+            self._contacts.get(other.id, NO_CONTACT)
+            for other in self._store.snapshot.state.nodes.values()
+            if other.id != node.id and other.state in (NodeState.READY, NodeState.UNREACHABLE)
+        ]
+        interval_ms = self._config.heartbeat_interval_ms + self._stretch.get(node.id, 0)
+        alone = fell_silent_alone(
+            self._contacts.get(node.id, NO_CONTACT), others, interval_ms=interval_ms, now_ms=now_ms
+        )
+        return node, replace(verdict, reason=verdict.reason + ALONE) if alone else verdict
 
     async def _record_all(self, verdicts: list[tuple[Node, LivenessDecision]], term: int) -> None:
         pending = {self.spawn(self._record(node, verdict, term)) for node, verdict in verdicts}

@@ -79,7 +79,7 @@ def main() -> None:
             print(f"{plan.name}: {seconds[-1]:.2f} s")
             time.sleep(REST_S)
     report, took = Report("replacement", f"A silent node of {count}, default settings"), sample(seconds, "s")
-    report.row("silence to the replacement ready", took, bar="under 5 s", met=took.median < 5)
+    report.row("silence to the replacement ready", took, bar="under 3 s", met=took.median < 3)
     report.write()
 
 

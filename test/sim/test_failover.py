@@ -13,7 +13,7 @@ FLAPPING = [(40.0, 20.0)] * 8
 @pytest.mark.parametrize("seed", range(2))
 def test_a_stable_node_that_falls_silent_is_replaced_within_seconds(seed, tmp_path):
     (seen_s,) = replacements(seed, tmp_path, nodes=1, outages=[(20.0, 0.0)])
-    assert seen_s < 4.5
+    assert seen_s < 2.7
 
 
 def test_a_flapping_node_causes_no_replacement_storm(tmp_path):

@@ -6,7 +6,7 @@ grace period to reconnect. This module also decides which of a node's reports co
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
@@ -18,6 +18,7 @@ from cloudless.core.model import NodeState, Replica
 from cloudless.core.replacing import replace
 
 LEFT = "left"
+ALONE: Final = ", while other nodes were heard"  # ends the reason of a silence that is no mass disconnect
 # Agents pause for up to 10 s between two attempts to connect (`agent.session`), however short the heartbeat interval.
 RETURN_MS_MIN: Final = 12_000
 _BREAK_GRACE_PERCENT: Final = 170  # percent of the heartbeat interval; applies with several coordinators
@@ -186,6 +187,24 @@ def _broke_promptly(broke_at_ms: int, heard_at_ms: int, terms: Timeouts) -> bool
     after its last heartbeat. A connection that either side drops after a silence indicates a lossy link, on which
     reconnecting takes longer."""
     return broke_at_ms - heard_at_ms <= terms.prompt_ms
+
+
+def is_mass(count: int, nodes: int) -> bool:
+    """Whether `count` absent nodes out of `nodes` are a mass disconnect."""
+    return count >= 2 and 2 * count >= nodes
+
+
+def fell_silent_alone(contact: Contact, others: Sequence[Contact], *, interval_ms: int, now_ms: int) -> bool:
+    """Whether most nodes were heard after this one's heartbeat was overdue, which rules out a mass disconnect.
+
+    Only for a link so clean that it timed out within three intervals. After a broken connection the agent may be
+    restarting, and on a worse link the silence is weaker evidence.
+    """
+    if contact.heard_at_ms is None or not contact.connected or now_ms - contact.heard_at_ms >= 3 * interval_ms:
+        return False
+    overdue_ms = contact.heard_at_ms + interval_ms * 5 // 4
+    heard = sum(other.connected and (other.heard_at_ms or 0) > overdue_ms for other in others)
+    return heard > 0 and not is_mass(1 + len(others) - heard, 1 + len(others))
 
 
 def is_heard(contact: Contact, terms: Timeouts, *, now_ms: int) -> bool:

@@ -11,14 +11,14 @@ from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.coordinator.core.health.liveness import LEFT
+from cloudless.coordinator.core.health.liveness import ALONE, LEFT, is_mass
 from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Node, NodeState
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import AUTO, Disruption
 
 # Nodes that are cut off together are detected up to one heartbeat interval, plus jitter, apart. Without this wait, the
-# first node of a mass disconnect would look like a single failure.
+# first node of a mass disconnect would look like a single failure, unless the detector has ruled that out (`ALONE`).
 CORRELATION_MS: Final = 1_500
 RETURN_MS: Final = 30_000  # the grace period of a node that is expected back
 UPGRADE_MS: Final = 300_000  # of a node that tries a release: its replicas run on, even while it rolls back
@@ -51,9 +51,9 @@ def _usual_grace_ms(disruption: Disruption, node: Node, nodes: Map[str, Node]) -
     absences, since_ms = _absences(nodes), node.state_since_ms
     ongoing, ended = _near(absences.ongoing_since_ms, since_ms), _near(absences.ended_since_ms, since_ms)
     away, returns_ms = ongoing.stop - ongoing.start, absences.ended_at_ms[ended]
-    if _is_mass(away, absences.nodes):
+    if is_mass(away, absences.nodes):
         return None
-    if _is_mass(away + len(returns_ms), absences.nodes):
+    if is_mass(away + len(returns_ms), absences.nodes):
         # Agents reconnect with backoff, so the nodes of a mass disconnect return one by one.
         return max(_own_grace_ms(node), max(returns_ms) - since_ms + RETURN_MS)
     return _own_grace_ms(node)
@@ -67,11 +67,9 @@ def _own_grace_ms(node: Node) -> int:
         return max(RETURN_MS, 2 * record.short_absence_ms)
     is_new = node.state_since_ms - record.first_ready_at_ms < STABLE_AFTER_MS
     # An agent that is restarted or upgraded says goodbye, and its replicas keep running.
-    return RETURN_MS if is_new or node.state_reason.startswith(LEFT) else CORRELATION_MS
-
-
-def _is_mass(count: int, nodes: int) -> bool:
-    return count >= 2 and 2 * count >= nodes
+    if is_new or node.state_reason.startswith(LEFT):
+        return RETURN_MS
+    return 0 if node.state_reason.endswith(ALONE) else CORRELATION_MS
 
 
 def _near(times_ms: list[int], at_ms: int) -> slice:

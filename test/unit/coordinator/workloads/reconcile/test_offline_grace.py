@@ -3,6 +3,7 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.core.health.liveness import ALONE, Contact, fell_silent_alone
 from cloudless.coordinator.core.health.records import with_health
 from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core.model import NodeState
@@ -148,3 +149,19 @@ def test_absences_are_recorded_once_every_coordinator_understands_them(schema, r
     command = with_health(c.ReportNode("a", READY), fabric.state, now_ms=fabric.now_ms)
     assert bool(command.reliability.short_absences_milli) is recorded
     assert schema_of(command) == (13 if recorded else 3)
+
+
+@pytest.mark.parametrize(
+    ("contact", "heard_ms", "now_ms", "at_once"),
+    [
+        pytest.param(Contact(0), (1500, 2300), 2400, True, id="the others are heard"),
+        pytest.param(Contact(0), (990, 2300), 2400, False, id="another may be cut off too"),
+        pytest.param(Contact(0, broke_at_ms=900), (1500, 1800), 1900, False, id="the agent may be restarting"),
+        pytest.param(Contact(0), (4000, 4300), 4400, False, id="a worse link"),
+    ],
+)
+def test_there_is_no_wait_if_a_mass_disconnect_is_ruled_out(contact, heard_ms, now_ms, at_once):
+    alone = fell_silent_alone(contact, [Contact(ms) for ms in heard_ms], interval_ms=SECOND, now_ms=now_ms)
+    fabric = fabric_of("abc")
+    report(fabric, "a", UNREACHABLE, "no heartbeat" + ALONE * alone)
+    assert wait_ms(fabric) == (500 if at_once else 1500)  # it looks every 500 ms
