@@ -15,10 +15,11 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.overlay.lookups import Lookups
 from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer, NodeEndpoints
 from cloudless.core.overlay.paths import Endpoint
-from cloudless.core.overlay.routing import Peer, beside
+from cloudless.core.overlay.routing import RELAYS_MAX, Peer, beside
 from cloudless.core.overlay.subnets import endpoint, merged, parse_endpoint
 from cloudless.core.replacing import replace
 from cloudless.errors import Corrupt
@@ -29,7 +30,6 @@ log = structlog.get_logger(__name__)
 FILE: Final = "network-map"
 _SETTLE_DELAY_S: Final = 1.0  # batches changes that come together
 _RETRY_DELAY_S: Final = 30.0
-_RELAYS_MAX: Final = 4
 
 
 class Membership:
@@ -62,6 +62,7 @@ class Membership:
         self._watchers: list[Callable[[], None]] = []
         self._tell_endpoints: Callable[[], None] = lambda: None
         self._dirty = asyncio.Event()
+        self.lookups = Lookups(lambda: self._tell_endpoints())
 
     def watch(self, watcher: Callable[[], None]) -> None:
         """Calls `watcher` after each change of the members or their endpoints."""
@@ -108,13 +109,17 @@ class Membership:
             known=self._digest,
             outside=self._outside,
             relays=self._relays,
+            # A relay serves any node, and a node with the whole map may be using any part of it.
+            takes_partial=not self._relays and (self.lookups.enabled or not self._map),
+            wanted_nodes=sorted({*self._map, *self.lookups.nodes}) if self.lookups.enabled else (),
+            wanted_blocks=self.lookups.blocks,
         )
 
     def relays(self) -> list[str]:
         """The host:port of the relay nodes that this node may use. A relay node uses no relays, as it could not tell
         its own relayed datagrams from those to forward."""
         offering = [] if self._relays else [peer for _, peer in sorted(self.peers.items()) if peer.relays]
-        return [endpoint(*each) for peer in offering[:_RELAYS_MAX] for each in peer.endpoints]
+        return [endpoint(*each) for peer in offering[:RELAYS_MAX] for each in peer.endpoints]
 
     def learn(self, message: NetworkMap) -> None:
         """Applies a network map from a coordinator."""
@@ -124,6 +129,7 @@ class Membership:
         for node_id in message.removed:
             self._map.pop(node_id, None)
         self._replicas, self._digest = message.replicas, message.digest
+        self.lookups.enabled = message.partial
         self._dirty.set()
         self._take()
 
@@ -155,6 +161,7 @@ class Membership:
 
     def _serialized(self) -> bytes:
         message = NetworkMap(full=True, peers=self._map.values(), replicas=self._replicas, digest=self._digest)
+        message.partial = self.lookups.enabled
         return frame(message.SerializeToString(), fabric=self._fabric)
 
     def _save(self, data: bytes) -> bool:

@@ -30,6 +30,7 @@ from cloudless.agent.overlay import metrics, quic
 from cloudless.agent.overlay.dialer import Dialer
 from cloudless.agent.overlay.directions import Directions
 from cloudless.agent.overlay.fastpath import FastPath, why_unavailable
+from cloudless.agent.overlay.lookups import Lookups
 from cloudless.agent.overlay.nat_discovery import NatTraversal
 from cloudless.agent.overlay.peer_metrics import PeerMetrics
 from cloudless.agent.overlay.peer_state import PeerState, Session
@@ -43,7 +44,7 @@ from cloudless.core.overlay import packets, paths
 from cloudless.core.overlay.diagnosis import OPEN_PORT
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.paths import Endpoint, Path, SessionAction
-from cloudless.core.overlay.routing import Peer
+from cloudless.core.overlay.routing import Peer, block_of
 from cloudless.core.overlay.subnets import endpoint as format_endpoint
 from cloudless.errors import NotFound, Unavailable
 from cloudless.identity.credentials import Credentials
@@ -88,7 +89,11 @@ class Mesh:
         relay: NodeRelay | None = None,
         directions: Directions | None = None,
         other: Callable[[bytes, Endpoint], None] = lambda datagram, source: None,
+        lookups: Lookups | None = None,
     ) -> None:
+        self._lookups = lookups or Lookups()
+        self._held: dict[Session, list[QuicEvent]] = {}  # the handshake and greeting of peers that are being looked up
+        self._closed = False
         self._directions = directions or Directions()
         self._other = other
         self._roster = PeerTable(credentials.spiffe_id)
@@ -124,6 +129,7 @@ class Mesh:
             self._forget(neighbour, why)
         if self._fast is not None:
             self._fast.route(self._roster.owners, here=self._roster.who.name)
+        self._lookups.settle(lambda key: key in self._roster.neighbours or key in self._roster.owners)
 
     @property
     def neighbours(self) -> Mapping[str, PeerState]:
@@ -132,6 +138,7 @@ class Mesh:
 
     def close(self) -> None:
         """Closes every session, and notifies the peers."""
+        self._closed = True
         for neighbour in self._roster.neighbours.values():
             self._forget(neighbour, "the agent is shutting down")
         for session in set(self._wire.sessions.values()):
@@ -141,8 +148,13 @@ class Mesh:
 
     def meet(self, node_id: str) -> None:
         """A peer has asked this node to begin a session with it."""
-        neighbour = self._roster.neighbours.get(node_id)
-        if neighbour is not None:
+        if node_id in self._roster.neighbours:
+            self._meet_known(node_id)
+        else:
+            self._lookups.ask(node_id, partial(self._meet_known, node_id))
+
+    def _meet_known(self, node_id: str) -> None:
+        if not self._closed and (neighbour := self._roster.neighbours.get(node_id)) is not None:
             self._dialler.meet(neighbour)
 
     def unreachable(self) -> dict[str, str]:
@@ -192,8 +204,7 @@ class Mesh:
                 continue
             neighbour = self._roster.neighbours.get(self._roster.owner(addresses[1]))
             if neighbour is None:
-                metrics.DROPPED.labels("destination").inc()
-                self._refuse(packet)
+                self._look_up(packet, block_of(addresses[1]))
                 continue
             session = neighbour.current
             if session is None:
@@ -208,6 +219,25 @@ class Mesh:
         metrics.PACKETS_SENT.inc(count)
         for session in touched:
             self._wire.transmit(session)
+
+    def _look_up(self, packet: bytes, block: int) -> None:
+        """Holds a packet for an unknown destination while the coordinators are asked, or else refuses it."""
+        resume = partial(self._carry_or_refuse, packet, block)
+        if block not in self._roster.owners and self._lookups.ask(block, resume):
+            return
+        if self._lookups.is_pending(block):
+            metrics.DROPPED.labels("queue").inc()  # a refusal would end a connection that may yet succeed
+        else:
+            resume()
+
+    def _carry_or_refuse(self, packet: bytes, block: int) -> None:
+        if self._closed:
+            return
+        if self._roster.owners.get(block) in self._roster.neighbours:
+            self.carry([packet])
+        else:
+            metrics.DROPPED.labels("destination").inc()
+            self._refuse(packet)
 
     def _put(self, session: Session, packet: bytes) -> bool:
         if quic.waiting(session.connection) >= QUEUE_PACKETS:
@@ -298,9 +328,29 @@ class Mesh:
             if isinstance(event, DatagramFrameReceived):
                 self._take(session, event.data, now)
             else:
-                self._handle_rare(session, event, now)
+                if not self._hold(session, event):
+                    self._handle_rare(session, event, now)
                 rare = True
         return rare
+
+    def _hold(self, session: Session, event: QuicEvent) -> bool:
+        """Defers the admission of a caller that a partial map lacks. Its session carries nothing meanwhile."""
+        if isinstance(event, HandshakeCompleted) and self._lookups.enabled and not session.expected:
+            name = self._roster.stranger(event.peer_certificates)
+            if name and self._lookups.ask(name, partial(self._release, session)):
+                self._held[session] = [event]
+                return True
+        elif isinstance(event, StreamDataReceived) and len(self._held.get(session, ())) == 1:
+            self._held[session].append(event)
+            return True
+        return False
+
+    def _release(self, session: Session) -> None:
+        events = self._held.pop(session)
+        if session in self._arriving and not session.connection.is_closing():
+            for event in events:
+                self._handle_rare(session, event, time.monotonic())
+            self._wire.transmit(session)
 
     def _take(self, session: Session, packet: bytes, now: float) -> None:
         addresses = packets.addresses(packet, self._ipv6)
@@ -346,6 +396,9 @@ class Mesh:
     async def reach(self, node_id: str, *, anew: bool = True) -> PeerState:
         """Returns a peer once it has a session or dialling has failed. Without a session, dials immediately if `anew`,
         else only if its backoff has elapsed. Raises NotFound."""
+        answered = asyncio.Event()
+        if node_id not in self._roster.neighbours and self._lookups.ask(node_id, answered.set):
+            await answered.wait()
         neighbour = self._roster.neighbours.get(node_id)
         if neighbour is None:
             raise NotFound(f"node {node_id} is not in the overlay network", reason="NotInOverlay")

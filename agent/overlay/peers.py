@@ -70,6 +70,15 @@ class PeerTable:
             if path.alias or path.endpoint in self.neighbours[node_id].peer.endpoints:
                 yield self.neighbours[node_id]
 
+    def stranger(self, certificates: Sequence[x509.Certificate]) -> str:
+        """The name in a verified certificate, if it is of a node of this fabric that is not in the table."""
+        try:
+            who = read_certificate(certificates[0].public_bytes(Encoding.PEM)).spiffe_id
+        except (CloudlessError, IndexError):
+            return ""
+        is_node = who.kind == NODE and who.trust_domain == self.who.trust_domain
+        return who.name if is_node and who.name not in self.neighbours else ""
+
     def identify(self, session: Session, certificates: Sequence[x509.Certificate]) -> str:
         """Identifies the peer from its certificate, which TLS has verified. Returns the reason if it is rejected."""
         if not certificates:

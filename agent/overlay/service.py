@@ -270,6 +270,7 @@ class Overlay:
             relay=relay,
             directions=self.directions,
             other=self._called,
+            lookups=self._membership.lookups,
         )
         self._mesh = mesh
         mesh.update(self._membership.everybody())  # before the packets that are already queued

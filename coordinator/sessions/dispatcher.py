@@ -133,7 +133,7 @@ class Dispatcher:
             self._changed_nodes.update(dict.fromkeys(changed))
             return
         if self.maps.follow(state.nodes, changed):
-            self._to_all([session.network_changed for session in self.sessions.values()])
+            self._to_all([session.network_changed for session in self.sessions.values() if session.needs_network()])
 
     def _coordinators_changed(self) -> None:
         self.on_coordinators_changed()

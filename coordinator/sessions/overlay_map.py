@@ -2,21 +2,29 @@
 
 All sessions share one map, so each change is processed and encoded once for thousands of nodes. A node reports its map
 version when it connects, and receives nothing if that version is current.
+
+A node that joins a large fabric gets a partial map instead, with the peers that it asks for (`MapView`).
 """
 
 from __future__ import annotations
 
 import hashlib
+import heapq
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer
+from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer, NodeEndpoints
 from cloudless.core.model import Node
-from cloudless.core.overlay.subnets import parse_endpoint
+from cloudless.core.overlay.routing import RELAYS_MAX
+from cloudless.core.overlay.subnets import lies_in, parse_endpoint
 
 _CHANGES_KEPT: Final = 4096  # a node that is further behind gets the full map
 _DIGEST_BYTES: Final = 16
+SMALL_NODES_MAX: Final = 256  # up to this size, all nodes get the whole map
+PARTIAL_PEERS_MAX: Final = 256  # a node that needs more peers gets the whole map
+_NAME_LENGTH_MAX: Final = 253
+_SEEDS: Final = 8  # peers that a node can ask for the coordinators' addresses, even if it talks to nobody
 
 
 class NetworkMaps:
@@ -32,6 +40,10 @@ class NetworkMaps:
         self._changes: deque[tuple[int, str]] = deque(maxlen=_CHANGES_KEPT)
         self._forgotten = 0  # the version of the newest change that was dropped
         self._messages: dict[int, NetworkMap] = {}  # cached updates, by the node's version
+        self._relays: set[str] = set()
+        self._outside: set[str] = set()  # nodes with a subnet outside `replicas`, which needs its own route
+        self.common: set[str] = set()  # the peers in every partial map
+        self.changed: set[str] = set()  # by the last `follow`
 
     @property
     def digest(self) -> bytes:
@@ -41,12 +53,23 @@ class NetworkMaps:
     def __contains__(self, node_id: str) -> bool:
         return node_id in self._peers
 
+    @property
+    def is_small(self) -> bool:
+        return len(self._peers) <= SMALL_NODES_MAX
+
+    def partial(self, node_ids: Iterable[str]) -> NetworkMap:
+        peers = [self._peers[node_id] for node_id in sorted(node_ids)]
+        return NetworkMap(full=True, partial=True, replicas=self.replicas, peers=peers)
+
     def follow(self, nodes: Mapping[str, Node], changed: Iterable[str] | None = None) -> bool:
         """Updates the map for the `changed` nodes (None: all). Returns whether the map changed."""
-        before = self.version
+        self.changed = set()
         for node_id in sorted(set(nodes) | set(self._peers)) if changed is None else changed:
             self._put(node_id, _peer(nodes.get(node_id)))
-        return self.version != before
+        if self.changed:
+            seeds, relays = heapq.nsmallest(_SEEDS, self._peers), heapq.nsmallest(RELAYS_MAX, self._relays)
+            self.common = {*seeds, *relays, *self._outside}
+        return bool(self.changed)
 
     def since(self, version: int | None) -> NetworkMap:
         """The update for a node that has `version` of the map. Pass None if it has no map from this coordinator."""
@@ -62,9 +85,16 @@ class NetworkMaps:
             return
         if before is not None:
             self._sum -= _hash(self._peers.pop(node_id))
+            self._relays.discard(node_id)
+            self._outside.discard(node_id)
         if peer is not None:
             self._peers[node_id] = peer
             self._sum += _hash(peer)
+            if peer.relays:
+                self._relays.add(node_id)
+            if not all(lies_in(subnet, [self.replicas]) for subnet in peer.subnets):
+                self._outside.add(node_id)
+        self.changed.add(node_id)
         self._sum %= 1 << (8 * _DIGEST_BYTES)
         self.version += 1
         if len(self._changes) == _CHANGES_KEPT:
@@ -83,6 +113,43 @@ class NetworkMaps:
             else:
                 message.removed.append(node_id)
         return message
+
+
+class MapView:
+    """What one session was sent of the map. A whole map never becomes partial, and a partial one loses only nodes that
+    left, so no peer that is in use is taken away."""
+
+    def __init__(self, maps: NetworkMaps, node_id: str, *, known: bytes) -> None:
+        self._maps = maps
+        self._node_id = node_id
+        self._version = maps.version if known == maps.digest else None  # of the node's whole map; None: it has none
+        self._wanted: set[str] = set()
+        self._sent = b""  # the hash of the last partial map; empty if the node has none
+
+    def is_affected(self) -> bool:
+        """Whether the last `follow` may concern this node."""
+        maps, wanted = self._maps, self._wanted
+        return not self._sent or maps.is_small or not wanted.isdisjoint(maps.changed) or not maps.common <= wanted
+
+    def update(self, asked: NodeEndpoints, owners: Mapping[int, str]) -> NetworkMap | None:
+        """The message to send, if any. `owners`: the node of each block of addresses."""
+        maps = self._maps
+        if self._version is None and asked.takes_partial and not maps.is_small and self._want(asked, owners):
+            message = maps.partial(filter(maps.__contains__, self._wanted))
+            before, self._sent = self._sent, hashlib.sha256(message.SerializeToString()).digest()
+            return None if before == self._sent else message
+        version, self._version, self._sent = self._version, maps.version, b""
+        self._wanted.clear()
+        return None if version == maps.version else maps.since(version)
+
+    def _want(self, asked: NodeEndpoints, owners: Mapping[int, str]) -> bool:
+        """Adds the requested peers, even those that have yet to enter the map. False if they are too many."""
+        if max(len(asked.wanted_nodes), len(asked.wanted_blocks)) > PARTIAL_PEERS_MAX:
+            return False
+        self._wanted.update([self._node_id], self._maps.common)
+        self._wanted.update(node_id for node_id in asked.wanted_nodes if len(node_id) <= _NAME_LENGTH_MAX)
+        self._wanted.update(owners[block] for block in asked.wanted_blocks if block in owners)
+        return len(self._wanted) <= PARTIAL_PEERS_MAX
 
 
 def _peer(node: Node | None) -> NetworkPeer | None:

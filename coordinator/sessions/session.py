@@ -29,7 +29,7 @@ from cloudless.coordinator.core.health.heartbeat_interval import node_interval_m
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
-from cloudless.coordinator.sessions.overlay_map import NetworkMaps
+from cloudless.coordinator.sessions.overlay_map import MapView, NetworkMaps
 from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed, RolePeer
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.status_recorder import (
@@ -152,7 +152,7 @@ class AgentSession:
         self._call = call  # asks another node to start an overlay session with this node
         self._wake = wake
         self._endpoints: session_pb2.NodeEndpoints | None = None  # None: the node is not in the overlay network
-        self._map_version: int | None = None  # the last version sent; None: none yet
+        self._map_view: MapView | None = None
         self._network_due = False
         # Set for a removed node: the error that ends the session once the node is notified.
         self._dismissal: CloudlessError | None = None
@@ -183,6 +183,10 @@ class AgentSession:
         if self._catalogue is not None:
             self._catalogue_due = True
             self._write_due.set()
+
+    def needs_network(self) -> bool:
+        """Whether the latest change of the map may concern this node."""
+        return self._map_view is not None and self._map_view.is_affected()
 
     def network_changed(self) -> None:
         """Sends the node the changes of the overlay network's map."""
@@ -310,8 +314,8 @@ class AgentSession:
         self._recorder.take_heartbeat()
 
     def _on_endpoints(self, endpoints: session_pb2.NodeEndpoints) -> None:
-        if self._endpoints is None and self._maps is not None and endpoints.known == self._maps.digest:
-            self._map_version = self._maps.version
+        if self._endpoints is None and self._maps is not None:
+            self._map_view = MapView(self._maps, self.node_id, known=endpoints.known)
         self._endpoints = endpoints
         self._recorder.take_endpoints(endpoints)
         self.network_changed()
@@ -481,14 +485,13 @@ class AgentSession:
 
     async def _send_network(self) -> None:
         self._network_due = False
-        if self._maps is None or self._endpoints is None or self._map_version == self._maps.version:
+        if self._maps is None or self._endpoints is None or self._map_view is None:
             return
         node = self._store.snapshot.state.nodes.get(self.node_id)
         if node is None or node.network is None or self.node_id not in self._maps:
             return  # a map without this node would imply that it has no subnet
-        version, message = self._maps.version, self._maps.since(self._map_version)
-        await self._send(network=message)
-        self._map_version = version
+        if (message := self._map_view.update(self._endpoints, self._store.snapshot.state.subnets)) is not None:
+            await self._send(network=message)
 
     async def _send(self, **message: Any) -> None:
         await self._stream.send(session_pb2.ConnectResponse(**message))

@@ -12,6 +12,8 @@ agent's backoff. For each number of agents, it reports:
 The largest number is then held for `--hold` seconds. After a third of that, the coordinator is killed and restarted.
 
 .venv/bin/python test/bench/bench_agents.py [--agents 5000] [--sizes 1000,5000,10000] [--hold 300]
+
+With `--join`, each size only joins a new fabric, and is compared with the size before it.
 """
 
 from __future__ import annotations
@@ -49,6 +51,7 @@ AT_ONCE = 64
 ENROL_AT_ONCE = 8  # the enrolment listener admits few concurrent calls
 RSS_MIB_MAX = 2048  # half of a small server with 4 GiB
 WRITES_PER_S = 100
+REPLICAS = "10.128.0.0/10"  # the default network has subnets for 8,192 nodes
 Row = dict[str, Any]
 
 
@@ -407,6 +410,46 @@ async def measure(
     return rows
 
 
+async def join(coordinator: Coordinator, size: int) -> Row:
+    """What it takes until all agents of a new fabric are ready and have their subnets."""
+    pid, listening = coordinator.process.pid, coordinator.listening
+    admin = contexts.load(coordinator.data / "admin.yaml").get().credentials()
+    bench = Bench(pid, listening["api"], listening["metrics"], admin)
+    credentials = await bench.enrol(listening["enroll"], size)
+    began, cpu = time.perf_counter(), cpu_s(pid)
+    try:
+        await bench.connect(credentials)
+        await bench.until_ready(120)
+        return {
+            "agents": size,
+            "ready_s": time.perf_counter() - began,
+            "cpu_s": cpu_s(pid) - cpu,
+            "rss_mib": rss_mib(pid),
+            "wire_mib": bench.wire_bytes() / 2**20,
+            "false_loss": await unreachable_so_far(bench.metrics),
+            "sessions_ended": sum(bool(agent.lost) for agent in bench.agents),
+        }
+    finally:
+        for agent in bench.agents:
+            agent.close()
+
+
+def compare_joins(directory: Path, sizes: list[int]) -> None:
+    rows: list[Row] = []
+    for size in sizes:
+        with tempfile.TemporaryDirectory(dir=directory) as scratch:
+            coordinator = Coordinator(Path(scratch), {"network-replicas": REPLICAS})
+            try:
+                row = uvloop.run(join(coordinator, size))
+            finally:
+                coordinator.kill()
+        for name, value in row.items():
+            ratio = f"{value / rows[-1][name]:8.2f} x" if rows and rows[-1][name] else ""
+            print(f"{name:<16}{value:>10,.1f}{ratio}", flush=True)
+        rows.append(row)
+    OUT.with_name("agents-join.json").write_text(json.dumps(rows, indent=2) + "\n")
+
+
 def held_against(row: Row) -> str:
     """The targets that were missed; empty if all were met."""
     found = []
@@ -439,17 +482,21 @@ def main() -> None:
     parser.add_argument("--heartbeat", help="a fixed interval instead of the adaptive one, such as 1s")
     parser.add_argument("--hold", type=float, default=300.0, help="seconds to hold the largest number; 0: no restart")
     parser.add_argument("--directory", type=Path, default=OUT.parent)
+    parser.add_argument("--join", action="store_true", help="only compare how the sizes join")
     options = parser.parse_args()
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     for folder in (options.directory, OUT.parent):
         folder.mkdir(parents=True, exist_ok=True)
-    directory = Path(tempfile.mkdtemp(prefix="agents-", dir=options.directory))
     sizes = sorted({size for size in (100, 1000) if size < options.agents} | {options.agents})
     if options.sizes:
         sizes = sorted(int(size) for size in options.sizes.split(","))
+    if options.join:
+        compare_joins(options.directory, sizes)
+        return
+    directory = Path(tempfile.mkdtemp(prefix="agents-", dir=options.directory))
     fixed = {"session-heartbeat-interval": options.heartbeat, "session-heartbeat-rate-max": "0"}
-    coordinator = Coordinator(directory, fixed if options.heartbeat else {})
+    coordinator = Coordinator(directory, {"network-replicas": REPLICAS, **(fixed if options.heartbeat else {})})
     try:
         rows = uvloop.run(measure(coordinator, sizes, options.seconds, asked=options.agents, hold_s=options.hold))
     finally:

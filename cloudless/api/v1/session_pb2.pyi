@@ -143,7 +143,7 @@ class ServiceName(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class NodeEndpoints(_message.Message):
-    __slots__ = ("subnet", "held", "port", "addresses", "known", "outside", "relays")
+    __slots__ = ("subnet", "held", "port", "addresses", "known", "outside", "relays", "takes_partial", "wanted_nodes", "wanted_blocks")
     SUBNET_FIELD_NUMBER: _ClassVar[int]
     HELD_FIELD_NUMBER: _ClassVar[int]
     PORT_FIELD_NUMBER: _ClassVar[int]
@@ -151,6 +151,9 @@ class NodeEndpoints(_message.Message):
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     OUTSIDE_FIELD_NUMBER: _ClassVar[int]
     RELAYS_FIELD_NUMBER: _ClassVar[int]
+    TAKES_PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    WANTED_NODES_FIELD_NUMBER: _ClassVar[int]
+    WANTED_BLOCKS_FIELD_NUMBER: _ClassVar[int]
     subnet: str
     held: _containers.RepeatedScalarFieldContainer[str]
     port: int
@@ -158,7 +161,10 @@ class NodeEndpoints(_message.Message):
     known: bytes
     outside: _containers.RepeatedScalarFieldContainer[str]
     relays: bool
-    def __init__(self, subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., known: _Optional[bytes] = ..., outside: _Optional[_Iterable[str]] = ..., relays: bool = ...) -> None: ...
+    takes_partial: bool
+    wanted_nodes: _containers.RepeatedScalarFieldContainer[str]
+    wanted_blocks: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., known: _Optional[bytes] = ..., outside: _Optional[_Iterable[str]] = ..., relays: bool = ..., takes_partial: bool = ..., wanted_nodes: _Optional[_Iterable[str]] = ..., wanted_blocks: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CallBack(_message.Message):
     __slots__ = ("node_id",)
@@ -167,18 +173,20 @@ class CallBack(_message.Message):
     def __init__(self, node_id: _Optional[str] = ...) -> None: ...
 
 class NetworkMap(_message.Message):
-    __slots__ = ("full", "peers", "removed", "replicas", "digest")
+    __slots__ = ("full", "peers", "removed", "replicas", "digest", "partial")
     FULL_FIELD_NUMBER: _ClassVar[int]
     PEERS_FIELD_NUMBER: _ClassVar[int]
     REMOVED_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
     full: bool
     peers: _containers.RepeatedCompositeFieldContainer[NetworkPeer]
     removed: _containers.RepeatedScalarFieldContainer[str]
     replicas: str
     digest: bytes
-    def __init__(self, full: bool = ..., peers: _Optional[_Iterable[_Union[NetworkPeer, _Mapping]]] = ..., removed: _Optional[_Iterable[str]] = ..., replicas: _Optional[str] = ..., digest: _Optional[bytes] = ...) -> None: ...
+    partial: bool
+    def __init__(self, full: bool = ..., peers: _Optional[_Iterable[_Union[NetworkPeer, _Mapping]]] = ..., removed: _Optional[_Iterable[str]] = ..., replicas: _Optional[str] = ..., digest: _Optional[bytes] = ..., partial: bool = ...) -> None: ...
 
 class NetworkPeer(_message.Message):
     __slots__ = ("node_id", "public_key_sha256", "subnets", "endpoints", "nat_addresses", "relays")

@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.core.overlay.subnets import blocks, lies_in
 
 _BLOCK_BITS: Final = 8
+RELAYS_MAX: Final = 4  # a node uses the first relay nodes, by id
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,3 +41,8 @@ def beside(peers: Iterable[Peer], network: str) -> dict[str, list[str]]:
 def owner(known: Mapping[int, str], address: bytes) -> str:
     """The node that owns this IPv4 address (4 bytes); empty if none does."""
     return known.get(int.from_bytes(address, "big") >> _BLOCK_BITS, "")
+
+
+def block_of(address: bytes) -> int:
+    """The block that holds this IPv4 address (4 bytes)."""
+    return int.from_bytes(address, "big") >> _BLOCK_BITS

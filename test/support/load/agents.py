@@ -246,6 +246,7 @@ class LoadAgent(asyncio.Protocol):
                 self._report(session_pb2.ReplicaReport(full=True, replicas=running))
                 if (network := self.network) is not None:
                     told = session_pb2.NodeEndpoints(port=7946, addresses=[network.address], known=network.map_digest)
+                    told.takes_partial = not network.map_digest
                     self._transport.write(self._data(session_pb2.ConnectRequest(endpoints=told)))
                 # Spread over the interval, like agents that started at random times.
                 delay_s = random.Random(self.name).random() * self._interval_s

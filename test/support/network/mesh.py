@@ -12,6 +12,7 @@ from ipaddress import IPv6Address
 from typing import Any, Final
 
 from cloudless.agent.overlay.fastpath import FastPath
+from cloudless.agent.overlay.lookups import Lookups
 from cloudless.agent.overlay.mesh import Mesh
 from cloudless.agent.overlay.nat_discovery import NatTraversal
 from cloudless.agent.overlay.relaying import NodeRelay
@@ -54,6 +55,7 @@ class MeshNode:
         fast: bool = False,
         relays: tuple[str, ...] = (),
         relay_bytes: int = 0,
+        lookups: Lookups | None = None,
     ) -> None:
         self.name = name
         self.credentials = credentials
@@ -76,6 +78,7 @@ class MeshNode:
             outside=self.outside,
             fast=self.fast,
             ipv6=IPV6,
+            lookups=lookups,
             relay=NodeRelay(self.socket, peers, bytes_per_s=relay_bytes) if relay_bytes else None,
         )
         loop = asyncio.get_running_loop()
