@@ -23,6 +23,8 @@ from cloudless.errors import Compacted, Unavailable, WatchLagged
 WATCHERS = Gauge("cloudless_store_watchers", "Open watches of the store.")
 
 WATCH_BATCHES = 8192  # batches kept for watchers; a watcher further behind gets WatchLagged
+# A batch may hold hundreds of changes and events. Beyond this many in all, only unread batches are kept.
+WATCH_ITEMS = 32_768
 TAKEN_MAX = 256  # batches per `take_several`
 _RELEASE_EVERY = 64  # batches between two releases of old states
 
@@ -53,6 +55,7 @@ class Feed(Generic[S]):
 
     def __init__(self, index: int) -> None:
         self._batches: dict[int, Batch[S]] = {}  # by number, ascending without a gap
+        self._items = 0  # changes and events in the ring
         self._oldest = 0
         self._next = 0
         self._known_from = index  # every batch with a greater index is in the ring
@@ -72,6 +75,7 @@ class Feed(Generic[S]):
         """Resets the feed to a snapshot at `index`. The changes in between are unknown, so every watcher gets Compacted
         and must list again."""
         self._batches.clear()
+        self._items = 0
         self._next += 1  # even a watch that had read everything is behind now
         self._oldest = self._replaced_at = self._next
         self._known_from = self._newest_index = index
@@ -83,17 +87,25 @@ class Feed(Generic[S]):
             return
         self._batches[self._next] = Batch(index, applied.changes, applied.events, applied.state, applied.traceparent)
         self._next += 1
+        self._items += len(applied.changes) + len(applied.events)
         if len(self._batches) > WATCH_BATCHES:
-            self._known_from = self._batches.pop(self._oldest).index
-            self._oldest += 1
+            self._drop_oldest()
         if self._next % _RELEASE_EVERY == 0:
             self._release()
         if self._waiting:  # of consecutive entries, only the first finds waiters
             self.wake()
 
+    def _drop_oldest(self) -> None:
+        batch = self._batches.pop(self._oldest)
+        self._items -= len(batch.changes) + len(batch.events)
+        self._known_from = batch.index
+        self._oldest += 1
+
     def _release(self) -> None:
-        """Releases the states that every open watch has read."""
+        """Releases the states, and the excess of batches, that every open watch has read."""
         unread = min((watch.number for watch in self._watches), default=self._next)
+        while self._items > WATCH_ITEMS and self._oldest < min(unread, self._next - _RELEASE_EVERY):
+            self._drop_oldest()
         for number in range(max(self._with_state_from, self._oldest), unread):
             batch = self._batches[number]
             self._batches[number] = Batch(batch.index, batch.changes, batch.events, None, batch.traceparent)

@@ -426,6 +426,7 @@ async def join(coordinator: Coordinator, size: int) -> Row:
             "cpu_s": cpu_s(pid) - cpu,
             "rss_mib": rss_mib(pid),
             "wire_mib": bench.wire_bytes() / 2**20,
+            "whole_maps": sum(bool(agent.network.map_digest) for agent in bench.agents),
             "false_loss": await unreachable_so_far(bench.metrics),
             "sessions_ended": sum(bool(agent.lost) for agent in bench.agents),
         }
