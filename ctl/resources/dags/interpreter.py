@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import os
 import shutil
@@ -23,6 +24,7 @@ from cloudless.resources.workflow.airflow.description import Description
 
 PYTHON_VARIABLE: Final = "CLOUDLESS_AIRFLOW_PYTHON"
 _ENVIRONMENTS_KEPT: Final = 3
+_FREE_BYTES_MIN: Final = 32 * 2**20
 
 
 def stage(code: Mapping[str, Path], target: Path) -> None:
@@ -75,10 +77,15 @@ def python_with(app: App, requirements: Sequence[str]) -> str:
     prefix = cache / hashlib.sha256("\n".join((sys.version, *requirements)).encode()).hexdigest()[:16]
     if not prefix.exists():
         app.note(f"installing {requirements[0]} and the DAGs' requirements into {prefix}, once")
-        cache.mkdir(parents=True, exist_ok=True)
-        for old in sorted(cache.glob("[!.]*"), key=os.path.getmtime)[:-_ENVIRONMENTS_KEPT]:
-            shutil.rmtree(old, ignore_errors=True)
-        _install(prefix, requirements)
+        try:
+            cache.mkdir(parents=True, exist_ok=True)
+            for old in sorted(cache.glob("[!.]*"), key=os.path.getmtime)[:-_ENVIRONMENTS_KEPT]:
+                shutil.rmtree(old, ignore_errors=True)
+            _install(prefix, requirements)
+        except OSError as error:
+            message = f"cannot install Airflow into {cache}: {error}"
+            remedy = "set XDG_CACHE_HOME to a writable directory with free space"
+            raise FailedPrecondition(message, reason="AirflowFailed", remedy=remedy) from None
     prefix.touch()
     return str(prefix / "bin/python")
 
@@ -88,9 +95,16 @@ def _install(prefix: Path, requirements: Sequence[str]) -> None:
     with tempfile.TemporaryDirectory(prefix=".", dir=prefix.parent) as work:
         partial, listed = Path(work, "venv"), Path(work, "requirements.txt")
         listed.write_text("\n".join(requirements), encoding="utf-8")
-        _run([sys.executable, "-m", "venv", str(partial)], "create a virtual environment", remedy)
         pip = [str(partial / "bin/python"), "-I", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-        _run([*pip, "--no-compile", f"--requirement={listed}"], "install the requirements", remedy)
+        try:
+            _run([sys.executable, "-m", "venv", str(partial)], "create a virtual environment", remedy)
+            _run([*pip, "--no-compile", f"--requirement={listed}"], "install the requirements", remedy)
+        except FailedPrecondition as error:
+            # venv hides the output of ensurepip, so its error does not name a full disk.
+            if f"[Errno {errno.ENOSPC}]" not in str(error) and shutil.disk_usage(work).free >= _FREE_BYTES_MIN:
+                raise
+            remedy = f"a disk is full: free space in {prefix.parent} (XDG_CACHE_HOME) or the temporary directory"
+            raise FailedPrecondition(error.message, reason="AirflowFailed", remedy=remedy) from None
         if not prefix.exists():  # another command may have been faster
             partial.rename(prefix)
 
