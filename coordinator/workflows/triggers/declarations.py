@@ -64,8 +64,8 @@ def _declared(graph: Graph) -> Declarations:
     readers: dict[str, list[Node]] = {}
     writers: dict[str, list[Node]] = {}
     for node in definition.nodes:
-        for steps, datasets in ((readers, node.reads), (writers, node.writes)):
-            for dataset in dict.fromkeys(datasets):
+        for steps, named in ((readers, node.reads), (writers, node.writes)):
+            for dataset in dict.fromkeys(named):
                 steps.setdefault(dataset, []).append(node)
     timers = tuple(event for event in definition.start_events if event.wait.timer is not None)
     datasets = {*readers, *writers, *definition.freshness}.union(*definition.start_datasets)
