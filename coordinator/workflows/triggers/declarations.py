@@ -68,7 +68,7 @@ def _declared(graph: Graph) -> Declarations:
             for dataset in dict.fromkeys(named):
                 steps.setdefault(dataset, []).append(node)
     timers = tuple(event for event in definition.start_events if event.wait.timer is not None)
-    named = {*readers, *writers, *definition.freshness}.union(*definition.start_datasets)
+    datasets = {*readers, *writers, *definition.freshness}.union(*definition.start_datasets)
     return Declarations(
-        messages, frozenset(each.id for each in definition.webhooks), timers, readers, writers, tuple(sorted(named))
+        messages, frozenset(each.id for each in definition.webhooks), timers, readers, writers, tuple(sorted(datasets))
     )
