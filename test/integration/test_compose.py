@@ -18,9 +18,10 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose"), pytest
 
 BASE = "cloudless.local/base:test"
 WEB = "cloudless.local/web:test"
-PACKAGES = tuple(
-    "containerd runc mount nftables iproute2 tini catatonit e2fsprogs xfsprogs libnghttp2-14 haproxy".split()  # noqa: SIM905
-)
+PACKAGES = (
+    "containerd", "runc", "mount", "nftables", "iproute2", "tini", "catatonit", "e2fsprogs", "xfsprogs",
+    "libnghttp2-14", "haproxy", "wireguard-tools", "wireguard-go",
+)  # fmt: skip
 COMPILER = ("gcc", "libc6-dev", "libpython3-dev")
 SINGLE = ("-f", "docker-compose.yml")
 THREE = (*SINGLE, "-f", "docker-compose.ha.yml")
