@@ -54,8 +54,13 @@ def is_counted(device: Device) -> bool:
 
 
 def access_name(device: Device) -> str:
-    """What a policy or a grant must allow. A counted request may get any device of its kind."""
+    """What a grant must allow. A counted request may get any device of its kind."""
     return f"{device.cdi}=*" if is_counted(device) else device.host_path or device.cdi
+
+
+def policy_names(device: Device) -> list[str]:
+    """What policies must allow. Stored policies may list single GPUs, and expect a count to mean the first ones."""
+    return [f"{device.cdi}={n}" for n in range(device.count or 1)] if is_counted(device) else [access_name(device)]
 
 
 def split_entry(entry: str) -> tuple[str, bool]:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.access.core.policy.view import key_of, view_of
-from cloudless.core.host_access import access_name, is_written
+from cloudless.core.host_access import is_written, policy_names
 from cloudless.core.rules.security import displaced_by
 from cloudless.core.spec import (
     Container,
@@ -124,9 +124,10 @@ class Facts:
             if volume.host_path is not None
         ]
         found += [
-            Item(f"{path}.devices[{n}]", ("device", access_name(device), False))
+            Item(f"{path}.devices[{n}]", ("device", name, False))
             for path, container in self._containers
             for n, device in enumerate(container.devices)
+            for name in policy_names(device)
         ]
         return tuple(found)
 

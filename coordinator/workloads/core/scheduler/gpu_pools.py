@@ -6,21 +6,22 @@ from collections.abc import Collection, Iterable
 
 import numpy as np
 
+from cloudless.coordinator.access.core.policy.gpu_access import device_filter
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.gpu_claims import GPUS, claims_on
 from cloudless.coordinator.workloads.core.scheduler.filters import LENT_GPUS
 from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict
 from cloudless.coordinator.workloads.core.scheduler.table import NodeTable
 from cloudless.core import gpus
-from cloudless.core.model import GpuAllocation
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.model import CdiDevice, GpuAllocation, WorkloadRecord
 
 
 class GpuPools:
     """Evaluates node by node, and so skips the nodes that `static` rejects for not offering the devices."""
 
-    def __init__(self, state: State, table: NodeTable, spec: WorkloadSpec, static: Iterable[Verdict]) -> None:
-        self._state, self._table, self._spec = state, table, spec
+    def __init__(self, state: State, table: NodeTable, record: WorkloadRecord, static: Iterable[Verdict]) -> None:
+        self._state, self._table, self._spec = state, table, record.spec
+        self._allowed = device_filter(state, record.metadata.namespace, record.spec)
         self.verdict = Verdict(GPUS, np.zeros(len(table), np.int32), [])
         offering = np.ones(len(table), np.bool_)
         for each in static:
@@ -42,14 +43,17 @@ class GpuPools:
         """How many of `count` replicas would get their devices once these replicas have stopped."""
         claims = claims_on(self._state, self._table.ids[row], without=replica_ids)
         for placed in range(count):
-            found = gpus.allocate(self._spec, self._table.nodes[row].device.cdi_devices, claims)
+            found = gpus.allocate(self._spec, self._devices(row), claims)
             if isinstance(found, str):
                 return placed
             claims.append(found)
         return count
 
+    def _devices(self, row: int) -> list[CdiDevice]:
+        return list(filter(self._allowed, self._table.nodes[row].device.cdi_devices))
+
     def _judge(self, row: int) -> None:
-        found = gpus.allocate(self._spec, self._table.nodes[row].device.cdi_devices, self._claims[row])
+        found = gpus.allocate(self._spec, self._devices(row), self._claims[row])
         if isinstance(found, str):
             self.verdict.reject(row, found)
         else:

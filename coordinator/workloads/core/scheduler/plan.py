@@ -106,7 +106,7 @@ class Planner:
         self._terms = self._domain_counts(around.terms, static)
         required_terms = affinity_columns.verdicts(self._terms, nodes=len(table))
         capacities = [judge_capacity(table, room) for room in filters.capacity_filters(self._fragment)]
-        self.gpus = GpuPools(state, table, record.spec, static) if uses_devices(record.spec) else None
+        self.gpus = GpuPools(state, table, record, static) if uses_devices(record.spec) else None
         capacities += [self.gpus.verdict] if self.gpus else []
         self.me = (record.metadata.namespace, record.metadata.name)
         self._sharing = port_sharing.may_share(record.spec) and schema_of_all(state) >= port_sharing.SCHEMA

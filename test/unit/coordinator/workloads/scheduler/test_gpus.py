@@ -4,15 +4,17 @@ from dataclasses import replace
 
 import pytest
 
+from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.records import recordable
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.gpus import allocate
 from cloudless.core.model import NodeState, OwnerTerms
+from cloudless.core.policy import HostAccessCondition, PolicyEffect, PolicyRule, PolicySpec
 from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate_spec
-from cloudless.core.spec import Container, Device, Ordinals, Rollout, WorkloadSpec, WorkloadType
+from cloudless.core.spec import Container, Device, Metadata, Ordinals, Rollout, WorkloadSpec, WorkloadType
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 from cloudless.testing.gpus import KIND, gpus
 
@@ -197,3 +199,22 @@ def test_the_old_replica_stays_if_stopping_it_is_useless_or_forbidden(asked, cha
 )
 def test_invalid_requests(asked, key):
     assert [each.path for each in validate_spec(asking(asked))] == [f"spec.containers[0].devices[0].{key}"]
+
+
+@pytest.mark.parametrize(
+    ("effect", "names", "expected"),
+    [
+        (PolicyEffect.ALLOW, ["*"], ["0", "1", "2"]),
+        (PolicyEffect.ALLOW, ["0"], ["0"]),
+        (PolicyEffect.ALLOW, ["0", "GPU-2"], ["0", "2"]),
+        (PolicyEffect.DENY, ["1"], ["0", "2"]),
+        (PolicyEffect.DENY, ["all"], ["0", "1", "2"]),
+    ],
+)
+def test_a_count_gets_only_the_gpus_that_a_policy_allows(effect, names, expected):
+    fabric = fabric_with(8, 8, 8)
+    assert fabric.put("web", asking(ONE, replicas=3)).result.accepted
+    rule = PolicyRule("gpus", effect, host_access=HostAccessCondition(devices=tuple(f"{KIND}={n}" for n in names)))
+    fabric.apply(PutPolicy(Metadata("gpus"), PolicySpec(rules=(rule,))))
+    fabric.settle()
+    assert given(fabric, "web") == expected
