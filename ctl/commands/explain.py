@@ -39,7 +39,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "text": "text", "number": "whole number", "switch": "true or false", "map": "map of text to text",
     "cpu": "CPUs, as in 250m, 0.5 or 2", "bytes": "size, as in 128Mi or 2Gi", "bitrate": "bit rate, as in 5Mbps",
     "duration": "duration, as in 30s or 1m30s", "pause": "duration, as in 30s or 1m30s, or manual",
-    "timeout": "duration, as in 30s or 1m30s, or none",
+    "timeout": "duration, as in 30s or 1m30s",
     "grace": "duration, as in 30s or 1m30s", "age": "duration, as in 30d or 12h",
     "port": "port number or name", "seconds": "whole number of seconds",
     "scalar_string": "text or number", "mode": "file mode, as in 0644",
