@@ -133,7 +133,7 @@ def test_a_viewer_is_offered_no_action(visit: Visit) -> None:
     expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
     navigation.get_by_role("link", name="Administration").click()
     pages = page.get_by_role("navigation", name="Section").get_by_role("link")
-    expect(pages).to_have_text(["Tokens", "Policies", "Quotas"])
+    expect(pages).to_have_text(["Tokens", "Private access", "Policies", "Quotas"])
 
     go(page, "/users")
     expect(page.get_by_role("alert")).to_contain_text("You do not have access")
