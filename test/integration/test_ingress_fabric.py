@@ -258,7 +258,12 @@ async def test_no_call_fails_while_agents_restart_and_crash(
     callers = [CALLER.format(node=each.name, home=each.labels["home"], image=image, command=command) for each in plans]
     manifests = "".join(callers) + NODE_PORT
     fabric.wait_coordinator()
-    await asyncio.to_thread(fabric.ctl, "image", "import", str(tmp_path / "caller.tar"))
+    await asyncio.to_thread(
+        fabric.wait_for,
+        lambda: fabric.ctl("image", "import", str(tmp_path / "caller.tar"), *(f"--node={each.name}" for each in plans)),
+        what="both agents to reconnect and take the image",
+        retry=(CloudlessError,),
+    )
     await asyncio.to_thread(fabric.ctl, "apply", "-f", "-", "--wait", "--timeout", "120s", stdin=manifests)
     await asyncio.to_thread(
         fabric.wait_for, lambda: not way(fabric, VPS.name, LAPTOP.name).relayed, what="a path", retry=(CloudlessError,)
