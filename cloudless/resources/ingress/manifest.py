@@ -77,7 +77,7 @@ class IngressManifest(Document):
                 "secret."
             ),
             "max_body_size_bytes": "Largest request body; no limit when left out.",
-            "timeout_ms": "Longest wait for a replica's response, or for more of it; 60s when left out. none: no limit.",
+            "timeout_ms": "Longest wait for a replica's response, or for more of it, or `none`; 60s when left out.",
             "basic_auth": "Asks for a user name and a password.",
             "forward_auth": "Asks a checker such as Authelia, Authentik or oauth2-proxy about each request.",
             "login": "Admits only these users and groups, after a login at the fabric's OpenID Connect provider.",
