@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import stat
 import sys
 from typing import Annotated, Any
 
@@ -17,7 +20,7 @@ from cloudless.ctl.commands.join import qr_code
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.terminal import terminal
-from cloudless.errors import NotFound
+from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.access import configuration, keys
 from cloudless.resources.access.model import ALL_NAMESPACES, GATEWAY_LABEL
 
@@ -64,7 +67,7 @@ def add(
     added = _add(app, ttl, name=name, public_key=public_key, namespaces=namespaces, gateway=gateway)
     endpoint = configuration.endpoint_of(added, endpoint)
     text = configuration.render(added, private_key=private_key, endpoint=endpoint)
-    formats.print_result(app, format, {**formats.plain(added), "configuration": text}, *text.splitlines())
+    _print_configuration(app, format, formats.plain(added), text, name=name)
     if private_key and (qr or (format == "table" and sys.stdout.isatty())):
         app.note(qr_code(text, columns=terminal.size()[0]))
     app.note(f"# {_summary(added.device)}{'; its private key is shown only now' if private_key else ''}")
@@ -156,6 +159,21 @@ def revoke(
         request = pb.RevokeAccessDeviceRequest(name=name, owner=owner)
         app.client.call("AccessDevice", "RevokeAccessDevice", request, write=True)
         app.print(f"device {name} revoked")
+
+
+def _print_configuration(app: App, format: str, added: dict[str, Any], text: str, *, name: str) -> None:
+    # A shell creates the file for everyone to read. Some streams have no descriptor, and some file systems no modes.
+    with contextlib.suppress(OSError):
+        if os.name == "posix" and stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
+            os.fchmod(sys.stdout.fileno(), 0o600)
+    try:
+        formats.print_result(app, format, {**added, "configuration": text}, *text.splitlines())
+        sys.stdout.flush()
+    except OSError as error:
+        raise FailedPrecondition(
+            f"device {name} was added, but its configuration cannot be written: {error.strerror}",
+            remedy=f"run `cloudlessctl access revoke {name}`, and add it again",
+        ) from error
 
 
 def _add(app: App, ttl: str, **fields: Any) -> Any:

@@ -11,12 +11,14 @@ from cloudless.manifest.foreign.nginx_annotations import NGINX, take_effects
 from cloudless.manifest.foreign.reading import Reader
 from cloudless.manifest.foreign.route_effects import (
     LONG_TIMEOUT,
+    MISSPELT_PRIVATE,
     NGINX_BODY_BYTES,
     PRIVATE,
     PROTECT,
     UNPROTECTED,
     Effects,
     asks_privacy,
+    misspells_private,
     realm_of,
 )
 from cloudless.manifest.foreign.traefik_rules import entry_point
@@ -92,6 +94,8 @@ def read_annotations(source: Reader, namespace: str, ingress_class: str = "") ->
     found.options.update(defaults)
     if PRIVATE in source and asks_privacy(source.word(PRIVATE)):
         found.options["private"] = True
+    for key in filter(misspells_private, source.names()):
+        source.refuse(key, *MISSPELT_PRIVATE)
     auth: dict[str, tuple[str, str]] = {}
     for key in source.names():
         (domain, _, name), value = key.rpartition("/"), source.peek(key).strip()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -15,6 +16,7 @@ UNPROTECTED: Final = "it may protect the routes, and cannot be honoured"
 PROTECT: Final = "remove it, and use a login, forward or basic authentication, or an allow list"
 LONG_TIMEOUT: Final = "24h"  # for a proxy without one: the longest that coordinators of every release accept
 PRIVATE: Final = "cloudless.dev/private"  # a label or an annotation
+MISSPELT_PRIVATE: Final = ("this key is unknown, so the routes would be public", f"write {PRIVATE}")
 NGINX_BODY_BYTES: Final = 2**20  # the default of client_max_body_size
 _EVERYONE: Final = ("0.0.0.0/0", "::/0")
 _PROTECTIONS: Final = ("allowFrom", "denyFrom", "basicAuth", "forwardAuth", "login", "private")
@@ -105,6 +107,10 @@ def listed(text: str) -> tuple[str, ...]:
 def asks_privacy(value: str) -> bool:
     """For the value of PRIVATE. A misspelt one must not publish a route."""
     return value.strip().lower() != "false"
+
+
+def misspells_private(key: str) -> bool:
+    return key != PRIVATE and bool(difflib.get_close_matches(PRIVATE, [key.lower()], cutoff=0.85))
 
 
 def realm_of(text: str) -> str:

@@ -7,7 +7,7 @@ from typing import Final
 
 from cloudless.manifest.foreign.compose.routers import Labelled, Router
 from cloudless.manifest.foreign.reading import Translation
-from cloudless.manifest.foreign.route_effects import listed
+from cloudless.manifest.foreign.route_effects import MISSPELT_PRIVATE, PRIVATE, listed, misspells_private
 
 _PREFIX: Final = "cloudless.dev/"
 _LOGIN: Final = {f"{_PREFIX}login-users": "users", f"{_PREFIX}login-groups": "groups"}
@@ -29,10 +29,19 @@ def apply(router: Router, services: Mapping[str, Labelled]) -> None:
         options |= {field: labels[key][0].replace(",", " ").split() for key, field in _LISTS.items() if key in labels}
 
 
+def _check_privacy(translation: Translation, service: Labelled) -> None:
+    for key in filter(misspells_private, service.labels):
+        translation.report(service.labels[key][1], "", *MISSPELT_PRIVATE)
+    if service.is_private and service.is_published and not service.is_replaced:
+        what = "the service's published ports are not private"
+        translation.warn(service.labels[PRIVATE][1], "", what, "replace ports with expose")
+
+
 def check(translation: Translation, services: Mapping[str, Labelled], routers: list[Router]) -> None:
-    """A login that protects nothing must not go unnoticed."""
+    """A label that protects nothing must not go unnoticed."""
     routed = {name for router in routers for name in (router.owner, router.service)}
     for name, service in services.items():
+        _check_privacy(translation, service)
         for key, (value, at) in service.labels.items():
             if not (key.lower().startswith("cloudless") and "login" in key.lower()):
                 continue

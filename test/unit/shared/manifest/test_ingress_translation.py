@@ -426,3 +426,16 @@ def test_a_private_entry_point_or_class_is_served_privately_on_request():
     labelled = service(labels=TRAEFIK | private | {"traefik.http.routers.r.entrypoints": "vpn"})
     for parsed in (labelled, read(ingress(private, ingressClassName="internal"))):
         assert [each.spec.private for each in of_kind(parsed)] == [True]
+
+
+@pytest.mark.parametrize(
+    "key", ["cloudless.io/private", "cloudless.dev/privat", "cloudless.private", "Cloudless.dev/Private"]
+)
+def test_a_misspelt_request_for_privacy_is_refused(key):
+    for parsed in (service(labels=TRAEFIK | {key: "true"}), read(ingress({key: "true"}))):
+        assert "would be public" in said(parsed.problems)
+
+
+def test_the_published_ports_of_a_private_service_get_a_warning():
+    parsed = service(labels=TRAEFIK | {"cloudless.dev/private": "true"}, ports=["8088:80"])
+    assert "published ports are not private" in said(parsed.warnings)
