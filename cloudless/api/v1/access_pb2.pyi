@@ -177,16 +177,17 @@ class RevokeAccessDevice(_message.Message):
     def __init__(self, owner: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class ReportAccessGateway(_message.Message):
-    __slots__ = ("gateway", "handshakes_ms")
-    class HandshakesMsEntry(_message.Message):
-        __slots__ = ("key", "value")
-        KEY_FIELD_NUMBER: _ClassVar[int]
-        VALUE_FIELD_NUMBER: _ClassVar[int]
-        key: str
-        value: int
-        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    __slots__ = ("gateway", "handshakes")
     GATEWAY_FIELD_NUMBER: _ClassVar[int]
-    HANDSHAKES_MS_FIELD_NUMBER: _ClassVar[int]
+    HANDSHAKES_FIELD_NUMBER: _ClassVar[int]
     gateway: AccessGateway
-    handshakes_ms: _containers.ScalarMap[str, int]
-    def __init__(self, gateway: _Optional[_Union[AccessGateway, _Mapping]] = ..., handshakes_ms: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    handshakes: _containers.RepeatedCompositeFieldContainer[AccessHandshake]
+    def __init__(self, gateway: _Optional[_Union[AccessGateway, _Mapping]] = ..., handshakes: _Optional[_Iterable[_Union[AccessHandshake, _Mapping]]] = ...) -> None: ...
+
+class AccessHandshake(_message.Message):
+    __slots__ = ("public_key", "at_ms")
+    PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    public_key: str
+    at_ms: int
+    def __init__(self, public_key: _Optional[str] = ..., at_ms: _Optional[int] = ...) -> None: ...

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.network.devices.state import ReportAccessGateway
+from cloudless.coordinator.network.devices.state import AccessHandshake, ReportAccessGateway
 from cloudless.core.model import Node, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.host_names import parse_address
@@ -76,7 +76,7 @@ def command_for(state: State, node: Node, report: pb.AccessReport, *, seen_at: s
     known = state.table(AccessGateway).get(("", node.id))
     lagging = any(at_ms - recorded[key] >= HANDSHAKE_LAG_MS for key, at_ms in newer.items())
     if known is None or replace(known, revision=0) != gateway or lagging:
-        return ReportAccessGateway(gateway, newer)
+        return ReportAccessGateway(gateway, tuple(AccessHandshake(*each) for each in sorted(newer.items())))
     return None
 
 

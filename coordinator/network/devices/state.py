@@ -6,9 +6,7 @@ addition deletes such records.
 
 from __future__ import annotations
 
-import dataclasses
 import hashlib
-from collections.abc import Mapping
 from ipaddress import IPv4Network
 from typing import Final
 
@@ -49,9 +47,15 @@ class RevokeAccessDevice(Command):
 
 
 @quick_frozen
+class AccessHandshake:
+    public_key: str = ""
+    at_ms: int = 0
+
+
+@quick_frozen
 class ReportAccessGateway(Command):
     gateway: AccessGateway = AccessGateway()
-    handshakes_ms: Mapping[str, int] = dataclasses.field(default_factory=dict)  # by public key
+    handshakes: tuple[AccessHandshake, ...] = ()  # the C codec takes only maps of text
 
 
 def _id(*, owner: str, name: str) -> str:
@@ -179,8 +183,9 @@ def report_gateway(t: Transition, command: ReportAccessGateway) -> ApplyResult:
     for key in sorted(key for key in t.state.table(AccessGateway) if key[1] not in t.state.nodes):
         t.remove(GATEWAYS, key)
     t.put(GATEWAYS, command.gateway)
+    handshakes_ms = {each.public_key: each.at_ms for each in command.handshakes}
     for _, device in sorted(t.state.table(AccessDevice).items()):
-        at_ms = min(command.handshakes_ms.get(device.public_key, 0), t.now_ms)
+        at_ms = min(handshakes_ms.get(device.public_key, 0), t.now_ms)
         if at_ms > device.last_handshake_ms:
             t.put(TABLE, replace(device, last_handshake_ms=at_ms))
             if not device.last_handshake_ms:

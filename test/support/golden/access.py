@@ -5,7 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.network.devices.state import AddAccessDevice, ReportAccessGateway, RevokeAccessDevice
+from cloudless.coordinator.network.devices.state import (
+    AccessHandshake,
+    AddAccessDevice,
+    ReportAccessGateway,
+    RevokeAccessDevice,
+)
 from cloudless.coordinator.network.ingress.state import PutIngress
 from cloudless.core.model import JoinToken, Role, RoleBinding, User
 from cloudless.core.spec import Metadata
@@ -30,7 +35,12 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield add(bob, "phone", "key-2", 1)
     yield add(bob, "phone", "key-3")  # replaces the expired one
     yield add(bob, "phone", "key-3", 2**50)
-    yield "node/pi", ReportAccessGateway(AccessGateway("pi", "key-g", "192.0.2.1:51820", "kernel"), {"key-1": 2**60})
+    yield (
+        "node/pi",
+        ReportAccessGateway(
+            AccessGateway("pi", "key-g", "192.0.2.1:51820", "kernel"), (AccessHandshake("key-1", 2**60),)
+        ),
+    )
     yield ann, c.RevokeUser("ann")
     yield add(bob, "laptop", "key-1")  # deletes ann's
     yield bob, RevokeAccessDevice(bob, "phone")

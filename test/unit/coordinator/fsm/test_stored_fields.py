@@ -96,7 +96,7 @@ def _with_one_field(hint, inside=()):
     if origin is tuple:
         yield from ((name, (value,)) for name, value in _with_one_field(arguments[0], inside))
     elif origin is Mapping:
-        yield "", {"a": 1 if arguments[1] is int else "b"}
+        yield "", {"a": "b"}
     elif origin:
         yield from _with_one_field(arguments[0], inside)
     elif issubclass(hint, Enum):

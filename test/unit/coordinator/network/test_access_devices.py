@@ -12,7 +12,7 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.network.devices import gateways, rights, table
-from cloudless.coordinator.network.devices.state import DEVICES_PER_OWNER_MAX, AddAccessDevice
+from cloudless.coordinator.network.devices.state import DEVICES_PER_OWNER_MAX, AccessHandshake, AddAccessDevice
 from cloudless.coordinator.network.ingress.state import PutIngress
 from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.coordinator.rpc.call import Principal
@@ -137,7 +137,8 @@ def test_few_handshakes_enter_the_log(fabric):
     fabric.apply(fabric.report(handshakes_ms={KEY: first_ms}))
     assert fabric.report(handshakes_ms={KEY: first_ms + 120_000, "unknown": NOW_MS}) is None
     later = fabric.report(handshakes_ms={KEY: first_ms + 360_000})
-    assert (later.handshakes_ms, later.gateway.endpoint) == ({KEY: first_ms + 360_000}, "[2001:db8::7]:51820")
+    assert later.handshakes == (AccessHandshake(KEY, first_ms + 360_000),)
+    assert later.gateway.endpoint == "[2001:db8::7]:51820"
 
 
 @pytest.mark.parametrize("text", ["a.test:1\nMTU = 1", "a.test:1\n", "a b:1", "a.test:0", "a.test:65536", "[::1%x]:1"])

@@ -25,6 +25,7 @@ BOTH_WAYS = {
 }
 # HTTP reaches these through Airflow's own routes.
 BEHIND_AIRFLOW = {"AirflowService/ListDags", "AirflowService/SearchDagRuns", "AirflowService/ListTaskInstances"}
+BEHIND_INBOUND = {"WebhookService/CallWebhook"}  # served at /inbound, with any body
 BEHIND_LOGOUT = {"ApiTokenService/EndConsoleSessions"}  # of the console
 
 
@@ -35,7 +36,7 @@ def test_every_user_rpc_has_a_route_unless_it_is_client_streaming():
         if name.startswith(access.API) and ({USER, "secrettoken"} & method.access.kinds or "LoginService/" in name)
     }
     routed = {route.method.removeprefix(access.API) for route in ROUTES}
-    assert routed == wanted - BOTH_WAYS - BEHIND_AIRFLOW - BEHIND_LOGOUT
+    assert routed == wanted - BOTH_WAYS - BEHIND_AIRFLOW - BEHIND_LOGOUT - BEHIND_INBOUND
 
 
 def test_each_path_matches_only_its_own_route():
