@@ -185,7 +185,9 @@ class _Checker:
         if verb == "started":
             assert record.attempt == visit.attempt + 1, "the attempts are not numbered in order"
             assert not visit.exhausted, "a step is retried too often"
-            assert record.time_ms >= (visit.retry_ms or 0), "a retry comes before its backoff"
+            # The clock may go back between the end of a backoff and the grant of a pool's slot.
+            set_back = node.pool is not None and record.time_ms < visit.attempt_ms
+            assert set_back or record.time_ms >= (visit.retry_ms or 0), "a retry comes before its backoff"
             visit.attempt, visit.attempt_ms, visit.retry_ms = record.attempt, record.time_ms, None
         elif verb == "succeeded":
             visit.has_result, visit.retry_ms = True, None
