@@ -2,9 +2,9 @@
 
 `Session.run` dials, sends Hello, and runs a `Link` until it breaks. It then tries another coordinator immediately. Each
 agent uses its own order, so the agents of a failed coordinator spread over the others. After all were tried, it backs
-off with jitter. A second link opens after a certificate renewal, or when the current coordinator is suspect (silent, or
-without a leader). The first link closes only after the second receives Welcome. While no coordinator responds, the
-supervisor continues from its journal.
+off with jitter. A second link opens after a certificate renewal or an address change, or when the current coordinator
+is suspect (silent, or without a leader). The first link closes only after the second receives Welcome. While no
+coordinator responds, the supervisor continues from its journal.
 
 The code depends only on `MessageStream`, the Clock and injected randomness, so the simulator runs it unchanged.
 """
@@ -108,9 +108,11 @@ class Session:
             self._paused.set_result(None)
 
     def rotate(self) -> None:
-        """Requests a new link because the credentials changed. The old link serves until the new link gets Welcome."""
+        """Requests a new link because the credentials or this device's address changed. Ends a backoff. The old link
+        serves until the new link gets Welcome."""
         self._rotate = True
         self._wake.set()
+        self._resume()
 
     def device_changed(self) -> None:
         """Sends the current `services.device()` to the coordinator."""

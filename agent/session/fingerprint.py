@@ -33,6 +33,8 @@ log = structlog.get_logger(__name__)
 
 _POLL_INTERVAL_S: Final = 60.0
 _SETTLE_DELAY_S: Final = 0.1  # address changes arrive in bursts
+# A documentation address (RFC 5737), used in the route lookup when the coordinators are known only by name.
+_BY_DEFAULT_ROUTE: Final = "192.0.2.1:9"
 
 
 class DeviceWatch:
@@ -143,16 +145,21 @@ class DeviceWatch:
         used to reach the coordinators (`towards`) is detected immediately. Runs until cancelled."""
         from cloudless.agent.device.network import addresses, source_address
 
+        def current_source() -> str:
+            return source_address([*towards(), _BY_DEFAULT_ROUTE])
+
         system, bridge = System.here(), self._config.runtime.bridge
-        changed, source = watch_addresses(), source_address(towards())
+        changed, source = watch_addresses(), current_source()
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_POLL_INTERVAL_S):
-                    while (now_from := source_address(towards())) in ("", source):
+                    while (now_from := current_source()) in ("", source):
                         await changed.wait()
                         await asyncio.sleep(_SETTLE_DELAY_S)
                         changed.clear()
                     source = now_from
+                    # The old connection may be dead, and its timeout comes after the node is declared unreachable.
+                    session.rotate()
                     if self._overlay is not None:
                         self._overlay.moved()
             came = await runtimes.retry_missing()

@@ -344,10 +344,18 @@ def test_node_connectivity_and_failure_reasons_are_reported(fabric, pair):
 
 def test_a_connection_survives_another_address_and_a_killed_agent(fabric, pair):
     one, two = pair
+
+    def sessions():
+        lines = fabric.log_file("agent-n2").read_text().split("\n")[:-1]
+        return [json.loads(line) for line in lines if '"session.established"' in line]
+
     with Conversation("tcp", one, two) as tcp:
         tcp.says("before")
+        earlier = len(sessions())
         fabric.net.readdress("n2")
         tcp.says("from another address")
+        new = fabric.wait_for(lambda: sessions()[earlier:], what="a session from the new address", timeout_s=60)
+        assert new[0]["rotation"], "the agent waited for its old session to time out"
         fabric.kill("agent-n1")
         fabric.start_agent(PLANS[0])
         tcp.says("after the agent was killed")
@@ -377,11 +385,12 @@ def test_connection_survives_a_partition_and_a_lossy_link(fabric, pair):
             fabric.net.heal()
     wait_for_way(fabric)
 
-    def answer():
-        return {fabric.ctl("exec", one.id, "--", "wget", "-qO-", "http://pair").stdout.strip() for _ in range(4)}
+    def answers(caller):
+        return {fabric.ctl("exec", caller.id, "--", "wget", "-qO-", "http://pair").stdout.strip() for _ in range(4)}
 
+    # An exec on n2 needs its session. Until that has recovered, n2 can still be declared unreachable.
     fabric.wait_for(
-        lambda: answer() == {one.id, two.id},
+        lambda: answers(two) == answers(one) == {one.id, two.id},
         what="the service to lead to both again",
         timeout_s=60,
         retry=(CloudlessError,),

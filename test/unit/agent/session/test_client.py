@@ -354,6 +354,23 @@ def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
     on_world(story)
 
 
+def test_rotation_ends_a_backoff(on_world) -> None:
+    """A device that joins a network does not sit out the delay that it built up while offline."""
+
+    async def story(w: World) -> None:
+        w.down = {"a"}
+        async with w.running():
+            await w.until(lambda: len(w.attempts) == 7)
+            w.down = set()
+            w.session.rotate()
+            await asyncio.sleep(1)
+            assert w.session.connected
+            await asyncio.sleep(30)
+            assert len(w.peers) == 1
+
+    on_world(story)
+
+
 @pytest.mark.slow
 def test_ended_links_leave_no_reference_cycles(on_world) -> None:
     """A cycle would keep the connection open on both sides until garbage collection, which may take days on an idle
