@@ -13,7 +13,7 @@ import typer
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.core.syntax.quantity import parse_age
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import positive
+from cloudless.ctl.arguments import positive, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.join import qr_code
@@ -79,11 +79,13 @@ def add(
 def renew(app: App, *, name: Name, ttl: Ttl = "", format: options.DataOutput = "table") -> None:
     """Set a new expiry for one of your devices. Its configuration stays valid.
 
-    Without --ttl, it lasts as long as your credential allows: with a certificate, it never expires.
+    With --ttl max, it lasts as long as your credential allows: with a certificate, it never expires.
 
     \b
     cloudlessctl access renew guest --ttl 7d
     """
+    if not ttl:  # a default would make a guest's device permanent
+        raise usage("--ttl is missing", "give a time such as --ttl 30d, or --ttl max for the longest possible")
     device = next((each.device for each in _listed(app).devices if each.own and each.device.name == name), None)
     if device is None:
         raise NotFound(f"you have no device named {name}", remedy="see `cloudlessctl access list`")
@@ -177,7 +179,8 @@ def _print_configuration(app: App, format: str, added: dict[str, Any], text: str
 
 
 def _add(app: App, ttl: str, **fields: Any) -> Any:
-    request = pb.AddAccessDeviceRequest(ttl_ms=positive(parse_age, ttl, "--ttl") if ttl else 0, **fields)
+    ttl_ms = 0 if ttl in ("", "max") else positive(parse_age, ttl, "--ttl")
+    request = pb.AddAccessDeviceRequest(ttl_ms=ttl_ms, **fields)
     return app.client.call("AccessDevice", "AddAccessDevice", request, write=True)
 
 

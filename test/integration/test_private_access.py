@@ -265,6 +265,14 @@ def test_an_ended_device_loses_its_open_connections(world: World, tmp_path: Path
     world.expect(200, world.laptop.enter, PHOTOS)
 
 
+def test_a_renewal_removes_the_expiry_only_on_request(world: World) -> None:
+    world.add("visitor", "--ttl", "1d")
+    refused = world.fabric.ctl("access", "renew", "visitor", check=False)
+    assert (refused.returncode, "--ttl max" in refused.stderr) == (2, True)
+    assert "until it is revoked" in world.fabric.ctl("access", "renew", "visitor", "--ttl", "max").stdout
+    world.fabric.ctl("access", "revoke", "visitor")
+
+
 def test_a_device_wakes_a_sleeping_service(world: World) -> None:
     ctl = world.fabric.ctl
     workload, service, *_ = APP.format(namespace="wiki", node="far", image=IMAGE, port=8083).split("---")
