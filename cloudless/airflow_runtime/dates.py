@@ -36,7 +36,6 @@ def dag_run(dag: Any, run_id: str, run_type: str, time: Any, **fields: Any) -> A
         logical_date=start if run_type in ("scheduled", "backfill") else time,
         data_interval_start=start,
         data_interval_end=end,
-        partition_key=None,
         consumed_asset_events=[],
-        **fields,
+        **{"partition_key": None} | fields,
     )

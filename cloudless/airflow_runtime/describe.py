@@ -16,7 +16,7 @@ import pendulum
 from airflow.sdk import DAG, Asset, AssetAlias, XComArg
 from airflow.sdk.execution_time import task_runner
 
-from . import legacy, loading
+from . import legacy, loading, partitions
 from .supervisor import Settings
 
 _IMPORT_S = 120
@@ -140,7 +140,15 @@ def _timetable(timetable: Any) -> dict[str, Any]:
         "zone": str(getattr(zone, "name", zone)),
         "every_s": _seconds(delta) if isinstance(delta, timedelta) else 0,
         "assets": _condition(timetable.asset_condition) if has_assets else None,
-    }
+    } | (_mappers(timetable) if hasattr(timetable, "default_partition_mapper") else {})
+
+
+def _mappers(timetable: Any) -> dict[str, Any]:
+    try:
+        own = [(_condition(x), partitions.described(each)) for x, each in timetable.partition_mapper_config.items()]
+        return {"mapper": partitions.described(timetable.default_partition_mapper), "mappers": own}
+    except partitions.Unsupported as error:
+        return {"custom_mapper": str(error)}
 
 
 def _condition(asset: Any) -> dict[str, Any]:

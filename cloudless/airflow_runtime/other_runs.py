@@ -124,6 +124,15 @@ def asset_events(own: Any, runs_max: int = EVENT_RUNS_MAX) -> list[dict[str, Any
     return sorted(found, key=lambda each: each["timestamp"])
 
 
+def triggering_events(own: Any) -> list[dict[str, Any]]:
+    """The last event of each asset, or of each partition that has started the run."""
+    sources = own.given["conf"].get("partitionSources", {}) if own.run.partition_key and own.given["conf"] else {}
+    wanted = {(uri, key) for uri, keys in sources.items() for key in keys}
+    events = asset_events(own, len(wanted) + EVENT_RUNS_MAX if wanted else 3)
+    latest = {(each["asset"]["uri"], each.get("partition_key")): each for each in events}
+    return [each for at, each in latest.items() if at in wanted or not (wanted or at[1])]
+
+
 def _events(request: Any, events: list[dict[str, Any]]) -> Any:
     found = [
         each | {"id": fabric.milliseconds(at), "asset": each["asset"] | {"group": "asset"}, "created_dagruns": []}

@@ -146,6 +146,11 @@ class Supervisor(Settings):
             event = {"asset": {**each["dest_asset_key"], "extra": {}}, "extra": each.get("extra", {})}
             event |= {"source_aliases": aliases, "timestamp": request.end_date.isoformat()}
             self.output.setdefault("events", []).append(event)
+            if key := each.get("partition_key") or self.run.partition_key:
+                event["partition_key"], date = key, self.run.partition_date
+                for dataset in (event["asset"]["uri"], *(f"alias:{alias['name']}" for alias in aliases)):
+                    keys = self.output.setdefault("partitions", {}).setdefault(dataset, {})
+                    keys[key] = date.isoformat() if date and key == self.run.partition_key else None
 
     def get_ti_count(self, request: Any) -> Any:
         if (request.task_ids, request.run_ids, request.states) == ([self.task_id], [self.run.run_id], None):

@@ -18,7 +18,7 @@ from airflow.sdk.api.datamodels._generated import AssetEventDagRunReference, Tas
 from airflow.sdk.execution_time import comms, task_runner
 from airflow.sdk.log import configure_logging
 
-from . import children, dates, legacy, loading
+from . import children, dates, legacy, loading, partitions
 from .names import step_name
 from .supervisor import Settings, Supervisor
 
@@ -58,8 +58,9 @@ def _run_of(given: dict[str, Any], dag: Any) -> Any:
     run_type, date = dates.RUN_TYPES.get(run["cause"], "manual"), datetime.fromisoformat(run["time"])
     run_id = run["key"] or f"{run_type}__{date.isoformat()}_{run['id']}"
     state = {"success": "success", "failure": "failed"}.get(given.get("callback", ""), "running")
-    conf = given["conf"] if isinstance(given["conf"], dict) and run_type != "asset_triggered" else {}
+    conf = given["conf"] if isinstance(given["conf"], dict) and run["cause"] != "message" else {}
     fields = {"conf": conf, "triggering_user_name": run["actor"], "start_date": given["started"], "end_date": None}
+    fields |= partitions.of_run(dag, run_type, date, conf)
     return dates.dag_run(dag, run_id, run_type, date, state=state, **fields)
 
 
@@ -104,8 +105,9 @@ def _attempt(own: Supervisor) -> dict[str, Any] | None:
         if task.depends_on_past and not other_runs.past_allows(own):
             log.info("depends_on_past: the task has not succeeded in the previous run")
             return _not_ready(_PAST_POKE_S)
-        latest = {each["asset"]["uri"]: each for each in other_runs.asset_events(own, 3)}
-        own.run.consumed_asset_events = [AssetEventDagRunReference(**each) for each in latest.values()]
+        own.run.consumed_asset_events = [
+            AssetEventDagRunReference(**each) for each in other_runs.triggering_events(own)
+        ]
     ti, context, state, error = _execute(own, log)
     if state == "up_for_reschedule":
         return _not_ready(own.delay_s)

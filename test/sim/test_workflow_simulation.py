@@ -55,6 +55,7 @@ def test_pools_sensors_and_dataset_starts_work_under_faults():
     outcome = run_seed(0, profile=Profile(pipelines=True, fault_phase_s=25.0, stalls=0.0, start_pause_s=10.0))
     assert outcome.violation == ""
     assert all(dict(outcome.counts)[each] for each in ("waits for a pool", "sensors not ready", "runs by dataset"))
+    assert dict(outcome.counts)["runs by partition"]
 
 
 def test_only_greedy_and_quota_limited_namespaces_are_refused():

@@ -91,12 +91,14 @@ class WorkflowSchedule(_message.Message):
     def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ...) -> None: ...
 
 class WorkflowStart(_message.Message):
-    __slots__ = ("message", "datasets")
+    __slots__ = ("message", "datasets", "partitions_json")
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     DATASETS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_JSON_FIELD_NUMBER: _ClassVar[int]
     message: str
     datasets: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, message: _Optional[str] = ..., datasets: _Optional[_Iterable[str]] = ...) -> None: ...
+    partitions_json: str
+    def __init__(self, message: _Optional[str] = ..., datasets: _Optional[_Iterable[str]] = ..., partitions_json: _Optional[str] = ...) -> None: ...
 
 class WorkflowProvider(_message.Message):
     __slots__ = ("name", "url", "model", "api_key")

@@ -22,6 +22,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     model.WorkflowStart: {
         "message": "Name of a message. Each one starts a run, with its payload as input.",
         "datasets": "Starts a run when other workflows of the namespace have written all of these since the last one.",
+        "partitions_json": "A mapper of partition keys, by dataset. Starts a run for each key that all of them have.",
     },
     model.WorkflowProvider: {
         "name": "Name by which ai steps refer to it.",

@@ -74,10 +74,11 @@ class WorkflowSchedule:
 
 @quick_frozen
 class WorkflowStart:
-    """Starts runs. Exactly one of `message` and `datasets` is set."""
+    """Starts runs. Exactly one field is set."""
 
     message: str = ""
     datasets: Annotated[tuple[str, ...], Since(17)] = quantity("names", key="datasets", default=())
+    partitions_json: Annotated[str, Since(17)] = quantity("json", key="partitions", default="")
 
 
 @quick_frozen

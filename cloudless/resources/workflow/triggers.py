@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec import ValidationError
 from msgspec.structs import replace
 
 from cloudless.core import spec as workloads
@@ -12,7 +13,7 @@ from cloudless.core.rules import job as job_rules
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.checker import Checker, TooLarge
 from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec
-from cloudless.workflow.engine import inputs, limits, timetable
+from cloudless.workflow.engine import inputs, limits, partition_mappers, timetable
 from cloudless.workflow.engine.graph import Definition, Schedule, StartEvent, Wait
 from cloudless.workflow.engine.values import json_values, schemas, templates
 
@@ -28,6 +29,7 @@ def with_triggers(c: Checker, spec: WorkflowSpec, definition: Definition) -> Def
         definition,
         start_events=(*definition.start_events, *_messages(c, spec)),
         start_datasets=_datasets(c, spec, definition),
+        start_partitions=_partitions(c, spec),
         schedule=_schedule(c, spec.schedule) if spec.schedule else None,
         # A `default` that its own schema refuses, such as null for a string, stays the annotation that it always was.
         input_defaults=_valid_defaults(schema, fields),
@@ -75,7 +77,10 @@ def _messages(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:
     names = [
         c.literal(f"spec.startOn[{at}].message", each.message, "the name")
         for at, each in enumerate(spec.start_on)
-        if c.one_of(f"spec.startOn[{at}]", message=each.message, datasets=each.datasets) == "message"
+        if c.one_of(
+            f"spec.startOn[{at}]", message=each.message, datasets=each.datasets, partitions=each.partitions_json
+        )
+        == "message"
     ]
     return [StartEvent(Wait(message=c.assembled(name))) for name in dict.fromkeys(names)]
 
@@ -92,6 +97,28 @@ def _datasets(c: Checker, spec: WorkflowSpec, definition: Definition) -> tuple[t
     for name in sorted(names.intersection(name for node in definition.nodes for name in node.writes)):
         c.warnings.append(f"the workflow starts on {name} and writes it; only writes of other workflows start it")
     return groups
+
+
+def _partitions(c: Checker, spec: WorkflowSpec) -> tuple[dict[str, str], ...]:
+    groups, mappers = [], dict[str, str]()
+    for at, each in enumerate(spec.start_on):
+        if not each.partitions_json:
+            continue
+        path = f"spec.startOn[{at}].partitions"
+        if not (stated := c.decoded(path, each.partitions_json)) or not isinstance(stated, dict):
+            c.report(path, "it is not a map from datasets to mappers", "write {DATASET: {}} to keep the keys")
+            continue
+        groups.append({c.literal(path, name, "the dataset"): json_values.encode(x) for name, x in stated.items()})
+        for name, text in groups[-1].items():
+            try:
+                partition_mappers.parse(text)
+            except ValidationError as error:
+                c.report(path, f"the mapper of {name} is not valid: {str(error)[:300]}", "see docs/pipelines.md")
+            if mappers.setdefault(name, text) != text:
+                c.report(path, f"{name} has another mapper in an earlier entry", "use the same one")
+    if len(mappers) > _DATASETS_MAX or any(json_values.size(each) > _INPUT_BYTES_MAX for each in mappers.values()):
+        c.report("spec.startOn", "the mappers are too large", f"use at most {_DATASETS_MAX}, of 16 KiB each")
+    return tuple(groups)
 
 
 def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:

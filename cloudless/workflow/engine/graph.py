@@ -354,6 +354,7 @@ class Definition(Stored, frozen=True):
     mask: tuple[str, ...] = ()  # names of fields whose values the API does not show
     redact: Annotated[tuple[str, ...], Since(17)] = ()  # keys of `redaction.PATTERNS`
     start_datasets: Annotated[tuple[tuple[str, ...], ...], Since(17)] = ()  # a change of all of one group starts a run
+    start_partitions: Annotated[tuple[Mapping[str, str], ...], Since(17)] = ()  # the same by key; a mapper by dataset
     input_defaults: Annotated[str, Since(17)] = ""  # a JSON object, or empty
     webhooks: Annotated[tuple[Webhook, ...], Since(17)] = ()
 

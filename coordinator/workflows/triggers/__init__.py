@@ -6,7 +6,7 @@ schedules, timers, backfills  start runs at times; `dates` finds the runs that a
 queueing, deadlines           `maxActiveRuns` and `due`
 messages, correlation         publish, buffer and deliver messages
 datasets, lineage             last writes and freshness; the graph of datasets
-dataset_starts                start runs when datasets change
+dataset_starts, partitions    start runs when datasets or their partitions change
 pools                         grant slots to waiting tasks
 loop                          connects these to an engine, and does what is due on the leader
 """

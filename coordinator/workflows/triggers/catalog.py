@@ -36,6 +36,7 @@ _OF_WORKFLOW: Final = (
     records.QUEUE,
     records.BACKFILL,
     records.CONSUMED,
+    records.OUTBOX,
     FRESHNESS,
     CLEANUP,
 )
@@ -62,6 +63,8 @@ def is_needed(current: WorkflowVersion | None, name: records.Name) -> bool:
         return name.item in previous.nodes_of(graph_of(current))
     if name.kind in (records.WRITE, records.FAILURE, records.CHANGE):
         return name.item in declared(current).writers
+    if name.kind in (records.INCOMPLETE, records.READY):
+        return bool(declared(current).mappers)
     return name.kind not in (records.WATCHED, records.STALE) or name.item in graph_of(current).definition.freshness
 
 
@@ -184,6 +187,8 @@ class Catalog:
         if records.SCHEDULE in workflow.records and not workflow.competing:
             self._wake(key, records.SCHEDULE)
         self._wake(key, *(kind for kind in (records.BACKFILL, records.CONSUMED) if kind in workflow.records))
+        if records.READY in workflow.records:
+            self._wake(key, records.CONSUMED)
         self._forget_if_unused(key)
 
     def _on_record(self, namespace: str, name: str) -> None:
@@ -238,8 +243,10 @@ class Catalog:
         metrics.count_records(kind, *key, len(names))
         if kind == records.SCHEDULE:
             self._wake(key, records.SCHEDULE, records.TIMERS, records.CONSUMED)  # it holds the pause of all
-        elif kind in (records.TIMERS, records.QUEUE, records.BACKFILL, records.CONSUMED):
+        elif kind in (records.TIMERS, records.QUEUE, records.BACKFILL, records.CONSUMED, records.OUTBOX):
             self._wake(key, kind)
+        elif kind in (records.INCOMPLETE, records.READY):
+            self._wake(key, records.CONSUMED)
         elif kind in (records.WATCHED, records.STALE):
             self._wake(key, FRESHNESS)
         elif kind == records.DUE and record is not None:

@@ -13,15 +13,16 @@ from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowV
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.coordinator.workflows.triggers import schedules
+from cloudless.coordinator.workflows.triggers import partitions, schedules
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
-from cloudless.coordinator.workflows.triggers.declarations import no_input
-from cloudless.coordinator.workflows.triggers.records import CHANGE, CONSUMED, Consumed, Records
+from cloudless.coordinator.workflows.triggers.declarations import declared, no_input
+from cloudless.coordinator.workflows.triggers.records import CHANGE, CONSUMED, READY, Consumed, Partition, Records
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 ACTOR: Final = "system/dataset"
 INTERVAL_MIN_MS: Final = 1000  # between two starts; it slows workflows that start each other
+_STARTS_MAX: Final = 100  # of partitions, in one interval
 
 
 def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
@@ -35,14 +36,18 @@ def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int 
     latest = {name: max(seen[name], _last_change(transaction.state, catalog, current, name)) for name in seen}
     after, wake_ms = Consumed(seen, before.started_ms), None
     due = any(all(latest[name] > seen[name] for name in group) for group in groups)
-    if due and _may_start(transaction, catalog, current):
+    partitions.drop_excess(transaction, catalog, current)
+    ready = declared(current).mappers and READY in catalog.workflow(current.namespace, current.name).records
+    if (due or ready) and (room := _room(transaction, catalog, current)) > 0:
         if 0 <= now_ms - before.started_ms < INTERVAL_MIN_MS:
             wake_ms = before.started_ms + INTERVAL_MIN_MS
         else:
-            _start(transaction, current)
-            after = Consumed(latest, now_ms)
+            if due:
+                _start(transaction, current, transaction.compute(no_input, current))
+            _start_partitions(transaction, catalog, current, room - due)
+            after = Consumed(latest if due else seen, now_ms)
     if after != before:
-        records.put(CONSUMED, "", after if groups else None)
+        records.put(CONSUMED, "", after if groups or declared(current).mappers else None)
     return wake_ms
 
 
@@ -54,14 +59,23 @@ def _last_change(state: State, catalog: Catalog, current: WorkflowVersion, datas
     return max((found.revision for key in keys if (found := state.table(EngineRecord).get(key))), default=0)
 
 
-def _may_start(transaction: Transaction, catalog: Catalog, current: WorkflowVersion) -> bool:
+def _room(transaction: Transaction, catalog: Catalog, current: WorkflowVersion) -> int:
+    """How many runs may start now."""
     workflow, limit = catalog.workflow(current.namespace, current.name), graph_of(current).definition.max_active_runs
-    at_limit = 0 < limit <= workflow.running + len(workflow.queued)
-    return not at_limit and not schedules.state_of(transaction, current).paused_by
+    if schedules.state_of(transaction, current).paused_by:
+        return 0
+    return min(limit - workflow.running - len(workflow.queued), _STARTS_MAX) if limit else _STARTS_MAX
 
 
-def _start(transaction: Transaction, current: WorkflowVersion) -> None:
-    given = transaction.compute(no_input, current)
+def _start_partitions(transaction: Transaction, catalog: Catalog, current: WorkflowVersion, count: int) -> None:
+    records = Records(transaction, current)
+    for key in partitions.oldest_first(transaction, catalog, current, READY)[:count]:
+        if not transaction.full and (partition := records.get(Partition, READY, key)) is not None:
+            _start(transaction, current, partitions.input_of(key, partition))
+            records.put(READY, key, None)
+
+
+def _start(transaction: Transaction, current: WorkflowVersion, given: str) -> None:
     try:
         starts.start(transaction, starts.StartRequest(current.namespace, current.name, given, ACTOR, "dataset"))
     except (InvalidArgument, FailedPrecondition) as error:

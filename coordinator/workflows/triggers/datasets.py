@@ -10,6 +10,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.workflows.core.records import current_version, successor
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.triggers import partitions
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import declared
@@ -49,8 +50,11 @@ def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced
             continue
         good = record.type == Type.STEP_SUCCEEDED and "error" not in detail
         datasets = [each for each in graph.nodes[record.node].writes if each in declared(current).writers]
-        if good and detail.get("role") != Role.ITEM:  # a consumer must not start on half of a fan-out
-            writes |= {(CHANGE, dataset): run.id for dataset in datasets}
+        for dataset in datasets if good else ():
+            if transaction.upgraded and (keys := partitions.stated(detail.get("output"), dataset)) is not None:
+                partitions.announce(transaction, current, run.id, record, dataset, keys)
+            elif _is_whole(detail, dataset):
+                writes[CHANGE, dataset] = run.id
         if detail.get("role") == Role.BODY:
             continue  # each item is a write of its own, with its own checks
         earlier = None if before is None else before.value(record.token, hooks.CHECKS)
@@ -61,6 +65,13 @@ def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced
             writes |= {(WRITE, dataset): write, (FAILURE, dataset): None} if good else {(FAILURE, dataset): write}
     for (kind, dataset), value in writes.items():
         Records(transaction, current).put(kind, dataset, value)
+
+
+def _is_whole(detail: dict[str, Any], dataset: str) -> bool:
+    """A consumer of the whole dataset must not start on half of a fan-out, or on one that has written partitions."""
+    if detail.get("role") == Role.BODY and isinstance(items := detail.get("output"), list):
+        return all(partitions.stated(each, dataset) is None for each in items)
+    return detail.get("role") != Role.ITEM
 
 
 def last(state: State, kind: str, dataset: str, workflows: Iterable[Key]) -> tuple[Key, Write] | None:

@@ -24,6 +24,7 @@ class Declarations:
     readers: Mapping[str, list[Node]]  # by dataset
     writers: Mapping[str, list[Node]]
     datasets: tuple[str, ...]
+    mappers: Mapping[str, str]  # by the dataset whose partitions start runs
 
 
 def constant(value: Value | None, now_ms: int = 0) -> Any:
@@ -68,7 +69,14 @@ def _declared(graph: Graph) -> Declarations:
             for dataset in dict.fromkeys(named):
                 steps.setdefault(dataset, []).append(node)
     timers = tuple(event for event in definition.start_events if event.wait.timer is not None)
-    datasets = {*readers, *writers, *definition.freshness}.union(*definition.start_datasets)
+    mappers = {name: text for group in definition.start_partitions for name, text in group.items()}
+    datasets = {*readers, *writers, *mappers, *definition.freshness}.union(*definition.start_datasets)
     return Declarations(
-        messages, frozenset(each.id for each in definition.webhooks), timers, readers, writers, tuple(sorted(datasets))
+        messages,
+        frozenset(each.id for each in definition.webhooks),
+        timers,
+        readers,
+        writers,
+        tuple(sorted(datasets)),
+        mappers,
     )

@@ -36,7 +36,7 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
     schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
     stale = sorted(catalog.items(current, records.STALE))[:LISTED_MAX]
     starts, on_datasets = declared(current), graph_of(current).definition.start_datasets
-    triggered = bool(starts.messages or ((starts.timers or on_datasets) and not state.paused_by))
+    triggered = bool(starts.messages or ((starts.timers or starts.mappers or on_datasets) and not state.paused_by))
     warned = list(islice(_warned_checks(engine.store.snapshot.state, current), LISTED_MAX))
     if schedule is None and not triggered and not stale and not warned:
         return None

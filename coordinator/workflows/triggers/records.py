@@ -38,6 +38,9 @@ WRITE: Final = "write"  # by dataset: Write
 FAILURE: Final = "failure"  # by dataset: Write, until a later one succeeds
 CHANGE: Final = "change"  # by dataset: the id of the last run in which a whole step has written it
 CONSUMED: Final = "consumed"  # Consumed
+OUTBOX: Final = "outbox"  # by run, history record and dataset: Outbox
+INCOMPLETE: Final = "incomplete"  # by partition key: Partition
+READY: Final = "ready"  # the same, until its run starts
 WATCHED: Final = "watched"  # by dataset: since when it has a freshness limit
 STALE: Final = "stale"  # by dataset: since when it is stale
 
@@ -111,6 +114,22 @@ class Consumed(Stored, frozen=True):
         dict[str, int], Since(17)
     ] = {}  # by dataset: changes up to this log index start no further run
     started_ms: Annotated[int, Since(17)] = 0
+
+
+class Outbox(Stored, frozen=True):
+    """Written partitions. They go to the consumers in the order of their names; the last three fields are a cursor."""
+
+    dataset: Annotated[str, Since(17)] = ""
+    keys: Annotated[tuple[tuple[str, str], ...], Since(17)] = ()  # each with its time, which may be empty
+    consumer: Annotated[str, Since(17)] = ""
+    key: Annotated[int, Since(17)] = 0
+    target: Annotated[int, Since(17)] = 0  # among the keys that `key` maps to
+
+
+class Partition(Stored, frozen=True):
+    sources: Annotated[dict[str, tuple[str, ...]], Since(17)] = {}  # by dataset: the written keys that map to it
+    complete: Annotated[tuple[str, ...], Since(17)] = ()  # the datasets that have enough of them
+    time: Annotated[str, Since(17)] = ""
 
 
 class Write(Stored, frozen=True):

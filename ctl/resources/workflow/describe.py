@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -13,6 +14,12 @@ from cloudless.ctl.resources.describe import block, metadata_lines, pair
 from cloudless.ctl.resources.resource import TableContext
 
 _RUNS_SHOWN: Final = 5
+
+
+def _start(entry: Any) -> str:
+    if entry.partitions_json:
+        return f"partitions of {' and '.join(json.loads(entry.partitions_json))}"
+    return f"message {entry.message}" if entry.message else f"writes of {' and '.join(entry.datasets)}"
 
 
 def timing(schedule: Any) -> str:
@@ -40,10 +47,7 @@ def describe(app: App, workflow: Any) -> Iterator[str]:
         "Skipped": triggers.skipped and f"{triggers.skipped} due times; the last: {triggers.skip_reason}",
         "Active runs": spec.max_active_runs
         and f"{triggers.active_runs} of at most {spec.max_active_runs}; {triggers.queued_runs} queued",
-        "Starts on": ", ".join(
-            f"message {each.message}" if each.message else f"writes of {' and '.join(each.datasets)}"
-            for each in spec.start_on
-        ),
+        "Starts on": ", ".join(map(_start, spec.start_on)),
         "Input schema": status.cut(spec.input_schema_json, 400),
         "Timeout": spec.timeout_ms and format_duration(spec.timeout_ms),
         "Bucket": spec.bucket,

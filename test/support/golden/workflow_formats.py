@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.workflows.triggers.records import Backfill, Consumed, Envelope
+from cloudless.coordinator.workflows.triggers.records import Backfill, Consumed, Envelope, Outbox, Partition
 from cloudless.core import spec as s
 from cloudless.resources.workflow import model as m
 from cloudless.workflow.engine import graph, items, run
@@ -58,6 +58,9 @@ TEXTS: Final[tuple[tuple[type, str], ...]] = (
     ),
     (Reference, '{"run":"u","items":3,"tokens":[2],"url":"s3://b/k","bucket":true,"index":0}'),
     (Backfill, '{"id":1,"cron":"","time_zone":"UTC","from_ms":1,"to_ms":2,"next_ms":1,"total":2,"every_ms":1}'),
+    (graph.Definition, '{"nodes":[],"start_partitions":[{"a":"{}"}]}'),
+    (Outbox, '{"dataset":"a","keys":[["k","t"]],"consumer":"w","key":1,"target":2}'),
+    (Partition, '{"sources":{"a":["k"]},"complete":["a"],"time":"t"}'),
     (Consumed, '{"revisions":{"a":1},"started_ms":2}'),
     (
         Envelope,
@@ -87,4 +90,5 @@ SPECS: Final = (
         redact=("card",),
         outcome=m.WorkflowOutcome.ALL_STEPS,
     ),
+    m.WorkflowSpec(start_on=(m.WorkflowStart(partitions_json='{"a":{}}'),)),
 )

@@ -158,6 +158,12 @@ MUTANTS: Final = (
         _PIPELINES,
     ),
     Mutant(
+        "one dataset completes a partition",
+        ("coordinator.workflows.triggers.partitions:_arrive", "complete.issuperset", "complete.intersection"),
+        "too early or twice",
+        _PIPELINES,
+    ),
+    Mutant(
         "a namespace may take all live runs",
         (_RUN + "admission:refusal", "own=use.own_runs", "own=0"),
         "has taken all live runs",

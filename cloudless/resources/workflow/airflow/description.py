@@ -47,6 +47,9 @@ class Timetable(Struct, frozen=True):
     zone: str = ""
     every_s: float = 0
     assets: Assets | None = None
+    mapper: dict[str, Any] | None = None  # of partition keys, for the assets that are not in `mappers`
+    mappers: tuple[tuple[Assets, dict[str, Any]], ...] = ()
+    custom_mapper: str = ""  # a class that cannot be described
 
 
 class Task(Struct, frozen=True):

@@ -5,11 +5,17 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.resources.workflow.airflow.assets import ALTERNATIVES_MAX, Catalog
-from cloudless.resources.workflow.airflow.description import Dag, Findings, duration
+from cloudless.resources.workflow.airflow.description import Dag, Findings, Timetable, duration
 
 ONCE: Final = "OnceTimetable"
-_UNTIMED: Final = ("NullTimetable", "AssetTriggeredTimetable", ONCE)
-_CRON: Final = ("CronTriggerTimetable", "CronDataIntervalTimetable")
+_UNTIMED: Final = (
+    "NullTimetable",
+    "AssetTriggeredTimetable",
+    "PartitionedAssetTimetable",
+    "PartitionedAtRuntime",
+    ONCE,
+)
+_CRON: Final = ("CronTriggerTimetable", "CronDataIntervalTimetable", "CronPartitionTimetable")
 _DELTA: Final = ("DeltaTriggerTimetable", "DeltaDataIntervalTimetable")
 _REMEDY: Final = "use a cron expression, a timedelta, assets, or schedule=None"
 
@@ -20,12 +26,22 @@ def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, Any]:
         spec["schedule"] = schedule
     if any(each.watched for each in dag.triggers()):
         findings.refuse(dag, "asset watchers need Airflow's triggerer", "use a sensor that has the asset as its outlet")
+    if custom := dag.timetable.custom_mapper:
+        what = f"coordinators map partition keys, and cannot run the code of {custom}"
+        findings.refuse(dag, what, "combine the mappers, windows and wait policies of airflow.sdk")
     try:
         if dag.timetable.assets and (found := catalog.alternatives(dag.timetable.assets)):
-            spec["startOn"] = [{"datasets": each} for each in found]
+            spec["startOn"] = [_start(dag.timetable, catalog, each) for each in found]
     except OverflowError:
         findings.refuse(dag, f"the condition on assets has more than {ALTERNATIVES_MAX} alternatives", "simplify it")
     return spec
+
+
+def _start(timetable: Timetable, catalog: Catalog, datasets: list[str]) -> dict[str, Any]:
+    if timetable.mapper is None:
+        return {"datasets": datasets}
+    mappers = {catalog.dataset(each): mapper for assets, mapper in timetable.mappers for each in assets.leaves()}
+    return {"partitions": {each: mappers.get(each, timetable.mapper) for each in datasets}}
 
 
 def _schedule(dag: Dag, findings: Findings) -> dict[str, Any] | None:

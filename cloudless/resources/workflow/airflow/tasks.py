@@ -1,7 +1,8 @@
 """Tasks as steps.
 
 A task's output has `xcom`, its values by key; `length`, if another task maps over it; `skip`, the steps that its branch
-leaves out; and `events`, those of its assets. A mapped task has a list of these, with null for a skipped instance.
+leaves out; and `events` and `partitions`, those of its assets. A mapped task has a list of these, with null for a
+skipped instance.
 """
 
 from __future__ import annotations

@@ -46,7 +46,9 @@ export function WorkflowFacts({ of, ...key }: Key & { of: Schema<"Workflow"> }) 
   const triggers = useTriggers(key);
   const schedule = of.spec?.schedule;
   const timing = schedule?.cron || `every ${Number(schedule?.everyMs) / 60_000} min`;
-  const messages = of.spec?.startOn.map(({ message, datasets }) => message || datasets.join(" and ")).join(", ");
+  const messages = of.spec?.startOn
+    .map(({ message, datasets }) => message || datasets.join(" and ") || "partitions")
+    .join(", ");
   return (
     <Facts
       items={[

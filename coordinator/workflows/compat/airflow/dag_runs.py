@@ -21,6 +21,7 @@ from cloudless.coordinator.workflows.compat.airflow.parameters import (
 )
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
 from cloudless.coordinator.workflows.triggers.dates import start_key
+from cloudless.workflow.engine.partition_mappers import KEY_CHARS_MAX
 from cloudless.workflow.engine.values import json_values
 
 _TYPES: Final = ("backfill", "scheduled", "manual", "operator_triggered", "asset_triggered", "asset_materialization")
@@ -79,8 +80,13 @@ async def get_run(exchange: Exchange, run_id: str = "") -> Reply:
 
 
 async def trigger(exchange: Exchange) -> Reply:
-    fixed = dict.fromkeys(("note", "partition_key", "run_after", "data_interval_start", "data_interval_end"))
-    given = await parameters.body(exchange, {"dag_run_id": str, "logical_date": str, "conf": dict}, fixed=fixed)
+    fixed = dict.fromkeys(("note", "run_after", "data_interval_start", "data_interval_end"))
+    types = {"dag_run_id": str, "logical_date": str, "conf": dict, "partition_key": str}
+    given = await parameters.body(exchange, types, fixed=fixed)
+    if (partition := given.get("partition_key")) is not None:
+        if not partition.strip() or len(partition) > KEY_CHARS_MAX:
+            raise Refusal(400, f"partition_key must have 1 to {KEY_CHARS_MAX} characters")
+        given["conf"] = given.get("conf", {}) | {"partitionKey": partition}
     date_ms = parameters.time_ms("body", "logical_date", given["logical_date"]) if "logical_date" in given else None
     if date_ms is not None and not 0 <= date_ms < 2**47:
         raise unsupported("body", "logical_date", "give a date between 1970 and 6000")

@@ -163,6 +163,7 @@ def version(dag_id: str, run: Any, created_ms: int) -> Body:
 def dag_run(found: Any) -> Body:
     run, dates = found.run, _dates(found)
     given = json_values.decode(run.input_json or json_values.NULL)
+    partition = given.get("partitionKey") if isinstance(given, dict) else None
     return {
         **_names(found.dag_id),
         **dates,
@@ -177,7 +178,8 @@ def dag_run(found: Any) -> Body:
         "triggering_user_name": None if found.run_type == "scheduled" else run.actor,
         "conf": given if isinstance(given, dict) else {} if given is None else {"input": given},
         "dag_versions": [_version(found)],
-        **dict.fromkeys(("last_scheduling_decision", "note", "bundle_version", "partition_key", "partition_date")),
+        "partition_key": None if partition is None else str(partition),
+        **dict.fromkeys(("last_scheduling_decision", "note", "bundle_version", "partition_date")),
     }
 
 

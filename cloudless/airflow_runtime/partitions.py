@@ -1,0 +1,85 @@
+"""Partitioned DAGs: their mappers in the form of `startOn.partitions`, and the partition of a run."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pendulum
+
+_INPUT = ("partitionKey", "partitionSources", "partitionTime")
+
+
+class Unsupported(Exception):
+    pass
+
+
+def _core(timetable: Any) -> Any:
+    from airflow.serialization.encoders import coerce_to_core_timetable  # slow to import
+
+    return coerce_to_core_timetable(timetable)
+
+
+def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str, Any]:
+    """Fields of the DagRun whose input is `conf`."""
+    kind, key, date = type(dag.timetable).__name__, conf.get("partitionKey"), conf.get("partitionTime")
+    if "Partition" not in kind:
+        return {}
+    if key is not None:
+        key = str(key)
+        try:
+            date = _core(dag.timetable).resolve_partition_date(key) or date
+        except ValueError:  # with `a | b`, the key need not suit both mappers
+            if run_type != "asset_triggered":
+                raise
+    elif kind == "CronPartitionTimetable" and run_type == "scheduled":
+        date, key = _core(dag.timetable)._get_partition_info(pendulum.instance(time))
+    elif kind == "CronPartitionTimetable" and run_type == "backfill":  # its dates are those of the partitions
+        date, key = time, _core(dag.timetable)._format_key(pendulum.instance(time))
+    return {"partition_key": key, "partition_date": date, "conf": {x: conf[x] for x in conf if x not in _INPUT}}
+
+
+def _kind(item: Any, suffix: str) -> str:
+    if not type(item).__module__.startswith(("airflow.sdk.", "airflow.partition_mappers.")):
+        raise Unsupported(type(item).__name__)
+    return type(item).__name__.removesuffix(suffix)
+
+
+def described(mapper: Any) -> dict[str, Any]:
+    """Raises Unsupported, with the name of a class."""
+    limit = {"maxKeys": min(mapper.max_downstream_keys, 1000)} if getattr(mapper, "max_downstream_keys", 0) else {}
+    if _kind(mapper, "Mapper") != "Rollup":
+        return _mapper(mapper) | limit
+    minimum = {"minimum": mapper.wait_policy.n} if _kind(mapper.wait_policy, "") == "MinimumCount" else {}
+    return _windowed(mapper, "waitFor") | minimum | limit
+
+
+def _mapper(mapper: Any) -> dict[str, Any]:
+    kind = _kind(mapper, "Mapper")
+    if kind.startswith("StartOf"):
+        zone = getattr(mapper, "_timezone", None) or mapper.timezone
+        formats = {"inputFormat": mapper.input_format, "format": _format(mapper)}
+        return {"startOf": kind.removeprefix("StartOf").lower(), "timeZone": getattr(zone, "name", zone), **formats}
+    forms: dict[str, Any] = {
+        "Identity": dict,
+        "AllowedKey": lambda: {"allowed": sorted(mapper.allowed_keys)},
+        "FixedKey": lambda: {"key": mapper.downstream_key},
+        "Chain": lambda: {"chain": list(map(_mapper, mapper.mappers))},
+        "Product": lambda: {"parts": list(map(_mapper, mapper.mappers)), "delimiter": mapper.delimiter},
+        "Rollup": lambda: _mapper(mapper.upstream_mapper),  # a nested one does not wait
+        "FanOut": lambda: _windowed(mapper, "fanOut") | {"fanOutFormat": _format(mapper.downstream_mapper)},
+    }
+    if kind not in forms:
+        raise Unsupported(type(mapper).__name__)
+    return dict(forms[kind]())
+
+
+def _format(mapper: Any) -> str:
+    timed = _kind(mapper, "").startswith("StartOf")
+    return str(mapper.output_format or mapper.default_output_format) if timed else "%Y-%m-%dT%H:%M:%S"
+
+
+def _windowed(mapper: Any, field: str) -> dict[str, Any]:
+    window, kind = mapper.window, _kind(mapper.window, "Window")
+    if kind == "Segment":
+        return _mapper(mapper.upstream_mapper) | {field: sorted(window._segments)}
+    return _mapper(mapper.upstream_mapper) | {field: kind.lower(), "backward": window.direction == "backward"}
