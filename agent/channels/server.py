@@ -32,6 +32,7 @@ from cloudless.agent.channels.volume_copies import VolumeCopies
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.reference import PullSecrets
+from cloudless.agent.logs import masking
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.watcher import LogWatcher
@@ -248,8 +249,9 @@ class ChannelServer:
         return container
 
     async def _logs(self, asked: pb.LogsOpen, stream: Stream) -> None:
+        path, patterns = await self._log_of(asked)
         reader = LogReader(
-            await self._log_path(asked),
+            path,
             self.watcher,
             tail_lines=max(-1, asked.tail_lines),
             since_ms=asked.since_ms,
@@ -268,23 +270,26 @@ class ChannelServer:
                 async with contextlib.aclosing(chunks):
                     async for data in chunks:
                         chunk = pb.LogChunk(data=data, position=reader.position, missed_bytes=reader.missed_bytes)
+                        if patterns:
+                            chunk.data = masking.redact_lines(data, patterns, stamped=asked.timestamps)
                         reader.missed_bytes = 0
                         await send(stream, pb.ChannelRequest(log=chunk))
 
         await until_disconnected(work(), stream)
 
-    async def _log_path(self, asked: pb.LogsOpen) -> Path:
-        """The log of a current or removed replica. Raises NotFound."""
+    async def _log_of(self, asked: pb.LogsOpen) -> tuple[Path, Sequence[str]]:
+        """The log of a current or removed replica, and the patterns to mask in it. Raises NotFound."""
 
-        def present() -> Path:
-            return self.runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
+        def present() -> tuple[Path, Sequence[str]]:
+            path = self.runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
+            return path, masking.patterns_of(self.replicas.assignment(asked.replica_id))
 
         if self.log_recorder is None:
             return present()
         if self.replicas.assignment(asked.replica_id) is not None:
             with contextlib.suppress(NotFound):  # a sandbox and its files are removed just before the assignment
-                if (path := present()).exists():
-                    return path
+                if (found := present())[0].exists():
+                    return found
         kept = await self.log_recorder.find(asked.replica_id)
         if kept is None:
             return present()
@@ -293,7 +298,7 @@ class ChannelServer:
         container = asked.container or next(iter(kept.containers), "")
         if container not in kept.containers:
             raise _no_container(asked.replica_id, container, kept.containers)
-        return self.log_recorder.kept.path(asked.replica_id, container)
+        return self.log_recorder.kept.path(asked.replica_id, container), kept.redact
 
     async def _exec(self, asked: pb.ExecOpen, stream: Stream) -> int:
         container = self._container(asked.replica_id, asked.container)

@@ -18,7 +18,7 @@ import msgspec
 import structlog
 from prometheus_client import Counter
 
-from cloudless.agent.logs import increments
+from cloudless.agent.logs import increments, masking
 from cloudless.agent.logs.chunks import LogSource
 from cloudless.agent.logs.increments import Position
 from cloudless.agent.logs.outbox import Outbox
@@ -179,7 +179,7 @@ class LogFollower:
                 self.started(replica_id, container)  # it prints, so it runs without its optional secrets
             async with self._reading:
                 try:
-                    await self._read(path, source, followed, final=final)
+                    await self._read(path, assignment, source, followed, final=final)
                 except OSError as error:
                     log.warning("log_shipping.log_unreadable", replica=replica_id, cause=str(error))
             followed.secrets = secrets
@@ -189,7 +189,9 @@ class LogFollower:
         watched = self.watcher.find(path)
         return (watched.rotations, watched.size) if watched is not None and watched.size + watched.rotations else None
 
-    async def _read(self, path: Path, source: LogSource, followed: _Followed, *, final: bool) -> None:
+    async def _read(
+        self, path: Path, assignment: Assignment, source: LogSource, followed: _Followed, *, final: bool
+    ) -> None:
         async with self.watcher.rotating:
             seen = self._state_of(path)
             quiet = seen == followed.seen
@@ -207,7 +209,7 @@ class LogFollower:
                 size=None if final or seen is None else seen[1],  # later bytes have no time in the index yet
                 budget_bytes=max(int(followed.budget_bytes), self.rate_bytes if final else 0),
                 flush=final or quiet,
-                mask=redaction.masker(source.replica_id, keep_lines=True),
+                mask=masking.masker(assignment, keep_lines=True),
             )
         followed.budget_bytes = max(0, followed.budget_bytes - increment.cost_bytes)
         followed.unfinished = increment.unfinished

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 import structlog
 
 from cloudless.agent.core.containers import COMPLETED, ERROR, LOST, OOM_KILLED
-from cloudless.agent.logs import increments
+from cloudless.agent.logs import increments, masking
 from cloudless.agent.logs.follower import LogFollower
 from cloudless.agent.state.status import StatusReports
 from cloudless.aio.backoff import Backoff
@@ -23,7 +23,6 @@ from cloudless.aio.waiting import wait_for_event
 from cloudless.core.last_lines import ITEMS_PER_CALL, LastLines, text_of
 from cloudless.core.model import Assignment, ContainerStatus, ReplicaPhase, ReplicaStatus
 from cloudless.errors import CloudlessError
-from cloudless.observe import redaction
 
 log = structlog.get_logger(__name__)
 
@@ -99,7 +98,7 @@ class LastLinesReporter:
                 continue
             if not self.follower.can_mask(assignment, name):
                 continue
-            mask, output = redaction.masker(replica_id, keep_lines=True), b""
+            mask, output = masking.masker(assignment, keep_lines=True), b""
             with contextlib.suppress(CloudlessError, OSError):  # the sandbox is gone
                 path = self.follower.log_path(replica_id, name)
                 async with self.follower.watcher.rotating:

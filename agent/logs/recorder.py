@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from cloudless.agent.logs import retention, run_index
+from cloudless.agent.logs import masking, retention, run_index
 from cloudless.agent.logs.follower import LogFollower
 from cloudless.agent.logs.retention import RetainedLog, RetainedLogs
 from cloudless.agent.runtime_api import Runtime
@@ -46,6 +46,7 @@ class LogRecorder:
             namespace=assignment.namespace,
             workload=assignment.workload,
             logs=paths,
+            redact=masking.patterns_of(assignment),
             now_ms=retention.now_ms(),
         )
 

@@ -36,6 +36,7 @@ class RetainedLog:
     workload: str
     containers: tuple[str, ...]
     kept_at_ms: int
+    redact: tuple[str, ...] = ()
 
 
 class RetainedLogs:
@@ -51,7 +52,16 @@ class RetainedLogs:
         self._sizes: dict[str, int] | None = None
         self._taken_bytes = 0
 
-    def keep(self, replica_id: str, *, namespace: str, workload: str, logs: Mapping[str, Path], now_ms: int) -> None:
+    def keep(
+        self,
+        replica_id: str,
+        *,
+        namespace: str,
+        workload: str,
+        logs: Mapping[str, Path],
+        now_ms: int,
+        redact: Sequence[str] = (),
+    ) -> None:
         """Retains the files as hard links, so that nothing is copied and late output is included. Idempotent. A log
         that cannot be retained is skipped."""
         if not self._bytes_max or not self._keep_ms:
@@ -64,7 +74,7 @@ class RetainedLogs:
                     if source.exists() and not target.exists():
                         os.link(source, target)
             about = {"namespace": namespace, "workload": workload, "containers": list(logs), "kept_at_ms": now_ms}
-            (own / _ABOUT).write_text(json.dumps(about))
+            (own / _ABOUT).write_text(json.dumps(about | {"redact": redact} if redact else about))
         except OSError as error:
             log.warning("log.not_kept", replica=replica_id, cause=str(error))
             shutil.rmtree(own, ignore_errors=True)
@@ -141,7 +151,11 @@ def _about(folder: Path) -> RetainedLog | None:
     try:
         values = json.loads((folder / _ABOUT).read_text())
         return RetainedLog(
-            values["namespace"], values["workload"], tuple(values["containers"]), int(values["kept_at_ms"])
+            values["namespace"],
+            values["workload"],
+            tuple(values["containers"]),
+            int(values["kept_at_ms"]),
+            tuple(values.get("redact", ())),
         )
     except (OSError, ValueError, LookupError, TypeError):
         return None

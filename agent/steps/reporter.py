@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import structlog
 
+from cloudless.agent.logs import masking
 from cloudless.agent.runtime.step_variables import INPUT
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.state.status import StatusReports
@@ -192,7 +193,7 @@ class StepReporter:
 
     async def _save_logs(self, assignment: Assignment, step: StepAttempt) -> None:
         replica_id, names = assignment.replica_id, step_jobs.logged_containers(assignment.spec)
-        mask, tail_bytes = redaction.masker(replica_id), step_jobs.tail_bytes(len(names))
+        mask, tail_bytes = masking.masker(assignment), step_jobs.tail_bytes(len(names))
 
         def read(path: Path, bytes_max: int) -> tuple[bytes, int]:
             data, omitted = outputs.read_log(path, bytes_max)

@@ -713,6 +713,7 @@ class StepAttempt:
     prefix: str = ""
     verbatim: tuple[str, ...] = ()
     downloads: Annotated[bool, Since(17)] = False
+    redact: Annotated[tuple[str, ...], Since(17)] = ()
 
 
 @quick_frozen

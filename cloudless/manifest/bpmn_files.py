@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 
 from cloudless.core.spec import Metadata
-from cloudless.resources.workflow.bpmn import files, links
+from cloudless.resources.workflow.bpmn import document, files, links
 from cloudless.resources.workflow.bpmn.document import Finding, Unreadable
 from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.resources.workflow.manifest import WorkflowManifest
@@ -41,6 +42,24 @@ def read_bpmn(
             findings.append(error.finding)
         problems += [Problem(file, each.line, 0, each.element, each.message, each.remedy) for each in findings]
     return list(manifests.values()), problems or _unused(resources, linked)
+
+
+def idle_files(sources: Mapping[str, bytes]) -> set[str]:
+    """The diagrams without an executable process, and the forms and DMN files that no process links to.
+
+    An unreadable file that may be needed is not among them, so that `read_bpmn` reports it."""
+    idle: set[str] = set()
+    linked: set[links.Link] = set()
+    for file, data in sorted(sources.items(), key=lambda source: links.is_resource(*source)):
+        with suppress(Unreadable):
+            if links.is_resource(file, data):
+                if not linked or linked.isdisjoint(links.read_resource(file, data, {})):
+                    idle.add(file)
+            elif any(each.flag("isExecutable") for each in document.parse(document.decode(data)).all("process")):
+                linked.update(*(links.links_of(spec) for _, spec in files.workflows_of(data)))
+            else:
+                idle.add(file)
+    return idle
 
 
 def _unused(resources: dict[links.Link, links.Resource], linked: set[links.Link]) -> list[Problem]:

@@ -500,6 +500,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "token": "Number of the step's visit or item within the run.",
         "attempt": "Number of the attempt, from 1.",
         "key": "The value of CLOUDLESS_STEP_KEY.",
+        "redact": "Patterns that the node masks in the job's logs.",
         "downloads": "Whether the node fetches files or large outputs of earlier steps.",
         "has_input": "Whether the step's input is other than null.",
         "bucket": "Bucket for the attempt's logs and files.",

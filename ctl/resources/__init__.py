@@ -20,8 +20,8 @@ __all__ = ["Cell", "Query", "Resource", "TableContext", "Watch", "find", "find_m
 
 # Names from Kubernetes, Nomad and Swarm that are not aliases, and the type to suggest for each.
 _SUGGESTED: Final = {
-    **dict.fromkeys(("alloc", "allocation", "task", "instance"), "replica"),
-    **dict.fromkeys(("allocs", "allocations", "tasks", "instances", "replicaset", "replicasets", "rs"), "replicas"),
+    **dict.fromkeys(("alloc", "allocation", "instance"), "replica"),
+    **dict.fromkeys(("allocs", "allocations", "instances", "replicaset", "replicasets", "rs"), "replicas"),
     **dict.fromkeys(("job", "statefulset", "sts", "daemonset", "ds", "app"), "workload"),
     **dict.fromkeys(("jobs", "statefulsets", "daemonsets", "apps", "all"), "workloads"),
     **dict.fromkeys(("device", "client", "machine", "host"), "node"),
@@ -45,7 +45,7 @@ def find(word: str) -> Resource:
     known = ", ".join(kind.plural for kind in kinds.TYPES)
     remedy = f"did you mean {close[0]!r}?" if close else f"the types are {known}"
     if lower in ("task", "tasks"):
-        remedy += " For the forms and approvals of workflows, use `cloudlessctl task list`"
+        remedy = "use `cloudlessctl task list` for forms and approvals, or `cloudlessctl get replicas` for containers"
     raise usage(f"unknown resource type {word!r}", remedy)
 
 

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from cloudless.manifest.workstation import Workstation
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
+_MODELS: Final = (".bpmn", ".dmn", ".form")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 PROBLEMS_SHOWN: Final = 100
 _NAMED_MAX: Final = 5
@@ -178,15 +179,15 @@ def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> It
         if path.name in KUSTOMIZATIONS and path.is_file():
             raise _kustomized(command, path.parent)
         if path.is_dir():
-            every = sorted(path.rglob("*") if recursive else path.glob("*"))
-            _note_processes(app, every)
-            projects, every = compose_directories.divide(app, path, every)
+            entries = sorted(path.rglob("*") if recursive else path.glob("*"))
+            projects, every = compose_directories.divide(app, path, entries)
+            _note_unread(app, entries, outside_projects=every)
             for project, members in projects.items():
                 yield from (Source(str(p), _bytes(p), str(project)) for p in members)
             for made in every:
                 if made.name in KUSTOMIZATIONS:
                     raise _kustomized(command, made.parent)
-            found = [p for p in every if p.suffix in SUFFIXES]
+            found = [p for p in every if p.suffix in SUFFIXES] + _models(app, every)
             if not found and not projects:
                 deeper = "" if recursive else ", or use -R to search its subdirectories"
                 raise InvalidArgument(
@@ -201,11 +202,27 @@ def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> It
             yield Source(name, _bytes(path))
 
 
-def _note_processes(app: App, entries: Sequence[Path]) -> None:
-    """Process files are not read: they may be diagrams that an application in the directory uses."""
-    if names := [str(each) for each in entries if each.suffix == ".bpmn"]:
-        listed = ", ".join(names[:_NAMED_MAX]) + (" and more" if names[_NAMED_MAX:] else "")
-        app.note(f"note: BPMN files in a directory are not read; name each with -f: {listed}")
+def _models(app: App, entries: Sequence[Path]) -> list[Path]:
+    """The executable processes, with the decisions and forms that they link to."""
+    found = [each for each in entries if each.suffix in _MODELS and each.is_file() and not each.name.startswith(".")]
+    if not found:
+        return []
+    from cloudless.manifest.bpmn_files import idle_files
+
+    idle = idle_files({str(each): _bytes(each) for each in found})
+    _note_skipped(app, "these files are skipped, because they belong to no executable process", sorted(idle))
+    return [each for each in found if str(each) not in idle]
+
+
+def _note_skipped(app: App, why: str, names: Sequence[str]) -> None:
+    if names:
+        app.note(f"note: {why}: {', '.join(names[:_NAMED_MAX])}{' and more' if names[_NAMED_MAX:] else ''}")
+
+
+def _note_unread(app: App, entries: Sequence[Path], *, outside_projects: Sequence[Path]) -> None:
+    """The processes of a Compose project may be for an engine that it runs."""
+    inside = sorted(str(each) for each in set(entries).difference(outside_projects) if each.suffix == ".bpmn")
+    _note_skipped(app, "beside a Compose project, BPMN files are read only if -f names them", inside)
     for directory in (each for each in entries if each.name == "dags" and any(each.glob("*.py"))):
         app.note(f"note: DAG files are read only if -f names them or their directory: {directory}")
 

@@ -20,6 +20,7 @@ from cloudless.coordinator.workflows.compat.camunda.routes import API
 from cloudless.core.model import Role
 from cloudless.dev import demo
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import in_thread
 from cloudless.testing.workflow import dmn
 from cloudless.testing.workflow.workflow_api import without_certificate, workflow_api
 
@@ -45,16 +46,17 @@ ORDER = f"""<?xml version="1.0" encoding="UTF-8"?>
     {"".join(f'<sequenceFlow id="{a}-{b}" sourceRef="{a}" targetRef="{b}"/>' for a, b in FLOWS)}
   </process>
 </definitions>"""
-FORM = json.dumps({"id": "f", "type": "default", "components": []})
+FORM = json.dumps({"id": "f", "type": "default", "components": [{"type": "textfield", "key": "ok"}]})
 
 # The access matrix of the routes, stated by hand. A task decides itself which users may see it and act on it.
 TASKS = """
     POST:/user-tasks/search GET:/user-tasks/{key} GET:/user-tasks/{key}/form POST:/user-tasks/{key}/assignment
-    POST:/user-tasks/{key}/completion
+    POST:/user-tasks/{key}/completion POST:/user-tasks/{key}/variables/search
+    POST:/user-tasks/{key}/effective-variables/search
 """
 VIEWER = """
     GET:/topology POST:/process-definitions/search GET:/process-definitions/{key}/xml POST:/process-instances/search
-    GET:/process-instances/{key} POST:/incidents/search POST:/variables/search
+    GET:/process-instances/{key} POST:/incidents/search POST:/variables/search POST:/decision-definitions/evaluation
 """
 OPERATOR = """
     POST:/deployments POST:/process-instances POST:/process-instances/{key}/cancellation
@@ -153,6 +155,12 @@ async def test_the_official_sdk_completes_a_scenario(c, sdk, tmp_path):
             break
         await asyncio.sleep(0.1)
     (task,) = found
+    named = m.UserTaskVariableSearchQueryRequest.from_dict({"filter": {"name": "sum"}})
+    assert [each.value for each in (await sdk.search_user_task_variables(task.user_task_key, data=named)).items] == [
+        "9"
+    ]
+    every = m.UserTaskEffectiveVariableSearchQueryRequest()
+    assert len((await sdk.search_user_task_effective_variables(task.user_task_key, data=every)).items) == 4
     assert (await sdk.get_user_task_form(task.user_task_key)).schema == FORM
     with pytest.raises(errors.ApiError) as refused:
         await sdk.complete_user_task(task.user_task_key)
@@ -216,7 +224,7 @@ async def test_unsupported_requests_are_refused(c):
             ("/process-instances", {"processDefinitionId": "p", "tags": ["a"]}, 400, "tags is not supported"),
             ("/process-instances", {"processDefinitionId": "p", "tenantId": "t"}, 400, "tenantId"),
             ("/process-instances", {"processDefinitionId": 1}, 400, "must be text"),
-            ("/process-instances", {"processDefinitionId": "p"}, 404, "no such version"),
+            ("/process-instances", {"processDefinitionId": "p"}, 404, "does not exist"),
             ("/process-instances/search?x=1", {}, 400, "'x' is not supported"),
             ("/process-instances/search", {"filter": {"state": {"$neq": "ACTIVE"}}}, 400, "$eq"),
             ("/process-instances/search", {"sort": [{"field": "businessId"}]}, 400, "sorting by businessId"),
@@ -289,6 +297,29 @@ async def test_decisions_forms_and_processes_are_deployed_in_any_order(sdk, tmp_
     assert (await sdk.get_user_task_form(task.user_task_key)).schema == FORM
 
 
+async def test_a_decision_is_evaluated_without_a_process(c, sdk, tmp_path):
+    async def evaluated(name, x):
+        request = {"decisionDefinitionId": name, "variables": {"x": x}}
+        return await sdk.evaluate_decision(data=m.DecisionEvaluationByID.from_dict(request))
+
+    rate = dmn.decision("rate", dmn.table(("<= 5", "1"), (">= 5", "2.5")))
+    (tmp_path / "d.dmn").write_text(dmn.file(rate, dmn.decision("d", dmn.literal("rate * x"), "rate")))
+    (tmp_path / "p.bpmn").write_text(dmn.process())
+    with pytest.raises(errors.NotFoundError):
+        await evaluated("d", 1)
+    await in_thread(c.admin_context, "apply", "-f", str(tmp_path), "-n", "shop", "--request-timeout=60s")
+    assert (await evaluated("d", 3)).output == "3"
+
+    deployed = (await sdk.deploy_resources_from_files([tmp_path / "d.dmn"])).decisions[1]
+    by_key = {"decisionDefinitionKey": deployed.decision_definition_key, "variables": {"x": 7}}
+    result = await sdk.evaluate_decision(data=m.DecisionEvaluationByKey.from_dict(by_key))
+    assert (result.output, result.decision_requirements_key) == ("17.5", deployed.decision_requirements_key)
+    ((rule,), (given,)) = result.evaluated_decisions[0].matched_rules, result.evaluated_decisions[0].evaluated_inputs
+    assert (given.input_value, rule.rule_index, rule.evaluated_outputs[0].output_value) == ("7", 2, "2.5")
+    failed = await evaluated("d", 5)
+    assert (failed.failed_decision_definition_id, "both match" in failed.failure_message) == ("rate", True)
+
+
 async def test_the_defaults_of_the_javascript_sdk_work_with_a_token_as_the_password(c):
     def basic(text):
         return f"Basic {base64.b64encode(text.encode()).decode()}"
@@ -352,6 +383,8 @@ async def test_the_tasks_role_sees_and_answers_only_its_own_tasks(c):
         assert [each["step"] for each in (await ask(tina, "GET", "/v1/tasks?all_namespaces=true"))["tasks"]] == ["tina"]
         assert (await ask(tina, "GET", f"{own}/form"))["schema"] == FORM
         await ask(tina, "GET", other, 404)
+        await ask(tina, "POST", f"{own}/variables/search", json={})
+        await ask(tina, "POST", f"{other}/variables/search", 404, json={})
         await ask(tina, "POST", f"{other}/completion", 404, json={})
         await ask(tina, "POST", f"{own}/assignment", 204, json={"assignee": "tina"})
         await ask(tina, "POST", f"{own}/completion", 204, json={"variables": {"ok": True}})
@@ -363,7 +396,7 @@ async def test_each_route_admits_exactly_the_expected_callers(c, monkeypatch):
     needs = dict.fromkeys(VIEWER.split(), "viewer") | dict.fromkeys(OPERATOR.split(), "operator")
     needs |= dict.fromkeys(TASKS.split(), "tasks")
     assert sorted(needs) == sorted(f"{route.verb}:{route.path}" for route in API.routes)
-    assert len(needs) == 26
+    assert len(needs) == 29
 
     async def statuses(session):
         found = {}

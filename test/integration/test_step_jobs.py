@@ -108,10 +108,27 @@ def test_wait_shows_the_redacted_log_of_the_failed_item(fabric):
     assert "  item 3: ***\n" in fabric.ctl("run", "workflow/noisy", "--wait", check=False).stderr
 
 
+def test_the_log_of_a_steps_replica_is_redacted_also_after_its_removal(fabric, client):
+    steps = [{"name": "a", "job": process("echo to ada@example.org; sleep 600")}]
+    apply(fabric, "Workflow", "private", {"steps": steps, "redact": ["email"]})
+    run_id = client.runs.start("private").id
+
+    def replicas():
+        return [each for each in fabric.ctl("get", "replicas", "-o", "name").stdout.split() if "/private-" in each]
+
+    (replica,) = fabric.wait_for(replicas, what="a replica", timeout_s=PATIENCE_S)
+    said = fabric.wait_for(lambda: fabric.ctl("logs", replica, check=False).stdout, what="a line", timeout_s=PATIENCE_S)
+    assert said.strip("*\n") == "to "
+    client.runs.cancel(run_id)
+    fabric.wait_for(lambda: not replicas(), what="no replica", timeout_s=PATIENCE_S)
+    assert fabric.ctl("logs", replica).stdout.strip("*\n") == "to "
+
+
 def test_a_missing_bucket_is_named_and_its_job_is_not_retried(fabric, client):
     steps = [{"name": "a", "job": process('echo x > "$CLOUDLESS_FILES/x"'), "retry": {"maxRetries": 2}}]
     assert "bucket typo does not exist" in apply(fabric, "Workflow", "typo", {"steps": steps, "bucket": "typo"}).stderr
-    run = finished(client, client.runs.start("typo").id)
+    caller = finished(client, start(fabric, client, "caller", [{"name": "a", "call": {"workflow": "typo"}}]))
+    run = finished(client, client.runs.get(caller.id).steps[0].child)
     assert "bucket create typo" in run.error.message
     assert len(attempts(client, run.id)) == 1
 

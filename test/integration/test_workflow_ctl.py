@@ -27,6 +27,7 @@ from cloudless.ctl.resources.run import drawing, progress, resource
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
 from cloudless.testing.ctl import Outcome, in_thread
+from cloudless.testing.workflow import dmn
 from cloudless.testing.workflow.workflows import dag, task
 from cloudless.workflow.engine.graph import Graph
 
@@ -356,7 +357,73 @@ async def test_a_run_for_a_date_waits_for_its_pool(ctl: Ctl, client: AsyncClient
     await ctl("run workflow/w --date 2026-01-31")
     assert "for a slot of pool db" in (await ctl("describe run/1")).out
     assert (await ctl("workflow pool")).out.split()[4:] == ["db", "0", "0", "1"]
+    assert "pool db" not in (await ctl("doctor")).out
+    with mock.patch("cloudless.workflow.engine.limits.POOL_WAIT_MS", 0):
+        assert "for a slot of pool db" in (await ctl("doctor")).out
+    await ctl("workflow pool db")
     await ctl("workflow pool --slots 1", code=2)
     await ctl("workflow pool db --delete")
     assert (await client.runs.wait(1, timeout_s=60)).output == [1, "2026-01-31", "2026-01-29T18:00:00Z"]
     assert json.loads((await ctl("workflow pool -o json")).out) == {"items": []}
+
+
+async def test_a_directory_gives_its_processes_with_their_forms_which_check_answers(ctl: Ctl, tmp_path: Path) -> None:
+    (models := tmp_path / "models").mkdir()
+    days = {"type": "number", "key": "days", "validate": {"min": 1, "max": "=left"}}
+    (models / "p.bpmn").write_text(PROCESS, encoding="utf-16")
+    (models / "p.form").write_text(json.dumps({"id": "details", "components": [days]}))
+    (models / "q.bpmn").write_text(dmn.process("q"))
+    (models / "d.dmn").write_text(dmn.file(dmn.decision("d", dmn.literal("7"))))
+    (models / "sketch.bpmn").write_text(PROCESS.replace('isExecutable="true"', ""))
+    (models / "spare.form").write_text('{"id": "spare"}')
+    assert re.search(r"note: .*sketch.bpmn, .*spare.form\n", (await ctl(f"apply -f {models}")).err)
+    await ctl("run workflow/p --set left=30")
+    assert "$.days violates maximum: 30" in (await ctl("task complete 1 --set days=31", code=2)).err
+    await ctl("task complete 1 --set days=30")
+    assert '"r": 7' in (await ctl("run workflow/q --wait")).out
+    (models / "p.form").write_text("{")
+    assert "not valid JSON" in (await ctl(f"apply -f {models}", code=2)).err
+
+
+async def test_mistaken_names_get_the_right_hint(ctl: Ctl) -> None:
+    for flags in ("", "--date 2026-01-31"):
+        assert "get workflows" in (await ctl(f"run workflow/missing {flags}", code=3)).err
+    assert "hint: use `cloudlessctl task list`" in (await ctl("get tasks", code=2)).err
+
+
+async def test_a_failed_item_is_named_and_a_rerun_forgets_the_exit_steps(ctl: Ctl, client: AsyncClient) -> None:
+    spec = """
+  steps: [{name: a, pool: db, forEach: {items: [good, bad]}, worker: {type: check}, input: "${{ item }}"}]
+  onExit: [{name: tidy, worker: {type: echo}}]
+"""
+    await ctl("apply -f -", stdin=HEAD + spec)
+    said = (await ctl("run workflow/w --wait", code=1)).err
+    assert 'failed at a: Bad: item 1 ("bad"): ' in said
+    assert "tidy: succeeded" in said
+    assert ":exit" not in said + (await ctl("describe run/1")).out + (await ctl("workflow history 1")).out
+    await ctl("workflow pool db --slots 0")
+    await ctl("workflow rerun 1")
+    assert {step.state for step in (await client.runs.get(1)).steps if step.id != "a"} == {"pending"}
+
+
+async def test_a_signal_reaches_every_run_that_waits_for_it(ctl: Ctl, client: AsyncClient) -> None:
+    waits = '<intermediateCatchEvent id="ask"><signalEventDefinition signalRef="s"/></intermediateCatchEvent>'
+    start = PROCESS.partition("<userTask")[0].replace("<process", '<signal id="s" name="go"/><process')
+    flow = '<sequenceFlow id="f" sourceRef="start" targetRef="ask"/>'
+    await ctl("apply -f -", stdin=f"{start}{waits}{flow}</process></definitions>")
+    runs = [await client.runs.start("p") for _ in range(2)]
+    await ctl("workflow send go --signal --set by=signal")
+    assert [(await client.runs.wait(run.id, timeout_s=60)).output for run in runs] == [{"by": "signal"}] * 2
+
+
+async def test_no_job_runs_without_the_bucket_for_its_files(ctl: Ctl, client: AsyncClient) -> None:
+    job = "job: {containers: [{name: main, image: etl, args: [$CLOUDLESS_FILES/x]}]}"
+    alone = f"  steps:\n    - {{name: a, {job}, retry: {{maxRetries: 2, delay: 1h}}}}\n"
+    assert "set only with spec.bucket" in (await ctl("apply -f -", stdin=HEAD + alone)).err
+    await ctl("apply -f -", stdin=f"{HEAD}{alone}    - {{name: b, needs: [a], files: [a], {job}}}\n  bucket: data")
+    assert "cloudlessctl bucket create data -n shop" in (await ctl("run workflow/w", code=1)).err
+    assert await client.runs.list() == []
+    await client.apply(HEAD.replace("{name: w}", "{name: outer}") + "  steps: [{name: a, call: {workflow: w}}]")
+    assert "bucket create data" in (await ctl("run workflow/outer --wait --timeout 60s", code=1)).err
+    await client.apply("apiVersion: cloudless.dev/v1\nkind: Bucket\nmetadata: {name: data}\nspec: {}")
+    await ctl("run workflow/w")

@@ -1038,7 +1038,7 @@ class WorkloadSpec(_message.Message):
     def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ..., init_containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., ordinals: _Optional[_Union[Ordinals, _Mapping]] = ..., depends_on: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., replica_labels: _Optional[_Mapping[str, str]] = ..., replica_annotations: _Optional[_Mapping[str, str]] = ..., hostname: _Optional[str] = ..., subdomain: _Optional[str] = ..., domainname: _Optional[str] = ..., host_aliases: _Optional[_Iterable[_Union[HostAlias, _Mapping]]] = ..., dns: _Optional[_Union[DnsConfig, _Mapping]] = ..., service_account: _Optional[str] = ..., bucket: _Optional[_Union[BucketUse, _Mapping]] = ..., step: _Optional[_Union[StepAttempt, _Mapping]] = ..., share_process_namespace: bool = ...) -> None: ...
 
 class StepAttempt(_message.Message):
-    __slots__ = ("run", "token", "attempt", "key", "has_input", "bucket", "prefix", "verbatim", "downloads")
+    __slots__ = ("run", "token", "attempt", "key", "has_input", "bucket", "prefix", "verbatim", "downloads", "redact")
     RUN_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -1048,6 +1048,7 @@ class StepAttempt(_message.Message):
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     VERBATIM_FIELD_NUMBER: _ClassVar[int]
     DOWNLOADS_FIELD_NUMBER: _ClassVar[int]
+    REDACT_FIELD_NUMBER: _ClassVar[int]
     run: int
     token: int
     attempt: int
@@ -1057,7 +1058,8 @@ class StepAttempt(_message.Message):
     prefix: str
     verbatim: _containers.RepeatedScalarFieldContainer[str]
     downloads: bool
-    def __init__(self, run: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., key: _Optional[str] = ..., has_input: bool = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., verbatim: _Optional[_Iterable[str]] = ..., downloads: bool = ...) -> None: ...
+    redact: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, run: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., key: _Optional[str] = ..., has_input: bool = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., verbatim: _Optional[_Iterable[str]] = ..., downloads: bool = ..., redact: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class BucketUse(_message.Message):
     __slots__ = ("name", "read_only")

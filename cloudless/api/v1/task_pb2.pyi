@@ -168,7 +168,7 @@ class ReleaseHumanTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[HumanTask, _Mapping]] = ...) -> None: ...
 
 class CompleteHumanTaskRequest(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "step", "key", "output_json", "comment")
+    __slots__ = ("namespace", "run_id", "token", "step", "key", "output_json", "comment", "ignore_form")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -176,6 +176,7 @@ class CompleteHumanTaskRequest(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     COMMENT_FIELD_NUMBER: _ClassVar[int]
+    IGNORE_FORM_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     run_id: int
     token: int
@@ -183,7 +184,8 @@ class CompleteHumanTaskRequest(_message.Message):
     key: str
     output_json: str
     comment: str
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., output_json: _Optional[str] = ..., comment: _Optional[str] = ...) -> None: ...
+    ignore_form: bool
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., output_json: _Optional[str] = ..., comment: _Optional[str] = ..., ignore_form: bool = ...) -> None: ...
 
 class CompleteHumanTaskResponse(_message.Message):
     __slots__ = ("step", "phase")

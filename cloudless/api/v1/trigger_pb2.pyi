@@ -43,7 +43,7 @@ class GetTriggersResponse(_message.Message):
     def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ...) -> None: ...
 
 class Pipeline(_message.Message):
-    __slots__ = ("namespace", "workflow", "scheduled", "failed_run", "error_code", "blocking_run", "blocking_since_ms", "delayed_since_ms", "stale_datasets", "triggered", "warned_checks")
+    __slots__ = ("namespace", "workflow", "scheduled", "failed_run", "error_code", "blocking_run", "blocking_since_ms", "delayed_since_ms", "stale_datasets", "triggered", "warned_checks", "pool_waits")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_FIELD_NUMBER: _ClassVar[int]
@@ -55,6 +55,7 @@ class Pipeline(_message.Message):
     STALE_DATASETS_FIELD_NUMBER: _ClassVar[int]
     TRIGGERED_FIELD_NUMBER: _ClassVar[int]
     WARNED_CHECKS_FIELD_NUMBER: _ClassVar[int]
+    POOL_WAITS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
     scheduled: bool
@@ -66,7 +67,18 @@ class Pipeline(_message.Message):
     stale_datasets: _containers.RepeatedScalarFieldContainer[str]
     triggered: bool
     warned_checks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., scheduled: bool = ..., failed_run: _Optional[int] = ..., error_code: _Optional[str] = ..., blocking_run: _Optional[int] = ..., blocking_since_ms: _Optional[int] = ..., delayed_since_ms: _Optional[int] = ..., stale_datasets: _Optional[_Iterable[str]] = ..., triggered: bool = ..., warned_checks: _Optional[_Iterable[str]] = ...) -> None: ...
+    pool_waits: _containers.RepeatedCompositeFieldContainer[PoolWait]
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., scheduled: bool = ..., failed_run: _Optional[int] = ..., error_code: _Optional[str] = ..., blocking_run: _Optional[int] = ..., blocking_since_ms: _Optional[int] = ..., delayed_since_ms: _Optional[int] = ..., stale_datasets: _Optional[_Iterable[str]] = ..., triggered: bool = ..., warned_checks: _Optional[_Iterable[str]] = ..., pool_waits: _Optional[_Iterable[_Union[PoolWait, _Mapping]]] = ...) -> None: ...
+
+class PoolWait(_message.Message):
+    __slots__ = ("pool", "run", "since_ms")
+    POOL_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    pool: str
+    run: int
+    since_ms: int
+    def __init__(self, pool: _Optional[str] = ..., run: _Optional[int] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class ListPipelinesRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces", "page_size", "page_token")

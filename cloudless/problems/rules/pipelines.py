@@ -17,6 +17,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
         namespace, name = pipeline.namespace, pipeline.workflow
         for reason, cause, step in _of_schedule(pipeline, facts.now_ms):
             yield Problem(Severity.WARNING, "workflow", name, reason, cause, step, namespace)
+        for wait in pipeline.pool_waits:
+            cause = f"run/{wait.run} has waited {span(facts.now_ms - wait.since_ms)} for a slot of pool {wait.pool}"
+            step = f"`cloudlessctl workflow pool {wait.pool} -n {namespace}` shows its use; enlarge it with --slots"
+            yield Problem(Severity.WARNING, "workflow", name, "PoolExhausted", cause, step, namespace, wait.pool)
         if pipeline.stale_datasets:
             cause = f"not written within its freshness limit: {', '.join(pipeline.stale_datasets)}"
             step = f"`cloudlessctl lineage -n {namespace}` shows the last writes; run the workflow that writes it"

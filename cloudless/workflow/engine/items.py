@@ -18,9 +18,21 @@ from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Stored
 from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import ITEM_OUTPUT, ITEMS, KEPT_ITEMS, RESUMES, ROOT_TOKEN, TALLY, Role, Token
+from cloudless.workflow.engine.run import (
+    ITEM_OUTPUT,
+    ITEMS,
+    KEPT_ITEMS,
+    RESUMES,
+    ROOT_TOKEN,
+    TALLY,
+    Failure,
+    Role,
+    Token,
+)
 from cloudless.workflow.engine.values import json_values, large
+from cloudless.workflow.engine.variables import item_at
 
+_NAME_CHARS_MAX: Final = 100
 _OUTPUT_OVERHEAD_BYTES: Final = 48  # of removing or adding one output's part, and of its key in `KeptItems`
 
 
@@ -88,6 +100,16 @@ def note_done(draft: RunDraft, body: Token, item: Token, output: str, *, skipped
     draft.put(
         body.id, TALLY, _text(Tally(done, tally.skipped + skipped, output_bytes, is_large, bucket, tally.earlier))
     )
+
+
+def named_in(draft: RunDraft, token: Token, failure: Failure) -> Failure:
+    """An item's failure as that of its step. A mask could not find a value in it once the list is gone."""
+    if token.role is not Role.ITEM:
+        return failure
+    value, definition = item_at(draft.values(token.parent)[ITEMS], token.index), draft.graph.definition
+    is_name = isinstance(value, str | int) and value != token.index and len(str(value)) <= _NAME_CHARS_MAX
+    name = f" ({json_values.encode(value)})" if is_name and not (definition.mask or definition.redact) else ""
+    return replace(failure, message=": ".join(filter(None, (f"item {token.index}{name}", failure.message))))
 
 
 def reference(draft: RunDraft, body: Token) -> str:

@@ -20,6 +20,7 @@ CALL_DEPTH_MAX: Final = 16
 NAME_CHARS_MAX: Final = 256  # task types, message names, correlation keys, error codes and variable names
 MESSAGE_CHARS_MAX: Final = 2000  # of an error; a longer one is cut
 POOL_SLOTS_MAX: Final = 10_000
+POOL_WAIT_MS: Final = 3_600_000  # a longer wait for a slot is reported
 POOL_NAME: Final = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
 POOL_NAME_REMEDY: Final = "use up to 128 letters, digits, _, . and -"
 CANDIDATES_MAX: Final = 100

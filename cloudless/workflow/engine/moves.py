@@ -152,7 +152,7 @@ def _begin(draft: RunDraft, token: Token) -> None:
 
 def _attempt(draft: RunDraft, token: Token) -> None:
     if (pool := draft.node(token).pool) is not None:
-        draft.update(token, status=Status.POOLED, task_type=pool.name, holder="")
+        draft.update(token, status=Status.POOLED, task_type=pool.name, holder="", attempt_ms=draft.now_ms)
     else:
         start_attempt(draft, token)
 

@@ -242,7 +242,7 @@ def propagate(draft: RunDraft, token: Token, failure: Failure, payload: str = js
     else:
         waits = token.node == EXIT or draft.node(parent).dag
     if waits:
-        draft.update(parent, failure=parent.failure or failure)
+        draft.update(parent, failure=parent.failure or items.named_in(draft, token, failure))
         finish(draft, token, StepState.FAILED, failure)
     else:
         discard(draft, token, StepState.FAILED, failure)

@@ -16,18 +16,19 @@ _CARD: Final = re.compile(
 )
 
 
-def _without_emails(text: str) -> str:
-    return _EMAIL.sub(MASKED, text) if "@" in text else text
+def _emails(text: str) -> list[tuple[int, int]]:
+    return [found.span() for found in _EMAIL.finditer(text)] if "@" in text else []
 
 
-def _without_cards(text: str) -> str:
-    kept, start, position = [], 0, 0
+def _cards(text: str) -> list[tuple[int, int]]:
+    spans: list[tuple[int, int]] = []
+    position = 0
     while found := _CARD.search(text, position):
         position = found.start() + 1  # a year before a card looks like its first group
         if _passes_luhn(found[0]):
-            kept += [text[start : found.start()]] if found.start() >= start else []  # overlapping matches are joined
-            start = found.end()
-    return MASKED.join([*kept, text[start:]])
+            overlaps = spans and found.start() < spans[-1][1]
+            spans.append((spans.pop()[0] if overlaps else found.start(), found.end()))
+    return spans
 
 
 def _passes_luhn(number: str) -> bool:
@@ -36,12 +37,17 @@ def _passes_luhn(number: str) -> bool:
     return (sum(digits[::2]) + sum(sum(divmod(2 * each, 10)) for each in digits[1::2])) % 10 == 0
 
 
-PATTERNS: Final[Mapping[str, Callable[[str], str]]] = {"email": _without_emails, "card": _without_cards}
+PATTERNS: Final[Mapping[str, Callable[[str], list[tuple[int, int]]]]] = {"email": _emails, "card": _cards}
 
 
-def redact(text: str, patterns: Iterable[str]) -> str:
+def redact(text: str, patterns: Iterable[str], *, same_size: bool = False) -> str:
+    """`same_size`: each mask has as many bytes as the text that it hides."""
     for name in patterns:
-        text = PATTERNS[name](text)
+        parts, position = [], 0
+        for start, end in PATTERNS[name](text):
+            parts += [text[position:start], "*" * len(text[start:end].encode()) if same_size else MASKED]
+            position = end
+        text = "".join((*parts, text[position:]))
     return text
 
 

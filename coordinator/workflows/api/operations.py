@@ -8,6 +8,7 @@ from functools import partial
 from typing import Literal
 
 from cloudless.coordinator.workflows.api import migrations, reading, repeats
+from cloudless.coordinator.workflows.jobs import bucket
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
@@ -61,6 +62,8 @@ async def start(
             raise FailedPrecondition(
                 f"version {version} of {request.workflow} is not the current one", reason="VersionNotCurrent"
             )
+        if request.cause != "inference":
+            bucket.require(transaction.state, current)
         graph = graph_of(current)
         nodes = [graph.nodes[each] for each in request.at if each in graph.nodes]
         internal = [node.id for node in nodes if node.hidden or not node.id]

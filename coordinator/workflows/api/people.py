@@ -6,14 +6,18 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.api.v1 import convert, workflow_pb2
 from cloudless.coordinator.workflows.api import operations
 from cloudless.coordinator.workflows.api.operations import OperationResult, Target
+from cloudless.coordinator.workflows.core.records import find_version
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.core import allowance
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.graph import Executor, Graph
-from cloudless.workflow.engine.run import Run, Status, Token
+from cloudless.workflow.engine.run import Run, Status, Token, task_input
 from cloudless.workflow.engine.values import json_values
 
 APPROVAL: Final = "approval"
@@ -105,16 +109,43 @@ _Decide = Callable[[Graph, Token], events.Event]
 
 
 async def _act(
-    engine: RunEngine, target: Target, choice: TaskSelector, person: Person, decide: _Decide
+    engine: RunEngine,
+    target: Target,
+    choice: TaskSelector,
+    person: Person,
+    decide: _Decide,
+    *,
+    checks_form: bool = False,
 ) -> OperationResult:
     """The answer is the task's token and step, with a space between them."""
 
     def act(transaction: Transaction, run: Run) -> str:
         token = choice.of(graph := transaction.graph(run), run, person)
-        transaction.send(target.namespace, run.id, decide(graph, token))
+        event = decide(graph, token)
+        if checks_form and isinstance(event, events.Complete):
+            _check_form(transaction, run, token, event.output)
+        transaction.send(target.namespace, run.id, event)
         return f"{token.id} {token.node}"
 
     return await operations.change(engine, target, act)
+
+
+def _check_form(transaction: Transaction, run: Run, token: Token, output: str) -> None:
+    """For a BPMN user task, whose form is in the spec. The engine checks the schemas that are in the graph."""
+    origin, work = run.header.origin, transaction.graph(run).nodes[token.node].work
+    if token.task_type != "user" or work is None or not work.headers:
+        return
+    from cloudless.resources.workflow.bpmn import files, forms
+
+    version = find_version(transaction.state, origin.namespace, origin.workflow, origin.version)
+    assert version is not None, "a live run keeps its version"
+    allowance.spend(len(version.spec) + len(output) + len(given := task_input(run, token)))
+    spec = convert.from_proto(workflow_pb2.WorkflowSpec.FromString(version.spec), WorkflowSpec)
+    form, answer = files.form_of(spec, work.headers), json_values.decode(output) or {}
+    if form and isinstance(answer, dict):
+        why = forms.violation(form, answer=answer, variables=json_values.decode(given) or {}, now_ms=transaction.now_ms)
+        if why:
+            raise InvalidArgument(f"the answer does not match the form: {why}", reason="InvalidOutput")
 
 
 async def claim(
@@ -173,6 +204,7 @@ async def complete(
     comment: str = "",
     *,
     approval: bool = False,
+    ignore_form: bool = False,
 ) -> OperationResult:
     """`output` is canonical JSON. With `approval`, no other type of task is accepted."""
     _check_comment(comment)
@@ -190,7 +222,7 @@ async def complete(
         info = json_values.encode({"comment": comment}) if comment else json_values.NULL
         return events.Complete(token.id, 0, output, info, actor=person.actor)
 
-    return await _act(engine, target, choice, person, decide)
+    return await _act(engine, target, choice, person, decide, checks_form=not ignore_form)
 
 
 def _decision(given: Any, comment: str, person: Person) -> dict[str, Any]:

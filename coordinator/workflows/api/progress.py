@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.workflow.engine import sensors
-from cloudless.workflow.engine.graph import ROOT, Graph, Node
+from cloudless.workflow.engine.graph import EXIT, ROOT, Graph, Node
 from cloudless.workflow.engine.history import HistoryRecord, Type
 from cloudless.workflow.engine.run import Failure, Role, Run, Status, StepState, Token
 from cloudless.workflow.engine.values import json_values
@@ -68,7 +68,7 @@ class Progress:
         self.sequence = record.sequence
         detail = json_values.decode(record.detail) if record.detail else {}
         if record.type == Type.RUN_RERUN:
-            self._reset(set(detail["nodes"]))
+            self._reset({*detail["nodes"], EXIT})
             return
         step, of_item = self._steps.setdefault(record.node, Step()), detail.get("role") == Role.ITEM
         if record.type == Type.STEP_STARTED and of_item:

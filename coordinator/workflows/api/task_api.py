@@ -149,7 +149,9 @@ class HumanTaskService:
 
     async def CompleteHumanTask(self, request: pb.CompleteHumanTaskRequest, _: Any) -> pb.CompleteHumanTaskResponse:
         output = await canonical_json(request.namespace, request.output_json, "the output")
-        done = await people.complete(self._engine, *self._acting(request), output, request.comment)
+        done = await people.complete(
+            self._engine, *self._acting(request), output, request.comment, ignore_form=request.ignore_form
+        )
         return pb.CompleteHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
 
     async def DecideHumanTask(self, request: pb.DecideHumanTaskRequest, _: Any) -> pb.DecideHumanTaskResponse:

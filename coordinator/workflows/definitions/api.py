@@ -19,6 +19,7 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion, curren
 from cloudless.coordinator.workflows.definitions.preparation import WorkflowAdmission
 from cloudless.coordinator.workflows.definitions.state import TABLE, DeleteWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.starts import version_in
 from cloudless.coordinator.workflows.triggers.schedules import stored_state
 from cloudless.errors import InvalidArgument, NotFound
 
@@ -89,8 +90,8 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         namespace, name = (
             (namespace_or_default(request.namespace), "") if uid and not request.name else self.key(request)
         )
-        version = current_version(self._backend.state, namespace, name)
-        if generation or uid:
+        version = None if generation or uid else version_in(self._backend.state, namespace, name)
+        if version is None:
             # A workflow that was deleted and applied again counts its generations from 1, so the newest one is meant.
             rows = await self._backend.store.tables.read(
                 lambda view: view.query(
@@ -104,7 +105,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         if version is None:
             raise NotFound(
                 f"workflow {namespace}/{name} has no such version",
-                reason="VersionNotFound" if generation or uid else "WorkflowNotFound",
+                reason="VersionNotFound",
                 remedy=f"list them with: cloudlessctl workflow versions {name} -n {namespace}",
             )
         return pb.GetWorkflowVersionResponse(version=self._view(version))

@@ -20,6 +20,7 @@ from cloudless.coordinator.rpc.request_reading import check_parts, expected_revi
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.coordinator.workflows.definitions import processes
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow, StoredWorkflow
+from cloudless.coordinator.workflows.jobs import bucket
 from cloudless.coordinator.workflows.jobs.jobs import WORKFLOW_LABEL
 from cloudless.coordinator.workflows.triggers import pools
 from cloudless.core.quick import replace
@@ -28,7 +29,6 @@ from cloudless.core.service import Service
 from cloudless.core.since import schema_used
 from cloudless.core.spec import Metadata
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
-from cloudless.resources.bucket.model import Bucket
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import all_steps
 from cloudless.resources.workflow.model import WorkflowSpec
@@ -120,9 +120,12 @@ def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
         if (namespace, name) not in state.table(Service):
             yield f"provider {name!r} is not in spec.providers, and namespace {namespace} has no service of that name"
     steps = [step for _, _, step in all_steps(spec)]
-    if spec.bucket and (namespace, spec.bucket) not in state.table(Bucket):
-        create = f"cloudlessctl bucket create {spec.bucket} -n {namespace}"
-        yield f"bucket {spec.bucket} does not exist yet, so a job that writes files would fail; `{create}` creates it"
+    if missing := bucket.absence(state, namespace, spec.bucket):
+        yield f"{missing.message}; before the first run, {missing.remedy}"
+    containers = (each for step in steps if step.job for each in step.job.containers)
+    words = (word for each in containers for word in (*each.process, *each.command, *each.args))
+    if not spec.bucket and any("CLOUDLESS_FILES" in word for word in words):
+        yield "a job uses CLOUDLESS_FILES, which is set only with spec.bucket; `cloudlessctl bucket create` makes one"
     for name in sorted({step.pool for step in steps if step.pool}):
         if pools.size_of(state, namespace, name) is None:
             yield f"pool {name} has no limit; set one with: cloudlessctl workflow pool {name} --slots N -n {namespace}"

@@ -21,7 +21,7 @@ from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.watch import Watch
-from cloudless.coordinator.workflows.jobs import jobs, plan
+from cloudless.coordinator.workflows.jobs import bucket, jobs, plan
 from cloudless.coordinator.workflows.jobs.reports import end_attempt
 from cloudless.coordinator.workflows.runs.committer import ACTOR
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -197,11 +197,18 @@ class StepJobController(LeaderLoop):
         if found is None or found[1].tokens.get(token.id) != token:
             return
         try:
+            if any(node.files for node in graph_of(found[0]).definition.nodes):  # otherwise only logs may be lost
+                bucket.require(store.snapshot.state, found[0])
             put = jobs.put_job(store.snapshot.state, *found, token, now_ms=store.now_ms())
             await store.propose(put, actor=ACTOR, term=term)
         except CloudlessError as error:
-            if not isinstance(error, InvalidArgument | PermissionDenied) and error.reason not in _REFUSED:
+            if not isinstance(error, InvalidArgument | PermissionDenied) and error.reason not in (
+                *_REFUSED,
+                bucket.MISSING,
+            ):
                 raise
             failure = Failure(error.reason, "; ".join(filter(None, (error.message, error.remedy))))
             info = json_values.encode({"job": action.name})
-            await end_attempt(self._engine, *key, events.Fail(token.id, token.attempt, failure, info=info))
+            retries = 0 if error.reason == bucket.MISSING else None
+            event = events.Fail(token.id, token.attempt, failure, retries=retries, info=info)
+            await end_attempt(self._engine, *key, event)

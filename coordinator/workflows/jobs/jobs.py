@@ -59,6 +59,7 @@ def put_job(state: State, version: WorkflowVersion, run: Run, token: Token, *, n
         bucket=workflow.bucket,
         prefix=f"{version.name}/{run.id}/{token.node}/{token.visit}/" if workflow.bucket else "",
         downloads=bool(step.files) or any(each.bucket for each in large.references(task_input(run, token))),
+        redact=workflow.redact,
         verbatim=tuple(_filled_variables(step.job, filled)),
     )
     labels = {WORKFLOW_LABEL: version.name, RUN_LABEL: str(run.id)}

@@ -10,13 +10,13 @@ from prometheus_client import Counter
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.workflows.jobs import bucket
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of
 from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import UPGRADED_SCHEMA
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.resources.bucket.model import Bucket
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.run import Failure
@@ -32,10 +32,9 @@ async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
     if schema_of_all(engine.store.snapshot.state) < UPGRADED_SCHEMA:
         result = replace(result, output_stored=False)
     event = event_of(replica, step, result)
-    missing = step.bucket and (replica.namespace, step.bucket) not in engine.store.snapshot.state.table(Bucket)
+    missing = bucket.absence(engine.store.snapshot.state, replica.namespace, step.bucket)
     if missing and isinstance(event, events.Fail) and event.failure.code == "OutputNotStored":
-        create = f"cloudlessctl bucket create {step.bucket} -n {replica.namespace}"
-        failure = Failure(event.failure.code, f"bucket {step.bucket} does not exist; `{create}` creates it")
+        failure = Failure(event.failure.code, f"{missing.message}; {missing.remedy}")
         event = dataclasses.replace(event, failure=failure, retries=0)  # a retry would repeat the work in vain
     await end_attempt(engine, replica.namespace, step.run, event)
 

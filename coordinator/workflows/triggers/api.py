@@ -83,7 +83,11 @@ class Triggers:
         visible = {name for name in names if caller.may(Role.VIEWER, name)}
         keys = heapq.nsmallest(size + 1, (key for key in table if key[0] in visible and key > after))
         versions = [table[key] for key in keys[:size] if not table[key].retired]
-        found = {each.uid: pipelines.status_of(self._engine, self._catalog, each) for each in versions}
+        waits = pools.long_waits(self._backend.state, self._catalog, self._engine.store.now_ms())
+        found = {
+            each.uid: pipelines.status_of(self._engine, self._catalog, each, waits.get((each.namespace, each.name), ()))
+            for each in versions
+        }
         statuses = {uid: status for uid, status in found.items() if status is not None}
         automatic = {uid for uid, status in statuses.items() if status.scheduled or status.triggered}
         if watched := [each for each in versions if each.uid in automatic]:

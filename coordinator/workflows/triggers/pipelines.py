@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -30,7 +30,9 @@ _LAST_OUTCOME: Final = (
 )
 
 
-def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> pb.Pipeline | None:
+def status_of(
+    engine: RunEngine, catalog: Catalog, current: WorkflowVersion, pool_waits: Sequence[pb.PoolWait] = ()
+) -> pb.Pipeline | None:
     """All but the failed run, which is on disk. None without an active trigger, a stale dataset or a warning."""
     state = schedules.stored_state(engine.store.snapshot.state, current)
     schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
@@ -38,7 +40,7 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
     starts, on_datasets = declared(current), graph_of(current).definition.start_datasets
     triggered = bool(starts.messages or ((starts.timers or starts.mappers or on_datasets) and not state.paused_by))
     warned = list(islice(_warned_checks(engine.store.snapshot.state, current), LISTED_MAX))
-    if schedule is None and not triggered and not stale and not warned:
+    if schedule is None and not triggered and not stale and not warned and not pool_waits:
         return None
     status = pb.Pipeline(
         namespace=current.namespace,
@@ -47,6 +49,7 @@ def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> 
         triggered=triggered,
         stale_datasets=stale,
         warned_checks=warned,
+        pool_waits=pool_waits[:LISTED_MAX],
     )
     if schedule is None:
         return status

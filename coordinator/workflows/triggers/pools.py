@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from itertools import islice
 from typing import Final
 
 from cloudless.api.v1 import trigger_pb2 as pb
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workflows.core.records import EngineRecord, live_run
+from cloudless.coordinator.workflows.core.records import EngineRecord, current_version, live_run
 from cloudless.coordinator.workflows.runs.decoding import graph_of, version_of
 from cloudless.coordinator.workflows.runs.index import POOL_HOLDER, POOL_WAITER, RunIndex
 from cloudless.coordinator.workflows.runs.transaction import Transaction
@@ -20,11 +21,14 @@ from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.records import POOL
 from cloudless.errors import InvalidArgument, ResourceExhausted
+from cloudless.wording import span
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.run import Status, Token
+from cloudless.workflow.engine.run import Run, Status, Token
 
 POOLS_MAX: Final = 1000  # of one namespace
+_REPORTED: Final = "pool-reported/"  # with the pool: when a long wait for it was last reported
+_REPORT_PAUSE_MS: Final = 86_400_000
 
 
 def size_of(state: State, namespace: str, name: str) -> int | None:
@@ -47,6 +51,8 @@ def resize(transaction: Transaction, catalog: Catalog, namespace: str, name: str
         cause = f"namespace {namespace} has {POOLS_MAX:,} pools"
         raise ResourceExhausted(cause, reason="TooManyPools", remedy="delete one")
     transaction.put_record(namespace, POOL + name, after)
+    if transaction.record(namespace, _REPORTED + name):
+        transaction.put_record(namespace, _REPORTED + name, "")
     return True
 
 
@@ -55,18 +61,50 @@ def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int 
     namespace, name = subject.namespace, subject.name
     size = transaction.record(namespace, POOL + name)
     used = used_slots(transaction.state, catalog.index, namespace, name) if size else 0
+    wake_ms = None  # each change of a run that uses the pool also puts it on the agenda again
     for _, run_id, token_id in catalog.index.members((POOL_WAITER, namespace, name)):
         run = transaction.run(namespace, run_id)
         if run is None or (token := run.tokens.get(token_id)) is None or token.status is not Status.POOLED:
             continue
         slots = _slots(transaction.graph(run), token)
-        if transaction.full or (size and used + max(min(slots, int(size)), 1) > int(size)):
+        if transaction.full:
+            break
+        if size and used + max(min(slots, int(size)), 1) > int(size):
+            wake_ms = _report_wait(transaction, name, run, token)
             break
         transaction.send(namespace, run_id, events.Grant(token_id))
         used += slots
     if size and transaction.writes:
         transaction.put_record(namespace, POOL + name, size)
-    return None  # each change of a run that uses the pool puts it on the agenda again
+    return wake_ms
+
+
+def _report_wait(transaction: Transaction, pool: str, run: Run, token: Token) -> int:
+    """Emits an event if the task has waited for long. Returns when to look again."""
+    origin, now_ms = run.header.origin, transaction.now_ms
+    if (due_ms := token.attempt_ms + limits.POOL_WAIT_MS) > now_ms:
+        return due_ms
+    if (due_ms := int(transaction.record(origin.namespace, _REPORTED + pool) or 0) + _REPORT_PAUSE_MS) > now_ms:
+        return due_ms
+    if (current := current_version(transaction.state, origin.namespace, origin.workflow)) is not None:
+        transaction.put_record(origin.namespace, _REPORTED + pool, str(now_ms))
+        message = f"run {run.id} has waited {span(now_ms - token.attempt_ms)} for pool {pool} at step {token.node}"
+        transaction.emit(current, "workflow.pool_exhausted", message, warning=True)
+    return now_ms + _REPORT_PAUSE_MS
+
+
+def long_waits(state: State, catalog: Catalog, now_ms: int) -> dict[tuple[str, str], list[pb.PoolWait]]:
+    """By namespace and workflow. Only the next task of each pool counts, so that one cause gives one problem."""
+    found: dict[tuple[str, str], list[pb.PoolWait]] = {}
+    for namespace, name in sorted((namespace, name) for namespace, names in catalog.pools.items() for name in names):
+        for _, run_id, token_id in islice(catalog.index.members((POOL_WAITER, namespace, name)), 1):
+            live = live_run(state, namespace, run_id)
+            assert live is not None, "the index matches the state"
+            run = catalog.index.cache.decode(live)
+            if (since_ms := run.tokens[token_id].attempt_ms) + limits.POOL_WAIT_MS <= now_ms:
+                wait = pb.PoolWait(pool=name, run=run_id, since_ms=since_ms)
+                found.setdefault((namespace, run.header.origin.workflow), []).append(wait)
+    return found
 
 
 def _slots(graph: Graph, token: Token) -> int:

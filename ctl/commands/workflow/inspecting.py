@@ -87,7 +87,7 @@ def history(
 
 def _record(record: Any) -> Sequence[object]:
     detail = json.loads(record.detail_json or "{}")
-    step = f"{record.step}[{record.index}]" if detail.pop("role", "") == "item" else record.step
+    step = f"{record.step}[{record.index}]" if detail.pop("role", "") == "item" else status.step_name(record.step)
     if record.type == "step.started":
         detail.pop("key", None)
     error = detail.pop("error", None)

@@ -27,9 +27,11 @@ def show(app: App, run: Any) -> None:
 
 
 def _log(app: App, run: Any) -> bytes:
-    # In a fan-out, the latest attempt may be that of an item that succeeded.
+    # The error of a fan-out is that of the first item that failed in its last visit.
     history = calls.history(app, run.id, run.error.step)
+    visit = next(step.token for step in run.steps if step.id == run.error.step)
     failed = [each.token for each in history if each.type == "step.failed" and each.attempt]
+    failed = [token for token in failed if token >= visit][:1] or failed
     request = step_job_pb2.GetStepLogsRequest(
         namespace=run.namespace, run=run.id, step=run.error.step, token=failed[-1] if failed else 0, tail_lines=_LINES
     )

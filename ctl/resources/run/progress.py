@@ -79,7 +79,7 @@ class LineView(ProgressView):
         for step in run.steps:
             detail = status.cut(status.detail(step, tokens.get(step.id), None), _DETAIL_CHARS)
             timed = step.started_ms and step.ended_ms and step.state in ("succeeded", "failed")
-            line = f"{step.id}: {step.state}" + (f" in {status.took(step, 0)}" if timed else "")
+            line = f"{status.step_name(step.id)}: {step.state}" + (f" in {status.took(step, 0)}" if timed else "")
             line += f" ({detail})" if detail else ""
             if step.state != "pending" and self._steps.get(step.id) != line:
                 changed.append(((step.ended_ms or sys.maxsize, bool(step.ended_ms) and step.id in scopes), line))
@@ -128,7 +128,9 @@ def frame(
     if len(cells) > room:  # only the steps that need attention, without lines that would lead nowhere
         wanted = {step.id for step in run.steps if step.state in (*status.ACTIVE, "failed")}
         pairs = zip(drawn, cells, strict=True)
-        cells = [[line.node.id, *row[1:]] for line, row in pairs if line.node and line.node.id in wanted][:room]
+        cells = [
+            [status.step_name(line.node.id), *row[1:]] for line, row in pairs if line.node and line.node.id in wanted
+        ][:room]
     texts = [_fitted(line, columns) for line in table.layout((), cells, show_header=False)]
     if app.colour(sys.stderr):
         texts = [table.with_colour(text, row[_STATE_COLUMN]) for text, row in zip(texts, cells, strict=True)]

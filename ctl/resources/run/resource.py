@@ -59,7 +59,9 @@ def _describe(app: App, run: Any) -> Iterator[str]:
     yield pair("Workflow", f"{run.workflow}, generation {run.generation}")
     yield pair("Status", status.phase(run))
     if run.error.code:
-        yield pair("Error", status.error(run.error) + (f" (at {run.error.step})" if run.error.step else ""))
+        yield pair(
+            "Error", status.error(run.error) + (f" (at {status.step_name(run.error.step)})" if run.error.step else "")
+        )
     yield pair(
         "Cause", run.cause + (f" by run/{run.parent}" if run.parent else f" by {run.actor}" if run.actor else "")
     )

@@ -12,7 +12,13 @@ from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.run import calls
 
 ACTIVE: Final = ("queued", "running", "waiting", "retrying", "incident")
+EXIT: Final = ":exit"  # as in the engine's graph, which is slow to import
 _HINTS_MAX: Final = 5
+
+
+def step_name(id: str) -> str:
+    """The scope of the exit steps has an id that no manifest shows."""
+    return "onExit" if id == EXIT else id
 
 
 def phase(run: Any) -> str:
@@ -56,7 +62,9 @@ def undelivered(run: Any) -> list[str]:
 
 
 def tally(run: Any) -> str:
-    states = Counter("not reached" if _is_not_reached(run, step) else step.state for step in run.steps)
+    states = Counter(
+        "not reached" if _is_not_reached(run, step) else step.state for step in run.steps if step.id != EXIT
+    )
     return ", ".join(f"{count} {name}" for name, count in states.most_common())
 
 

@@ -88,6 +88,6 @@ def _unsuccessful(app: App, run: Any) -> FailedPrecondition:
     if run.phase == "Cancelled":
         reason = f": {table.safe(run.error.message)}" if run.error.message else ""
         return FailedPrecondition(f"run/{run.id} was cancelled{reason}", reason="RunCancelled")
-    where = f" at {run.error.step}" if run.error.step else ""
+    where = f" at {status.step_name(run.error.step)}" if run.error.step else ""
     message = table.safe(f"run/{run.id} failed{where}: {status.error(run.error)}")
     return FailedPrecondition(message, reason="RunFailed", remedy=status.after_failure(app, run))

@@ -120,3 +120,5 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield "system/workflows", ChangeRuns((RunTransaction((migration,)),))
     reader = replace(spec, step=s.StepAttempt(1, 4, 1, bucket="data", downloads=True))
     yield "system/workflows", c.PutWorkload(s.Metadata("orders-a-1-4-1", "shop"), reader)
+    redacted = replace(spec, step=s.StepAttempt(1, 5, 1, redact=("email",)))
+    yield "system/workflows", c.PutWorkload(s.Metadata("orders-a-1-5-1", "shop"), redacted)

@@ -91,4 +91,5 @@ SPECS: Final = (
         outcome=m.WorkflowOutcome.ALL_STEPS,
     ),
     m.WorkflowSpec(start_on=(m.WorkflowStart(partitions_json='{"a":{}}'),)),
+    m.WorkflowSpec(steps=(m.WorkflowStep(job=s.WorkloadSpec(step=s.StepAttempt(redact=("email",)))),)),
 )

@@ -1,4 +1,4 @@
-"""Reads the fields of a Camunda form (form-js) as a JSON Schema, so that a BPMN user task can ask for them."""
+"""Reads the fields of a Camunda form (form-js) as a JSON Schema, so that a user task can ask for and check them."""
 
 from __future__ import annotations
 
@@ -8,6 +8,11 @@ from typing import Any, Final
 
 from cloudless.resources.workflow.bpmn.files import form_of
 from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.workflow.engine.values import json_values, schemas
+from cloudless.workflow.engine.values.budget import Budget, OverBudget
+from cloudless.workflow.expressions.context import Context, Detached, ExpressionError
+from cloudless.workflow.expressions.feel import interpreter as feel
+from cloudless.workflow.expressions.meter import Meter
 
 _TYPES: Final = {
     **dict.fromkeys(("textfield", "textarea", "datetime"), "string"),
@@ -15,7 +20,10 @@ _TYPES: Final = {
     "number": "number",
     "checkbox": "boolean",
 }
+_LIMITS: Final = {"min": "minimum", "max": "maximum", "minLength": "minLength", "maxLength": "maxLength"}
+_FORMATS: Final = {"email": r"^[^@\s]+@[^@\s]+$", "phone": r"(\+|00)[1-9][0-9]{4,}$"}
 _DEPTH_MAX: Final = 16
+_DIGITS_MAX: Final = 15
 
 
 def schema_text(spec: WorkflowSpec, headers: Mapping[str, str]) -> str:
@@ -27,41 +35,117 @@ def schema_text(spec: WorkflowSpec, headers: Mapping[str, str]) -> str:
         return ""
 
 
-def schema_of(form: Any) -> dict[str, Any]:
+def schema_of(form: Any, context: Context | None = None) -> dict[str, Any]:
+    """Without a `context`, the rules that are expressions are left out."""
     schema: dict[str, Any] = {}
-    _add_components(schema, form, [], 0)
+    _Reader(context).add_components(schema, form, [], 0, shown=True)
     return schema
 
 
-def _add_components(schema: dict[str, Any], owner: Any, path: list[str], depth: int) -> None:
-    if depth > _DEPTH_MAX:
-        return
-    for each in _objects(owner, "components"):
-        key = each.get("key") or each.get("path")
-        own = [*path, *key.split(".")] if key and isinstance(key, str) else path
-        if each.get("type") == "group":
-            _add_components(schema, each, own, depth + 1)
-        elif own is not path and len(own) <= _DEPTH_MAX and _is_input(each):
-            _add_field(schema, own, each)
+def violation(form: str, *, answer: dict[str, Any], variables: dict[str, Any], now_ms: int) -> str | None:
+    """The first rule that the answer breaks. A form shows the task's variables, so they fill required fields."""
+    try:
+        schema = schema_of(json.loads(form), Detached(now_ms, variables | answer))
+        kept = _filled({name: value for name, value in variables.items() if name not in answer})
+        text = schemas.check(schema | {"required": [name for name in schema.get("required", ()) if name not in kept]})
+    except (ValueError, RecursionError, OverBudget):  # an unusable form must not keep its task open
+        return None
+    return schemas.violation(text, json_values.encode(_filled(answer)))
 
 
-def _is_input(component: dict[str, Any]) -> bool:
-    locked = component.get("disabled") is True or component.get("readonly") is True
-    return not locked and component.get("type") not in ("button", "expression")
+def _filled(value: Any) -> Any:
+    """Without the fields that were left empty, to which only `required` applies."""
+    if isinstance(value, dict):
+        return {name: _filled(each) for name, each in value.items() if each not in (None, "", [])}
+    return [_filled(each) for each in value] if isinstance(value, list) else value
 
 
-def _add_field(schema: dict[str, Any], path: list[str], component: dict[str, Any]) -> None:
-    rules = component.get("validate")
-    required = isinstance(rules, dict) and rules.get("required") and not component.get("conditional")
+class _Reader:
+    """All expressions and patterns of a form share one limit of work."""
+
+    def __init__(self, context: Context | None) -> None:
+        self._context, self._meter, self._budget = context, Meter(), Budget()
+
+    def add_components(self, schema: dict[str, Any], owner: Any, path: list[str], depth: int, *, shown: bool) -> None:
+        """`shown`: the owner is known to be visible."""
+        for each in _objects(owner, "components") if depth <= _DEPTH_MAX else ():
+            key = each.get("key") or each.get("path")
+            own = [*path, *key.split(".")] if key and isinstance(key, str) else path
+            barriers = _part(each, "conditional").get("hide"), each.get("readonly"), each.get("disabled")
+            locks = [self._value(barrier or False) for barrier in barriers]
+            if True in locks:
+                continue
+            editable = shown and all(lock is False for lock in locks)
+            if each.get("type") == "group":
+                self.add_components(schema, each, own, depth + 1, shown=editable)
+            elif own is not path and len(own) <= _DEPTH_MAX and each.get("type") not in ("button", "expression"):
+                required = editable and bool(_part(each, "validate").get("required"))
+                field = _field(schema, own, required=required)
+                field.update(_described(each, required=required) | self._rules(each))
+                if each.get("type") == "dynamiclist":
+                    context, self._context = self._context, None  # the expressions of a row read that row
+                    self.add_components(field.setdefault("items", {}), each, [], depth + 1, shown=editable)
+                    self._context = context
+
+    def _value(self, given: Any) -> Any:
+        """None if it is an expression without a value."""
+        if not (isinstance(given, str) and given.startswith("=")):
+            return given
+        try:
+            self._meter.spend(len(given))
+            return None if self._context is None else feel.evaluate(given[1:], self._context, self._meter)
+        except ExpressionError:
+            return None
+
+    def _rules(self, component: dict[str, Any]) -> dict[str, Any]:
+        given, digits = _part(component, "validate"), component.get("decimalDigits")
+        rules = {keyword: _number(self._value(given.get(name))) for name, keyword in _LIMITS.items()}
+        rules["pattern"] = _FORMATS.get(str(given.get("validationType"))) or given.get("pattern") or None
+        precision = float(f"1e-{digits}") if type(digits) is int and 0 <= digits <= _DIGITS_MAX else None
+        rules["multipleOf"] = _number(component.get("increment")) or precision
+        return {keyword: rule for keyword, rule in rules.items() if rule is not None and self._usable(keyword, rule)}
+
+    def _usable(self, keyword: str, rule: Any) -> bool:
+        """A pattern with a lookahead is not, for example."""
+        try:
+            schemas.check({keyword: rule}, self._budget)
+        except (ExpressionError, OverBudget):
+            return False
+        return True
+
+
+def _field(schema: dict[str, Any], path: list[str], *, required: bool) -> dict[str, Any]:
     for name in path:
         if required and name not in schema.setdefault("required", []):
             schema["required"].append(name)
         schema = schema.setdefault("properties", {}).setdefault(name, {})
-    kind = str(component.get("type"))
-    choices = [each.get("value") for each in _objects(component, "values")] if kind in ("radio", "select") else []
-    found = {"type": _TYPES.get(kind), "enum": choices, "title": component.get("label")}
-    found["description"] = component.get("description")
-    schema.update({name: value for name, value in found.items() if value})
+    return schema
+
+
+def _described(component: dict[str, Any], *, required: bool) -> dict[str, Any]:
+    kind, choices = str(component.get("type")), [each.get("value") for each in _objects(component, "values")]
+    found = {
+        "type": ["number", "string"] if component.get("serializeToString") else _TYPES.get(kind),
+        "enum": kind in ("radio", "select") and choices,
+        "items": kind in ("checklist", "taglist") and choices and {"enum": choices},
+        "const": kind == "checkbox" and required,
+        "title": component.get("label"),
+        "description": component.get("description"),
+    }
+    return {name: value for name, value in found.items() if value}
+
+
+def _number(value: Any) -> Any:
+    """The form editor saves some numbers as text."""
+    try:
+        value = json.loads(value) if isinstance(value, str) else value
+    except ValueError:
+        return None
+    return value if type(value) in (int, float) else None
+
+
+def _part(component: dict[str, Any], name: str) -> dict[str, Any]:
+    return part if isinstance(part := component.get(name), dict) else {}
 
 
 def _objects(owner: Any, name: str) -> list[dict[str, Any]]:

@@ -68,16 +68,30 @@ class Model(_Stored, frozen=True):
     names: tuple[str, ...] = ()  # what the parser must know: functions, and names with spaces
 
 
-def evaluate(text: str, context: Context, meter: Meter) -> Any:
-    """A JSON object with the result variable. Raises ExpressionError."""
+class Trace(msgspec.Struct):
+    """How one decision came about, as JSON values."""
+
+    id: str
+    inputs: list[Any] = []
+    hits: dict[int, list[Any]] = {}  # the outputs of each matching rule, by its number from 1
+    result: Any = None
+
+
+def evaluate(text: str, context: Context, meter: Meter, traces: list[Trace] | None = None) -> Any:
+    """A JSON object with the result variable. Raises ExpressionError; the last of `traces` is then the failed one."""
     model = msgspec.json.decode(text, type=Model)
     evaluator = _Evaluator(context, meter, frozenset(model.names))
     bindings: dict[str, dict[str, Any]] = {}
     result = None
     for decision in model.decisions:
         required = {name: value for each in decision.requires for name, value in bindings[each].items()}
+        trace = None
+        if traces is not None and decision.parameters is None:
+            traces.append(trace := Trace(decision.id))
         try:
-            result = evaluator.decide(decision, required)
+            result = evaluator.decide(decision, required, trace)
+            if trace is not None:
+                trace.result = meter.json(result, to_json)
         except ExpressionError as error:
             raise type(error)(f"decision {decision.id[:100]}: {error}") from None
         bindings[decision.id] = {decision.id: result, decision.variable: result}
@@ -90,9 +104,9 @@ class _Evaluator:
         self._trees: dict[tuple[str, bool], Tree] = {}  # the caller has paid for parsing each cell once
         self._calls = 0
 
-    def decide(self, decision: Decision, required: dict[str, Any]) -> Any:
+    def decide(self, decision: Decision, required: dict[str, Any], trace: Trace | None) -> Any:
         if (parameters := decision.parameters) is None:
-            return self._logic(decision.logic, (required,))
+            return self._logic(decision.logic, (required,), trace)
 
         def call(*arguments: Any) -> Any:
             if len(arguments) != len(parameters):
@@ -107,8 +121,8 @@ class _Evaluator:
 
         return Function(parameters, call)
 
-    def _logic(self, logic: Table | str, scopes: Scopes) -> Any:
-        return self._value(logic, scopes) if isinstance(logic, str) else self._table(logic, scopes)
+    def _logic(self, logic: Table | str, scopes: Scopes, trace: Trace | None = None) -> Any:
+        return self._value(logic, scopes) if isinstance(logic, str) else self._table(logic, scopes, trace)
 
     def _tree(self, text: str, *, tests: bool) -> Tree:
         if (text, tests) not in self._trees:
@@ -119,9 +133,12 @@ class _Evaluator:
         self._meter.spend(1)
         return self._feel.value(self._tree(text, tests=False), scopes) if text else None
 
-    def _table(self, table: Table, scopes: Scopes) -> Any:
+    def _table(self, table: Table, scopes: Scopes, trace: Trace | None) -> Any:
         hits = dict(islice(self._hits(table, scopes), 1 if table.hit_policy == "FIRST" else None))
         rows = [[self._value(each, scopes) for each in rule.results] for rule in hits.values()]
+        if trace is not None:
+            trace.inputs = self._meter.json([self._input(each, scopes) for each in table.inputs], to_json)
+            trace.hits = dict(zip(hits, self._meter.json(rows, to_json), strict=True))
         if not rows:
             defaults = [self._value(each.default, scopes) for each in table.outputs]
             # As in Camunda, this is also the result of a table that collects or counts.

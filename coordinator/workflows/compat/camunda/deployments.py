@@ -60,13 +60,13 @@ async def deploy(exchange: Exchange) -> Reply:
     """Everything is validated before anything is stored. After an interruption, a repeat stores the rest."""
     content_type, body = exchange.headers.get("Content-Type", ""), await exchange.body()
     deployment = await work_pool.run(exchange.namespace, _read, content_type, body, size_bytes=len(body))
-    kept = await _kept(exchange, deployment.linked | deployment.resources.keys())
+    kept = await kept_resources(exchange, deployment.linked | deployment.resources.keys())
     available = {link: Resource("", data["text"]) for link, data in kept.items()} | deployment.resources
-    versions = {link: _next_version(kept.get(link), each.text) for link, each in deployment.resources.items()}
+    versions = {link: next_version(kept.get(link), each.text) for link, each in deployment.resources.items()}
     writes: dict[Link | str, tuple[str, Any]] = {}
     for link, resource in deployment.resources.items():
         config_map = configmap_pb2.PutConfigMapRequest()
-        config_map.metadata.name, config_map.metadata.namespace = _config_map_name(link), exchange.namespace
+        config_map.metadata.name, config_map.metadata.namespace = config_map_name(link), exchange.namespace
         config_map.spec.data.update(text=resource.text, version=str(versions[link]))
         writes[link] = _PUT_CONFIG_MAP, config_map
     for name, process in deployment.processes.items():
@@ -146,17 +146,17 @@ def _add(deployment: _Deployment, file: str, content: bytes, budget: Budget) -> 
         deployment.processes[name] = _Process(file, spec, links.links_of(spec))
 
 
-def _config_map_name(link: Link) -> str:
+def config_map_name(link: Link) -> str:
     """Stored config maps depend on this mapping, so it can never change."""
     digest = hashlib.sha256(link.id.encode(errors="replace")).hexdigest()[:8]
     return f"camunda-{link.kind}-{workflow_name(link.id)[:36]}-{digest}"
 
 
-async def _kept(exchange: Exchange, wanted: set[Link]) -> dict[Link, dict[str, str]]:
+async def kept_resources(exchange: Exchange, wanted: set[Link]) -> dict[Link, dict[str, str]]:
     """The data of the config maps that earlier deployments have left."""
     found = {}
     for link in sorted(wanted):
-        request = configmap_pb2.GetConfigMapRequest(namespace=exchange.namespace, name=_config_map_name(link))
+        request = configmap_pb2.GetConfigMapRequest(namespace=exchange.namespace, name=config_map_name(link))
         with suppress(NotFound):
             data = (await exchange.call("ConfigMapService/GetConfigMap", request)).configmap.spec.data
             if "text" in data:
@@ -164,7 +164,7 @@ async def _kept(exchange: Exchange, wanted: set[Link]) -> dict[Link, dict[str, s
     return found
 
 
-def _next_version(kept: dict[str, str] | None, text: str) -> int:
+def next_version(kept: dict[str, str] | None, text: str) -> int:
     if kept is None or not (version := kept.get("version", "")[:9]).isdecimal():
         return 1
     return int(version) + (kept["text"] != text)

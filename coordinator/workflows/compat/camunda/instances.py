@@ -239,11 +239,9 @@ async def search_variables(exchange: Exchange) -> Reply:
     wanted = await searching.read(
         exchange, ("name", "value", "scopeKey"), processInstanceKey=str, scopeKey=str, name=str, value=str
     )
-    scope, truncate = wanted.filter.get("scopeKey"), exchange.query.get("truncateValues", "true").lower()
+    scope = wanted.filter.get("scopeKey")
     if not (run_id := keys.split_element(scope, "scopeKey")[0] if scope else run_in(wanted)):
         raise unsupported("a search of variables without processInstanceKey or scopeKey")
-    if truncate not in ("true", "false"):
-        raise InvalidArgument("truncateValues must be true or false", reason="BadValue")
 
     async def items() -> AsyncIterator[Item]:
         request = pb.GetWorkflowRunContextRequest(namespace=exchange.namespace, id=run_id, scopes=True)
@@ -253,11 +251,21 @@ async def search_variables(exchange: Exchange) -> Reply:
             return
         for token, variables in scopes.items():
             for name, value in variables.items():
-                where = {"scopeKey": keys.element(run_id, int(token)), "processInstanceKey": str(run_id)}
-                named = {"name": name, "variableKey": keys.derived(run_id, token, name), "tenantId": TENANT}
-                yield {**where, **named, "value": json_values.encode(value), "rootProcessInstanceKey": None}
+                yield variable(name, value, run_id=run_id, token=int(token))
 
-    answer = await wanted.answer(items())
+    return truncated(exchange, await wanted.answer(items()))
+
+
+def variable(name: str, value: Any, *, run_id: int, token: int) -> Item:
+    where = {"scopeKey": keys.element(run_id, token), "processInstanceKey": str(run_id)}
+    named = {"name": name, "variableKey": keys.derived(run_id, str(token), name), "tenantId": TENANT}
+    return {**where, **named, "value": json_values.encode(value), "rootProcessInstanceKey": None}
+
+
+def truncated(exchange: Exchange, answer: Item) -> Reply:
+    """The reply to a search of variables."""
+    if (truncate := exchange.query.get("truncateValues", "true").lower()) not in ("true", "false"):
+        raise InvalidArgument("truncateValues must be true or false", reason="BadValue")
     for item in answer["items"]:
         item["isTruncated"] = truncate == "true" and len(item["value"]) > VALUE_CHARS_MAX
         item["value"] = item["value"][: VALUE_CHARS_MAX if item["isTruncated"] else None]

@@ -47,5 +47,5 @@ def split_element(text: object, what: str) -> tuple[int, int]:
 
 
 def derived(*parts: object) -> str:
-    """A key for resources that are never looked up by key."""
+    """A key that does not say where its resource is."""
     return str(int.from_bytes(hashlib.blake2b(ascii(parts).encode(), digest_size=7).digest()) + 1)

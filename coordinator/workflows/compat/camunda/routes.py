@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.rpc.gateway.foreign import ForeignApi, ForeignRoute, Reply
-from cloudless.coordinator.workflows.compat.camunda import definitions, deployments, instances, jobs, tasks
+from cloudless.coordinator.workflows.compat.camunda import decisions, definitions, deployments, instances, jobs, tasks
 from cloudless.coordinator.workflows.compat.camunda.instances import RUNS
 from cloudless.coordinator.workflows.compat.camunda.tasks import TASKS
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -31,6 +31,7 @@ API: Final = ForeignApi(
         ForeignRoute("POST", "/deployments", "WorkflowService/PutWorkflow", deployments.deploy),
         ForeignRoute("POST", "/process-definitions/search", "WorkflowService/ListWorkflows", definitions.search),
         ForeignRoute("GET", "/process-definitions/{key}/xml", "WorkflowService/GetWorkflowVersion", definitions.xml),
+        ForeignRoute("POST", "/decision-definitions/evaluation", "ConfigMapService/GetConfigMap", decisions.evaluate),
         ForeignRoute("POST", "/process-instances", RUNS + "StartWorkflowRun", instances.create),
         ForeignRoute("POST", "/process-instances/search", RUNS + "ListWorkflowRuns", instances.search),
         ForeignRoute("GET", "/process-instances/{key}", RUNS + "GetWorkflowRun", instances.get),
@@ -47,6 +48,16 @@ API: Final = ForeignApi(
         ForeignRoute("POST", "/user-tasks/search", TASKS + "ListHumanTasks", tasks.search),
         ForeignRoute("GET", "/user-tasks/{key}", TASKS + "GetHumanTask", tasks.get),
         ForeignRoute("GET", "/user-tasks/{key}/form", TASKS + "GetHumanTask", tasks.form),
+        ForeignRoute(
+            "POST", "/user-tasks/{key}/variables/search", TASKS + "GetHumanTask", tasks.variables, ("truncateValues",)
+        ),
+        ForeignRoute(
+            "POST",
+            "/user-tasks/{key}/effective-variables/search",
+            TASKS + "GetHumanTask",
+            tasks.variables,
+            ("truncateValues",),
+        ),
         ForeignRoute("POST", "/user-tasks/{key}/assignment", TASKS + "ClaimHumanTask", tasks.assign),
         ForeignRoute("POST", "/user-tasks/{key}/completion", TASKS + "CompleteHumanTask", tasks.complete),
         ForeignRoute("POST", "/incidents/search", RUNS + "ListIncidents", instances.search_incidents),

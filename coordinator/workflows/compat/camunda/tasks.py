@@ -9,8 +9,8 @@ from cloudless.api.v1 import task_pb2 as pb
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.camunda import keys, searching
 from cloudless.coordinator.workflows.compat.camunda.definitions import form_fields, process_fields, workflow_in
-from cloudless.coordinator.workflows.compat.camunda.fields import body, date, unsupported
-from cloudless.coordinator.workflows.compat.camunda.instances import DONE, run_in
+from cloudless.coordinator.workflows.compat.camunda.fields import body, date, unsupported, variables_of
+from cloudless.coordinator.workflows.compat.camunda.instances import DONE, run_in, truncated, variable
 from cloudless.coordinator.workflows.compat.camunda.searching import Item
 from cloudless.resources.workflow.bpmn.tasks import FORM_ID, FORM_KEY
 
@@ -93,6 +93,18 @@ async def form(exchange: Exchange) -> Reply:
     return Reply({**_form(task), "schema": task.process.form}) if task.process.form else DONE
 
 
+async def variables(exchange: Exchange) -> Reply:
+    """They come with the task, because its candidates need not be allowed to read the run."""
+    wanted = await searching.read(exchange, ("name", "value", "variableKey", "scopeKey"), name=str)
+    task = (await exchange.call(TASKS + "GetHumanTask", pb.GetHumanTaskRequest(**_named(exchange)))).task
+
+    async def items() -> AsyncIterator[Item]:
+        for name, value in variables_of(task.input_json, [], otherwise="input").items():
+            yield variable(name, value, run_id=task.run_id, token=task.token)
+
+    return truncated(exchange, await wanted.answer(items()))
+
+
 async def assign(exchange: Exchange) -> Reply:
     given = await body(exchange, assignee=str, allowOverride=bool, action=str)
     if given.get("action", "assign") != "assign":
@@ -109,5 +121,6 @@ async def complete(exchange: Exchange) -> Reply:
     if given.get("action", "complete") != "complete":
         raise unsupported("a custom action")
     request = pb.CompleteHumanTaskRequest(**_named(exchange), output_json=given.json("variables") or "{}")
+    request.ignore_form = True  # Camunda checks forms in the browser only, and its clients rely on that
     await exchange.call(TASKS + "CompleteHumanTask", request)
     return DONE

@@ -8,6 +8,7 @@ import errno
 import os
 import random
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from weakref import WeakSet
 
@@ -15,14 +16,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.agent.logs import follower, outbox, run_index
+from cloudless.agent.logs import follower, masking, outbox, run_index
 from cloudless.agent.logs.chunks import LINE_BYTES_MAX, LogChunk
 from cloudless.agent.logs.follower import LogFollower
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.aio.tasks import cancel_all
 from cloudless.core.model import Assignment
-from cloudless.core.spec import Container, SecretVolume, Volume, WorkloadSpec
+from cloudless.core.spec import Container, SecretVolume, StepAttempt, Volume, WorkloadSpec
 from cloudless.errors import InvalidArgument, Unavailable
 from cloudless.observe import redaction
 from cloudless.observe.redaction import SecretValues
@@ -205,6 +206,15 @@ async def test_secrets_are_masked_and_positions_stay_those_of_the_reader(tmp_pat
     node.follower.started("r1", "main")
     await node.prints(b"hunter2\n")
     assert await node.text() == b"[redacted]\n"
+
+
+async def test_the_patterns_of_a_workflow_are_masked_without_moving_positions(tmp_path):
+    patterns, line = ("email", "card"), "jörg@example.org pays with 4111 1111 1111 1111\n".encode()
+    node = shipping(tmp_path, spec=replace(PLAIN, step=StepAttempt(redact=patterns)))
+    await node.prints(line)
+    assert await node.text() == b"*** pays with ***\n"
+    live = masking.redact_lines(line, patterns, stamped=True)
+    assert (len(live), live.strip(b"*\n")) == (len(line), b" pays with ")
 
 
 async def test_output_from_before_a_reboot_waits_for_the_secrets(tmp_path):

@@ -34,9 +34,9 @@ def test_documented_example_passes_and_a_change_is_detected(ctl, tmp_path, monke
     assert "step load has no stub" in ctl("workflow", "test", "old.yaml").out
 
 
-def test_the_processes_of_a_directory_are_named_but_not_read(ctl, tmp_path):
+def test_the_drawings_of_a_directory_are_named_but_not_applied(ctl, tmp_path):
     (folder := tmp_path / "app").mkdir()
-    (folder / "order.bpmn").write_text("not read")
+    (folder / "order.bpmn").write_text('<definitions xmlns="http://www.omg.org/spec/BPMN/20100524/MODEL"/>')
     alone = ctl("workflow", "validate", str(folder))
     assert (alone.code, "order.bpmn" in alone.err) == (2, True)
     (folder / "w.yaml").write_text((MANUAL.parents[1] / "config/examples/workflows/payment.yaml").read_text())

@@ -92,3 +92,22 @@ async def test_a_pool_of_another_namespace_does_not_apply(fabric: Triggered) -> 
     for name, slots in [("a/b", 1), ("db", -1), ("db", 10_001)]:
         with pytest.raises(InvalidArgument):
             await resize(fabric, slots, name)
+
+
+@triggered
+async def test_a_long_wait_is_reported_once(fabric: Triggered) -> None:
+    def reports() -> list[str]:
+        return [
+            each.description for each in fabric.store.snapshot.state.events if each.type == "workflow.pool_exhausted"
+        ]
+
+    await resize(fabric, 0)
+    await fabric.put("w", pooled())
+    first, _ = [await fabric.start("w") for _ in range(2)]
+    await asyncio.sleep(3500)
+    assert not reports()
+    await asyncio.sleep(200)
+    await fabric.outage(1)
+    await fabric.start("w")
+    (said,) = reports()
+    assert (said.startswith(f"run {first} has waited"), said.endswith("for pool db at step a")) == (True, True)

@@ -139,3 +139,9 @@ def test_lists_that_are_too_large_only_together_are_merged():
     for step in "aaabbb":
         run.complete(step, step * 60_000)
     assert whole_input(run, "c") == [[step * 60_000] * 3 for step in "ab"]
+
+
+@pytest.mark.parametrize(("spec", "said"), [({}, 'item 1 ("y")'), ({"mask": "[iban]"}, "item 1")])
+def test_the_error_of_a_fan_out_names_the_first_item_that_failed(spec, said):
+    run = drive(workflow(f"a, {WORKER}, forEach: {{items: [x, 'y', z]}}", **spec)).complete("a").fail("a").fail("a")
+    assert run.run.header.failure.message.partition(":")[0] == said

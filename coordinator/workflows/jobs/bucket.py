@@ -1,0 +1,34 @@
+"""Refuses work whose results would be lost because the workflow's bucket does not exist. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.api.v1 import workflow_pb2
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.bucket.model import Bucket
+from cloudless.workflow.engine.graph import Executor
+
+MISSING: Final = "BucketMissing"
+
+
+def absence(state: State, namespace: str, bucket: str) -> FailedPrecondition | None:
+    if not bucket or (namespace, bucket) in state.table(Bucket):
+        return None
+    return FailedPrecondition(
+        f"bucket {bucket} does not exist, so the workflow's jobs cannot store files, large outputs or logs",
+        reason=MISSING,
+        remedy=f"create it with: cloudlessctl bucket create {bucket} -n {namespace}",
+    )
+
+
+def require(state: State, version: WorkflowVersion) -> None:
+    """Raises FailedPrecondition (BucketMissing)."""
+    has_jobs = any(node.work and node.work.executor is Executor.JOB for node in graph_of(version).definition.nodes)
+    if has_jobs and (
+        error := absence(state, version.namespace, workflow_pb2.WorkflowSpec.FromString(version.spec).bucket)
+    ):
+        raise error
