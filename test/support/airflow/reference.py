@@ -21,6 +21,8 @@ OUTSIDE = (
     *("tutorial_objectstorage", "tutorial_taskflow_api_virtualenv", "example_python_operator"),
     *("example_python_decorator", "example_branch_operator", "example_branch_operator_decorator"),
 )
+# example_external_task triggers it for DATE, and Airflow allows one run for each date.
+_DATES = {"child_dag": "2026-05-01T00:00:00+00:00"}
 _CONF = {"example_params_ui_tutorial": {"required_field": "a text that is given"}}
 # Its own network, processes and /tmp, in which some examples write. HOME must be elsewhere.
 ISOLATED = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c")
@@ -41,7 +43,7 @@ def run_examples(home: Path) -> None:
 
 
 def trigger(api: Any, dag_id: str) -> None:
-    body = {"dag_run_id": RUN_ID, "logical_date": DATE, "conf": _CONF.get(dag_id, {})}
+    body = {"dag_run_id": RUN_ID, "logical_date": _DATES.get(dag_id, DATE), "conf": _CONF.get(dag_id, {})}
     until(lambda: api.post(f"/dags/{dag_id}/dagRuns", json=body).status_code < 500)  # its database may be locked
 
 
@@ -62,6 +64,11 @@ def results(home: Path) -> dict[str, dict[str, Any]]:
         if instance := found[dag]["tasks"].get(f"{task}[{index}]"):
             instance["xcom"][key] = json.loads(value) if isinstance(value, str) else value
     return found
+
+
+def partitions(home: Path) -> list[tuple[str, str]]:
+    """The DAG and key of each run that Airflow has queued for the partitions which the compared runs wrote."""
+    return sorted(_rows(home, "SELECT target_dag_id, partition_key FROM asset_partition_dag_run"))
 
 
 def files(home: Path) -> dict[str, str]:
