@@ -7,6 +7,8 @@ from typing import Any
 import pendulum
 from airflow.sdk.api.datamodels._generated import DagRun
 
+from . import timetables
+
 RUN_TYPES = {
     "schedule": "scheduled",
     "backfill": "backfill",
@@ -20,14 +22,14 @@ def dag_run(dag: Any, run_id: str, run_type: str, time: Any, **fields: Any) -> A
     """`time` is the run's due time, or the date that its user gave it."""
     start = end = time = pendulum.instance(time)
     timetable = getattr(dag.timetable, "timetable", dag.timetable)
-    if (
+    if timetables.is_listed(timetable):
+        start, end = timetables.interval(dag, timetable, time, scheduled=run_type in ("scheduled", "backfill"))
+    elif (
         "DataInterval" in type(timetable).__name__
         or getattr(timetable, "interval", None)
         or hasattr(timetable, "_interval")
     ):
-        from airflow.serialization.encoders import coerce_to_core_timetable  # slow to import
-
-        start, end = coerce_to_core_timetable(timetable).infer_manual_data_interval(run_after=time)
+        start, end = timetables.core(timetable).infer_manual_data_interval(run_after=time)
     return DagRun(
         dag_id=dag.dag_id,
         run_id=run_id,

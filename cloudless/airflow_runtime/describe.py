@@ -16,7 +16,7 @@ import pendulum
 from airflow.sdk import DAG, Asset, AssetAlias, XComArg
 from airflow.sdk.execution_time import task_runner
 
-from . import legacy, loading, partitions
+from . import legacy, loading, partitions, questions, timetables
 from .supervisor import Settings
 
 _IMPORT_S = 120
@@ -31,11 +31,13 @@ def main(arguments: Sequence[str]) -> int:
     _record_places("add_task", 1)
     dags, errors = [], []
     for file in files:
+        dag = None
         try:
             _limit_time()
-            dags += [_dag(dag, file) for dag in loading.dags_in(file)]
+            for dag in loading.dags_in(file):
+                dags.append(_dag(dag, file))
         except (Exception, SystemExit) as error:
-            errors.append(_error(error, file))
+            errors.append(_error(error, _at(dag, file)))
     with open(output, "w", encoding="utf-8") as target:
         json.dump({"dags": dags, "errors": errors}, target)
     return 0
@@ -72,8 +74,8 @@ def _at(item: Any, file: str) -> tuple[str, int]:
     return _places.get(id(item), (item, (file, 1)))[1]
 
 
-def _error(error: BaseException, file: str) -> dict[str, Any]:
-    at = _place(reversed(list(traceback.walk_tb(error.__traceback__)))) or (file, 1)
+def _error(error: BaseException, otherwise: tuple[str, int]) -> dict[str, Any]:
+    at = _place(reversed(list(traceback.walk_tb(error.__traceback__)))) or otherwise
     if isinstance(error, SyntaxError) and error.filename and os.path.exists(error.filename):
         at = os.path.relpath(error.filename), error.lineno or 1
     module = error.name if isinstance(error, ModuleNotFoundError) else None
@@ -95,7 +97,7 @@ def _dag(dag: Any, file: str) -> dict[str, Any]:
         "at": _at(dag, file),
         "description": dag.description or "",
         "tags": sorted(dag.tags),
-        "timetable": _timetable(dag.timetable),
+        "timetable": _timetable(dag),
         "start": _due_time(dag, dag.start_date or min(starts, default=None), first=True),
         "end": _due_time(dag, dag.end_date, first=False),
         "catchup": bool(dag.catchup),
@@ -112,13 +114,12 @@ def _dag(dag: Any, file: str) -> dict[str, Any]:
 
 def _due_time(dag: Any, date: Any, *, first: bool) -> str:
     """A DAG's dates limit the starts of data intervals, and a run is due at the end of its interval."""
-    if date and "DataInterval" in type(dag.timetable).__name__:
-        from airflow.serialization.encoders import coerce_to_core_timetable
+    if date and "DataInterval" in type(dag.timetable).__name__ and not timetables.is_listed(dag.timetable):
         from airflow.timetables.base import TimeRestriction
 
         limits, timetable = (
             TimeRestriction(pendulum.instance(date), None, True),
-            coerce_to_core_timetable(dag.timetable),
+            timetables.core(dag.timetable),
         )
         start, end = timetable.next_dagrun_info(last_automated_data_interval=None, restriction=limits).data_interval
         date = end if first or start == date else start
@@ -129,7 +130,8 @@ def _stated(item: Any, *names: str) -> list[str]:
     return [name for name in names if getattr(item, name, None)]
 
 
-def _timetable(timetable: Any) -> dict[str, Any]:
+def _timetable(dag: Any) -> dict[str, Any]:
+    timetable = dag.timetable
     timed = getattr(timetable, "timetable", timetable)
     zone = getattr(timed, "timezone", None) or getattr(timed, "_timezone", "")
     delta = getattr(timed, "delta", None) or getattr(timed, "_delta", None)
@@ -140,6 +142,7 @@ def _timetable(timetable: Any) -> dict[str, Any]:
         "zone": str(getattr(zone, "name", zone)),
         "every_s": _seconds(delta) if isinstance(delta, timedelta) else 0,
         "assets": _condition(timetable.asset_condition) if has_assets else None,
+        **(timetables.listed(dag, timed) if timetables.is_listed(timed) else {}),
     } | (_mappers(timetable) if hasattr(timetable, "default_partition_mapper") else {})
 
 
@@ -195,6 +198,7 @@ def _task(task: Any, file: str) -> dict[str, Any]:
         "mapped_group": groups[0].group_id if groups else "",
         "pulls": not cls.__module__.startswith(("airflow.providers.standard.", "airflow.sdk."))
         or "xcom_pull" in repr([field(name) for name in task.template_fields]),
+        "question": questions.described(task) if hasattr(task, "hitl_summary") and not expansions else None,
         "inlets": _assets(task.inlets),
         "outlets": _assets(task.outlets),
         "job": (task.executor_config or {}).get("cloudless", {}),

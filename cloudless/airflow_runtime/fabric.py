@@ -86,12 +86,14 @@ def instances(run: Any) -> list[Any]:
     return list(call("Airflow", "ListTaskInstances", run=run.run.id).instances)
 
 
-def outputs(run: Any, task_id: str) -> dict[int, Any]:
-    """By map index, of the instances that have succeeded."""
+def outputs(run_id: int, task_id: str) -> dict[int, Any]:
+    """By map index. An instance that has failed or was skipped has only its XComs, or no entry."""
     step, found = step_name(task_id), {}
-    for index in (each.map_index for each in instances(run) if (each.step, each.state) == (step, "success")):
-        for each in call("Airflow", "ListTaskInstances", run=run.run.id, step=step, map_index=index).instances:
-            found[index] = json.loads(each.output_json or "null") or {}
+    listed = call("Airflow", "ListTaskInstances", run=run_id).instances
+    for index in (each.map_index for each in listed if each.step == step and each.ended_ms):
+        for each in call("Airflow", "ListTaskInstances", run=run_id, step=step, map_index=index).instances:
+            if each.output_json:
+                found[index] = json.loads(each.output_json) or {}
     return found
 
 

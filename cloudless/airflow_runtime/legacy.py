@@ -107,6 +107,12 @@ def install() -> None:
     def init_operator(operator: Any, *args: Any, provide_context: bool = True, **kwargs: Any) -> None:
         operator_init(operator, *args, **kwargs)
 
+    def create_operator(cls: Any, *args: Any, **kwargs: Any) -> Any:
+        if "execution_date" in kwargs and cls.__name__ in ("TriggerDagRunOperator", "ExternalTaskMarker"):
+            kwargs |= {"logical_date": date} if (date := kwargs.pop("execution_date")) else {}
+        return type.__call__(cls, *args, **kwargs)
+
+    type(BaseOperator).__call__ = create_operator
     DAG.__init__, BaseOperator.__init__ = init_dag, init_operator
 
 

@@ -5,6 +5,10 @@ from __future__ import annotations
 import hashlib
 import re
 
+# Fields in the answer to a human-in-the-loop task, beside its params.
+CHOICE = "chosen"
+TIMED_OUT = "_timedOut"
+
 
 def step_name(task_id: str) -> str:
     """The dot after a task group becomes two hyphens. Names that begin with `_-` are left to steps that are no task."""

@@ -118,7 +118,7 @@ def asset_events(own: Any, runs_max: int = EVENT_RUNS_MAX) -> list[dict[str, Any
         | event
         for dag_id, task_id in own.given.get("producers", ())
         for run in fabric.runs(dag_id, limit=runs_max)
-        for index, output in fabric.outputs(run, task_id).items()
+        for index, output in fabric.outputs(run.run.id, task_id).items()
         for event in output.get("events", ())
     ]
     return sorted(found, key=lambda each: each["timestamp"])

@@ -6,17 +6,13 @@ from typing import Any
 
 import pendulum
 
+from .timetables import core
+
 _INPUT = ("partitionKey", "partitionSources", "partitionTime")
 
 
 class Unsupported(Exception):
     pass
-
-
-def _core(timetable: Any) -> Any:
-    from airflow.serialization.encoders import coerce_to_core_timetable  # slow to import
-
-    return coerce_to_core_timetable(timetable)
 
 
 def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str, Any]:
@@ -27,14 +23,14 @@ def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str
     if key is not None:
         key = str(key)
         try:
-            date = _core(dag.timetable).resolve_partition_date(key) or date
+            date = core(dag.timetable).resolve_partition_date(key) or date
         except ValueError:  # with `a | b`, the key need not suit both mappers
             if run_type != "asset_triggered":
                 raise
     elif kind == "CronPartitionTimetable" and run_type == "scheduled":
-        date, key = _core(dag.timetable)._get_partition_info(pendulum.instance(time))
+        date, key = core(dag.timetable)._get_partition_info(pendulum.instance(time))
     elif kind == "CronPartitionTimetable" and run_type == "backfill":  # its dates are those of the partitions
-        date, key = time, _core(dag.timetable)._format_key(pendulum.instance(time))
+        date, key = time, core(dag.timetable)._format_key(pendulum.instance(time))
     return {"partition_key": key, "partition_date": date, "conf": {x: conf[x] for x in conf if x not in _INPUT}}
 
 

@@ -8,6 +8,7 @@ import re
 from datetime import UTC, datetime
 from typing import Any
 
+from airflow.sdk._shared.secrets_masker import redact
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
@@ -89,6 +90,15 @@ class Supervisor(Settings):
         found = enumerate(output) if isinstance(output, list) else [(-1, output)]
         return {index: each for index, each in found if each is not None}
 
+    def _left_by(self, task_id: str) -> dict[int, Any]:
+        """A step that has failed or was skipped has no output, but the run's history has its XComs."""
+        state = self.given["steps"].get(step_name(task_id), {}).get("state")
+        if state not in ("failed", "skipped") or "CLOUDLESS_TOKEN_FILE" not in os.environ:
+            return {}
+        from . import fabric
+
+        return fabric.outputs(int(self.given["run"]["id"]), task_id)
+
     def _xcoms(self, request: Any) -> dict[int, Any]:
         def values(outputs: dict[int, Any]) -> dict[int, Any]:
             return {
@@ -97,7 +107,7 @@ class Supervisor(Settings):
 
         is_own = (request.dag_id, request.run_id) == (self.run.dag_id, self.run.run_id)
         found, prior = (
-            values(self.outputs(request.task_id)) if is_own else {},
+            values(self.outputs(request.task_id) or self._left_by(request.task_id)) if is_own else {},
             getattr(request, "include_prior_dates", 0),
         )
         if found or (is_own and not prior):
@@ -106,7 +116,7 @@ class Supervisor(Settings):
 
         wanted = ("date", "lte", [self.run.run_after]) if prior else ("run_id", "eq", [request.run_id])
         runs = fabric.runs(request.dag_id, wanted, order="-date")
-        return next(filter(None, (values(fabric.outputs(run, request.task_id)) for run in runs)), {})
+        return next(filter(None, (values(fabric.outputs(run.run.id, request.task_id)) for run in runs)), {})
 
     def get_xcom(self, request: Any) -> Any:
         index = -1 if request.map_index is None else request.map_index
@@ -151,6 +161,14 @@ class Supervisor(Settings):
                 for dataset in (event["asset"]["uri"], *(f"alias:{alias['name']}" for alias in aliases)):
                     keys = self.output.setdefault("partitions", {}).setdefault(dataset, {})
                     keys[key] = date.isoformat() if date and key == self.run.partition_key else None
+
+    def create_hitl_detail_payload(self, request: Any) -> None:
+        if "form" not in self.given or "answer" in self.given:
+            raise NotImplementedError("only a HITLOperator can ask for input, and only once")
+        self.output |= {"subject": redact(request.subject), "body": redact(request.body or "")}
+
+    def await_input_task(self, request: Any) -> None:
+        self.output |= {"method": request.next_method, "arguments": request.next_kwargs or {}}
 
     def get_ti_count(self, request: Any) -> Any:
         if (request.task_ids, request.run_ids, request.states) == ([self.task_id], [self.run.run_id], None):

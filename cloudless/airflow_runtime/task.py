@@ -18,11 +18,12 @@ from airflow.sdk.api.datamodels._generated import AssetEventDagRunReference, Tas
 from airflow.sdk.execution_time import comms, task_runner
 from airflow.sdk.log import configure_logging
 
-from . import children, dates, legacy, loading, partitions
+from . import children, dates, legacy, loading, partitions, questions
 from .names import step_name
 from .supervisor import Settings, Supervisor
 
 _PAST_POKE_S = 60
+_DETAILS_BYTES_MAX = 16_000  # the engine keeps 16 KiB
 _SKIPPED = {"error": {"code": "Skipped", "message": "the task was skipped"}}
 
 
@@ -111,21 +112,32 @@ def _attempt(own: Supervisor) -> dict[str, Any] | None:
     ti, context, state, error = _execute(own, log)
     if state == "up_for_reschedule":
         return _not_ready(own.delay_s)
+    if state == "awaiting_input":
+        return own.output
     context["exception"] = error
     task_runner.finalize(ti, state, context, log, error)
     if state == "up_for_retry":
         return None
     if own.has_state:
         own.send(comms.ClearTaskStateStore(ti_id=ti.id))
-    if state in ("success", "skipped"):
-        return own.output if state == "success" else _SKIPPED
-    return _failed(type(error).__name__, str(error)) if error else _failed("TaskFailed", f"it ended as {state.value}")
+    return own.output if state == "success" else _unsuccessful(state, error, own.output["xcom"], log)
+
+
+def _unsuccessful(state: Any, error: BaseException | None, xcom: dict[str, Any], log: Any) -> dict[str, Any]:
+    cause = (type(error).__name__, str(error)) if error else ("TaskFailed", f"it ended as {state.value}")
+    output: Any = _SKIPPED if state == "skipped" else _failed(*cause)
+    if len(json.dumps(xcom)) > _DETAILS_BYTES_MAX:
+        log.warning("the task has not succeeded, and its XComs are too large to keep", limit=_DETAILS_BYTES_MAX)
+        xcom = {}
+    return {"error": output["error"] | ({"details": {"xcom": xcom}} if xcom else {})}
 
 
 def _execute(own: Supervisor, log: Any) -> tuple[Any, Any, Any, BaseException | None]:
     ti, context = _instance(own)
     task = ti.task
     children.listen(own)
+    if "answer" in own.given:
+        questions.resume(own, ti)
     while True:
         state, message, error = task_runner.run(ti, context, log)
         if state == "deferred":

@@ -16,7 +16,7 @@ from cloudless.testing.airflow import reference
 from cloudless.testing.airflow.fabric import dag_fabric, require_airflow, result
 from cloudless.testing.airflow.server import ENDED, until
 
-pytestmark = [pytest.mark.containerd, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.containerd, pytest.mark.timeout(3 * 3600)]
 
 # Their values are random numbers, times or paths of the installation, so only the names of their XComs are compared.
 VARYING = (
@@ -25,11 +25,15 @@ VARYING = (
     "example_task_state_store_mapped/process_table",
     "example_trigger_controller_dag/test_trigger_dagrun",
     "tutorial/print_date",
+    "example_hitl_operator/wait_for_default_option",
     "example_bash_decorator/get_file_stats",
     *(f"example_bash_{kind}/describe_dag_folder" for kind in ("decorator", "operator")),
     *(f"example_bash_{kind}/show_dag_folder_stats" for kind in ("decorator", "operator")),
 )
 HURRIED = "example_passing_params_via_test_command"  # its dagrun_timeout would pass in the queue behind the others
+AWAITED = "example_external_task_marker_parent"  # a sensor with a timeout waits for it
+RUNS_AT_ONCE = 4
+STALL_S = 900  # without any run that comes to rest
 WAITING = (None, "scheduled", "queued", "running", "deferred", "up_for_reschedule", "up_for_retry")
 
 
@@ -64,6 +68,46 @@ def differences(api, dag_id, expected):
     return {name: (theirs.get(name), ours.get(name)) for name in theirs | ours if theirs.get(name) != ours.get(name)}
 
 
+def is_at_rest(api, dag_id, expected):
+    """A run that did not end under Airflow either waits for a user, or for an hour."""
+    path = f"/dags/{dag_id}/dagRuns/{reference.RUN_ID}"
+    if (ended := api.get(path).json()["state"] in ENDED) or expected["state"] in ENDED:
+        return ended
+    tasks = api.get(f"{path}/taskInstances").json()["task_instances"]
+    waiting = (f"{each['task_id']}[{each['map_index']}]" for each in tasks if each["state"] in WAITING)
+    return all(expected["tasks"].get(name, {}).get("state") in WAITING for name in waiting)
+
+
+def run_in_turn(api, dag_ids, expected):
+    """A few at a time, so that no timeout of a DAG passes in the node's queue."""
+    todo, active = list(dag_ids), []
+
+    def some_rest():
+        before, active[:] = len(active), [each for each in active if not is_at_rest(api, each, expected[each])]
+        return len(active) < before
+
+    while todo or active:
+        while todo and len(active) < RUNS_AT_ONCE:
+            active.append(todo.pop(0))
+            reference.trigger(api, active[-1])
+        print(f"{len(todo)} DAGs are left after", *active, flush=True)
+        if not until(some_rest, timeout_s=STALL_S, interval_s=2):
+            active.clear()  # they count as different
+
+
+def partition_runs(api, consumers, count):
+    """The DAG, key and state of the runs that the compared runs' partitions start, once the consumers are resumed."""
+
+    def found():
+        runs = (run for each in consumers for run in api.get(f"/dags/{each}/dagRuns").json()["dag_runs"])
+        return sorted((run["dag_id"], run["partition_key"], run["state"]) for run in runs if run["partition_key"])
+
+    for dag_id in consumers:
+        api.patch(f"/dags/{dag_id}", json={"is_paused": False}).raise_for_status()
+    until(lambda: sum(state in ENDED for *_, state in found()) >= count, interval_s=3)
+    return found()
+
+
 def test_the_examples_end_as_under_airflow(home, tmp_path):
     files = {dag_id: name for dag_id, name in reference.files(home).items() if name[:-3] not in reference.OUTSIDE}
     expected = {dag_id: each for dag_id, each in reference.results(home).items() if dag_id in files}
@@ -74,17 +118,8 @@ def test_the_examples_end_as_under_airflow(home, tmp_path):
         accepted = [dag_id for dag_id in expected if files[dag_id] not in refused]
         for dag_id in accepted:  # as under Airflow, only the triggered runs take place
             api.patch(f"/dags/{dag_id}", json={"is_paused": True}).raise_for_status()
-        reference.trigger(api, HURRIED)
-        until(lambda: api.get(f"/dags/{HURRIED}/dagRuns/{reference.RUN_ID}").json()["state"] in ENDED)
-        for dag_id in (each for each in accepted if each != HURRIED):
-            reference.trigger(api, dag_id)
-        left = [dag_id for dag_id in accepted if expected[dag_id]["state"] in ENDED]
-
-        def all_ended():
-            left[:] = [x for x in left if api.get(f"/dags/{x}/dagRuns/{reference.RUN_ID}").json()["state"] not in ENDED]
-            return not left
-
-        until(all_ended, timeout_s=900, interval_s=10)
+        run_in_turn(api, [HURRIED], expected)
+        run_in_turn(api, sorted(set(accepted) - {HURRIED}, key=lambda each: (each != AWAITED, each)), expected)
         different = {x: found for x in accepted if (found := differences(api, x, expected[x]))}
         for dag_id, found in different.items():
             print(dag_id, "(Airflow, Cloudless):", found)
@@ -92,8 +127,11 @@ def test_the_examples_end_as_under_airflow(home, tmp_path):
                 print(
                     "   ", api.get(f"/dags/{dag_id}/dagRuns/{reference.RUN_ID}/taskInstances/{task}/logs/1").text[-900:]
                 )
-    every = {files[dag_id] for dag_id in expected}
-    same = every - refused - {files[dag_id] for dag_id in different}
-    print(f"refused: {sorted(refused & every)}")
-    print(f"the same: {len(same)} of {len(every)} files, {len(accepted) - len(different)} of {len(expected)} DAGs")
-    assert len(same) >= 0.85 * len(every)
+        print(f"refused: {sorted(expected.keys() - accepted)}")
+        print(f"the same: {len(accepted) - len(different)} of {len(expected)} DAGs")
+        assert len(accepted) - len(different) >= 0.85 * len(expected)
+        partitioned = (each for each in accepted if files[each] == "example_asset_partition.py")
+        consumers = [each for each in partitioned if not api.get(f"/dags/{each}").json()["timetable_periodic"]]
+        queued = [(*each, "success") for each in reference.partitions(home)]
+        assert queued
+        assert partition_runs(api, consumers, len(queued)) == queued

@@ -1,8 +1,8 @@
 """A script for Airflow's interpreter. It writes its mappers as we describe them, and Airflow's own results."""
 
+import importlib
 import itertools
 import json
-import runpy
 import sys
 from pathlib import Path
 
@@ -45,6 +45,7 @@ def outcome(mapper, key):
 
 
 if __name__ == "__main__":
-    described = runpy.run_path(sys.argv[1])["described"]
+    sys.path.append(sys.argv[1])
+    described = importlib.import_module("runtime.partitions").described
     pairs = ((described(each), decode_partition_mapper(encode_partition_mapper(each))) for each in mappers())
     Path(sys.argv[2]).write_text(json.dumps([(ours, key, outcome(core, key)) for ours, core in pairs for key in KEYS]))

@@ -24,8 +24,8 @@ def outcome(described, key):
 def test_keys_windows_and_errors_are_those_of_airflow(tmp_path):
     require_airflow()
     script, output = Path(__file__).with_name("airflow_mapper_cases.py"), tmp_path / "cases.json"
-    describer = Path(airflow_runtime.__file__).with_name("partitions.py")
-    subprocess.run([PYTHON, "-I", script, describer, output], env={"HOME": str(tmp_path)}, check=True)
+    (tmp_path / "runtime").symlink_to(Path(airflow_runtime.__file__).parent)
+    subprocess.run([PYTHON, "-IB", script, tmp_path, output], env={"HOME": str(tmp_path)}, check=True)
     cases = json.loads(output.read_text())
     assert sum(expected is not None for *_, expected in cases) > 1000
     for described, key, expected in cases:

@@ -69,7 +69,7 @@ WORKFLOW_OUTCOME_ALL_STEPS: WorkflowOutcome
 WORKFLOW_OUTCOME_LAST_STEPS: WorkflowOutcome
 
 class WorkflowSchedule(_message.Message):
-    __slots__ = ("cron", "time_zone", "concurrency", "missed", "suspend", "every_ms", "start", "end", "input_json")
+    __slots__ = ("cron", "time_zone", "concurrency", "missed", "suspend", "every_ms", "start", "end", "input_json", "times")
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
     CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
@@ -79,6 +79,7 @@ class WorkflowSchedule(_message.Message):
     START_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
+    TIMES_FIELD_NUMBER: _ClassVar[int]
     cron: str
     time_zone: str
     concurrency: _spec_pb2.ConcurrencyPolicy
@@ -88,7 +89,8 @@ class WorkflowSchedule(_message.Message):
     start: str
     end: str
     input_json: str
-    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ...) -> None: ...
+    times: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ..., times: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowStart(_message.Message):
     __slots__ = ("message", "datasets", "partitions_json")

@@ -18,6 +18,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "start": "Earliest due date or time. With missed: RunAll, every due time since then gets a run.",
         "end": "Latest due date or time.",
         "input_json": "Input of scheduled runs and of backfills.",
+        "times": "Up to 10,000 due times, instead of cron or every.",
     },
     model.WorkflowStart: {
         "message": "Name of a message. Each one starts a run, with its payload as input.",

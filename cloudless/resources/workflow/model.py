@@ -70,6 +70,7 @@ class WorkflowSchedule:
     start: Annotated[str, Since(17)] = ""
     end: Annotated[str, Since(17)] = ""
     input_json: Annotated[str, Since(17)] = quantity("json", key="input", default="")
+    times: Annotated[tuple[str, ...], Since(17)] = ()
 
 
 @quick_frozen

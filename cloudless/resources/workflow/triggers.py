@@ -18,6 +18,7 @@ from cloudless.workflow.engine.graph import Definition, Schedule, StartEvent, Wa
 from cloudless.workflow.engine.values import json_values, schemas, templates
 
 _DATASETS_MAX: Final = 100
+_TIMES_MAX: Final = 10_000
 _INPUT_BYTES_MAX: Final = 16 * 2**10  # as for a backfill, which uses it too
 _EVERY_MS: Final = range(60_000, 3660 * 86_400_000 + 1, 1000)
 
@@ -130,10 +131,10 @@ def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
         schedule.missed or default.missed,
     )
     violations = list(job_rules.schedule_violations(filled, path))
-    if schedule.every_ms:
+    if schedule.every_ms or schedule.times:
         violations = [each for each in violations if each.path != f"{path}.cron"]
-        c.one_of(path, cron=schedule.cron, every=schedule.every_ms)
-        if schedule.every_ms not in _EVERY_MS:
+        c.one_of(path, cron=schedule.cron, every=schedule.every_ms, times=schedule.times)
+        if schedule.every_ms and schedule.every_ms not in _EVERY_MS:
             c.report(f"{path}.every", "the period is out of range", "use whole seconds, from 1m to 3660d")
     c.violations += violations
     zone = "UTC" if violations else filled.time_zone
@@ -150,7 +151,18 @@ def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
         start_ms=start_ms,
         end_ms=end_ms,
         input=_input(c, f"{path}.input", schedule.input_json),
+        times_ms=_times(c, schedule.times, zone),
     )
+
+
+def _times(c: Checker, times: tuple[str, ...], time_zone: str) -> tuple[int, ...]:
+    if len(times) > _TIMES_MAX:
+        raise TooLarge("spec.schedule.times", f"it has more than {_TIMES_MAX:,} entries")
+    try:
+        return tuple(sorted({timetable.instant(each, time_zone) // 1000 * 1000 for each in times}))
+    except InvalidArgument as error:
+        c.report("spec.schedule.times", error.message, error.remedy)
+        return ()
 
 
 def _bound(c: Checker, key: str, text: str, time_zone: str) -> int:

@@ -339,6 +339,7 @@ class Schedule(Stored, frozen=True):
     start_ms: Annotated[int, Since(17)] = 0
     end_ms: Annotated[int, Since(17)] = 0  # inclusive; 0: never
     input: Annotated[str, Since(17)] = ""  # JSON, or empty
+    times_ms: Annotated[tuple[int, ...], Since(17)] = ()  # sorted; instead of `cron`
 
 
 class Definition(Stored, frozen=True):

@@ -1,7 +1,8 @@
-"""The due times and data intervals of a workflow's schedule: a cron expression or a fixed period, within bounds."""
+"""The due times and data intervals of a workflow's schedule: a cron expression, a period or a list, within bounds."""
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterator
 from datetime import date, datetime, time, timedelta
 from typing import Final
@@ -29,6 +30,8 @@ def next_due(schedule: Schedule, after_ms: int) -> int | None:
     due_ms: int | None
     if schedule.every_ms:
         due_ms = _period_start(schedule, after_ms) + schedule.every_ms
+    elif times := schedule.times_ms:
+        due_ms = times[bisect_right(times, after_ms)] if after_ms < times[-1] else None
     else:
         due_ms = cron.next_due(as_cron(schedule), after_ms)
     return None if due_ms is None or 0 < schedule.end_ms < due_ms else due_ms
@@ -43,6 +46,9 @@ def due_times(schedule: Schedule, *, after_ms: int, until_ms: int) -> Iterator[i
 def newest_due(schedule: Schedule, *, after_ms: int, until_ms: int, limit: int) -> tuple[int, ...]:
     """The last `limit` of `due_times`, at a cost that does not depend on the length of the range."""
     after_ms, until_ms = max(after_ms, schedule.start_ms - 1), min(until_ms, schedule.end_ms or until_ms)
+    if times := schedule.times_ms:
+        end = bisect_right(times, until_ms)
+        return times[max(bisect_right(times, after_ms), end - limit) : end]
     if not schedule.every_ms:
         return cron.due_between(as_cron(schedule), after_ms, until_ms, limit)
     return tuple(due_times(schedule, after_ms=max(after_ms, until_ms - limit * schedule.every_ms), until_ms=until_ms))
@@ -62,6 +68,8 @@ def _last_due(schedule: Schedule, at_ms: int) -> int:
     """0 if there is none. It bisects, because an expression can have a month of due minutes before a long gap."""
     if schedule.every_ms:
         return max(_period_start(schedule, at_ms), 0)
+    if times := schedule.times_ms:
+        return times[bisect_right(times, at_ms) - 1] if at_ms >= times[0] else 0
     expression, found_ms, high_ms = as_cron(schedule), 0, at_ms  # nothing is due in (high_ms, at_ms]
     reach_ms = _MINUTE_MS
     while found_ms < high_ms - 1000 or (not found_ms and high_ms > 0):

@@ -15,6 +15,7 @@ from cloudless.workflow.engine import events
 from cloudless.workflow.engine.run import Failure
 from cloudless.workflow.engine.values import json_values, large
 
+_DETAILS_BYTES_MAX: Final = 16 * 2**10
 _RETRY_AFTER_S_MAX: Final = 366 * 86_400
 _JOB_FAILED: Final = "JobFailed"
 
@@ -63,6 +64,7 @@ def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.
     if status.phase is ReplicaPhase.SUCCEEDED and problem is not None:
         return events.Fail(*attempt, problem, incident=problem.code == step_jobs.OUTPUT_TOO_LARGE, info=info)
     if status.reason == "Error" and (raised := _business_error(output)) is not None:
+        info = json_values.encode(facts | _details(output))
         return events.Fail(*attempt, raised, delay_ms=_retry_after_ms(output), payload=output, info=info)
     code = _JOB_FAILED if status.reason in ("", "Error") else status.reason
     exited = f"container {failed.name} exited with status {failed.exit_code}" if failed else "the job failed"
@@ -81,6 +83,13 @@ def _output(step: StepAttempt, result: StepResult) -> tuple[str, Failure | None]
         return step_jobs.canonical_output(result.output), None
     except InvalidArgument as error:
         return json_values.NULL, Failure(error.reason, error.message)
+
+
+def _details(output: str) -> dict[str, Any]:
+    """What a program adds to its error stays with the attempt."""
+    details = json_values.decode(output)["error"].get("details")
+    fits = json_values.size(json_values.encode(details)) <= _DETAILS_BYTES_MAX
+    return {"details": details} if fits and details is not None else {}
 
 
 def _retry_after_ms(output: str) -> int | None:

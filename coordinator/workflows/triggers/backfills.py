@@ -62,8 +62,12 @@ def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tupl
     return replace(planned, every_ms=schedule.every_ms), due
 
 
-def _remaining(backfill: Backfill) -> Iterator[int]:
-    if backfill.next_ms:
+def _remaining(backfill: Backfill, current: WorkflowVersion) -> Iterator[int]:
+    if backfill.next_ms and not (backfill.cron or backfill.every_ms):  # a list is too long to keep in the record
+        listed = (schedules.schedule_of(current) or Schedule("")).times_ms
+        yield backfill.next_ms
+        yield from (each for each in listed if backfill.next_ms < each <= backfill.to_ms)
+    elif backfill.next_ms:
         schedule = Schedule(backfill.cron, backfill.time_zone, every_ms=backfill.every_ms, start_ms=backfill.next_ms)
         yield backfill.next_ms
         yield from timetable.due_times(schedule, after_ms=backfill.next_ms, until_ms=backfill.to_ms)
@@ -137,7 +141,7 @@ async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> None:
 
 
 async def _take_turn(engine: RunEngine, current: WorkflowVersion, backfill: Backfill) -> None:
-    coming = list(itertools.islice(_remaining(backfill), _DATES_PER_TURN))
+    coming = list(itertools.islice(_remaining(backfill, current), _DATES_PER_TURN))
 
     def look_up(view: View) -> tuple[dates.Dates, dict[int, Phase]]:
         rows = {run_id: view.get(tables.RUNS, (run_id,)) for run_id in backfill.active}
@@ -183,7 +187,7 @@ def _advance(
 
 
 def _start_runs(transaction: Transaction, current: WorkflowVersion, backfill: Backfill, found: dates.Dates) -> Backfill:
-    for date_ms in _remaining(backfill):
+    for date_ms in _remaining(backfill, current):
         if date_ms not in found or len(backfill.active) >= backfill.max_active_runs or transaction.full:
             return replace(backfill, next_ms=date_ms)
         if not gets_run(backfill.reprocess, found[date_ms]):

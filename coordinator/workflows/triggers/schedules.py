@@ -7,6 +7,7 @@ its note. Both check the record's revision, so a due time gets one run, whoever 
 from __future__ import annotations
 
 import itertools
+import zlib
 from collections.abc import Collection
 from typing import Final
 
@@ -61,6 +62,8 @@ def for_version(state: ScheduleState, current: WorkflowVersion) -> ScheduleState
 
 
 def _timing(schedule: Schedule) -> str:
+    if schedule.times_ms:  # a new list must not make up for its past times
+        return f"times {zlib.crc32(repr(schedule.times_ms).encode())} {schedule.start_ms}"
     more = (schedule.every_ms, schedule.start_ms)
     return " ".join(map(str, (schedule.cron, schedule.time_zone, *(more if any(more) else ()))))
 
@@ -155,6 +158,9 @@ def _with_due(
     if starting and (refusal := transaction.refusal(current.namespace)) is not None:
         text = f"the run for {timetable.in_words(schedule, starting[-1])} waits: {refusal.message}"
         transaction.emit(current, "workflow.run_delayed", text, warning=True)
+    if due[-1:] == schedule.times_ms[-1:]:
+        text = f"no run after {timetable.in_words(schedule, due[-1])}: it is the last of schedule.times"
+        transaction.emit(current, "workflow.run_skipped", f"{text}; apply the workflow with later ones", warning=True)
     return replace(state, until_ms=due[-1], last_due_ms=due[-1], waiting=waiting)
 
 

@@ -59,6 +59,7 @@ TEXTS: Final[tuple[tuple[type, str], ...]] = (
     (Reference, '{"run":"u","items":3,"tokens":[2],"url":"s3://b/k","bucket":true,"index":0}'),
     (Backfill, '{"id":1,"cron":"","time_zone":"UTC","from_ms":1,"to_ms":2,"next_ms":1,"total":2,"every_ms":1}'),
     (graph.Definition, '{"nodes":[],"start_partitions":[{"a":"{}"}]}'),
+    (graph.Schedule, '{"cron":"","times_ms":[1]}'),
     (Outbox, '{"dataset":"a","keys":[["k","t"]],"consumer":"w","key":1,"target":2}'),
     (Partition, '{"sources":{"a":["k"]},"complete":["a"],"time":"t"}'),
     (Consumed, '{"revisions":{"a":1},"started_ms":2}'),
@@ -92,4 +93,5 @@ SPECS: Final = (
     ),
     m.WorkflowSpec(start_on=(m.WorkflowStart(partitions_json='{"a":{}}'),)),
     m.WorkflowSpec(steps=(m.WorkflowStep(job=s.WorkloadSpec(step=s.StepAttempt(redact=("email",)))),)),
+    m.WorkflowSpec(schedule=m.WorkflowSchedule(times=("2030-01-01",))),
 )

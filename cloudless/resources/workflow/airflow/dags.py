@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any
 
 from cloudless.airflow_runtime import AIRFLOW_VERSION, VARIABLES
 from cloudless.airflow_runtime.names import step_name
-from cloudless.resources.workflow.airflow import identity, schedules
+from cloudless.resources.workflow.airflow import identity, questions, schedules
 from cloudless.resources.workflow.airflow.assets import Catalog
-from cloudless.resources.workflow.airflow.description import Dag, Description, Findings, ImportFailure, duration
+from cloudless.resources.workflow.airflow.description import (
+    KEYWORDS,
+    Dag,
+    Description,
+    Findings,
+    ImportFailure,
+    duration,
+)
 from cloudless.resources.workflow.airflow.tasks import TaskCompiler
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.workflow.engine.values import templates
 from cloudless.yamlfile.problem import Problem
-
-# The task checks a param against its whole schema. These keywords also refuse a bad value before a run starts.
-_KEYWORDS: Final = ("type", "enum", "minimum", "maximum", "minLength", "maxLength", "title")
 
 
 def compile_dags(
@@ -55,7 +59,7 @@ def _import_problem(failure: ImportFailure) -> Problem:
 def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, Any]:
     for name in dag.settings:
         findings.warn(dag, f"{name} has no effect")
-    properties = {name: {key: each[key] for key in _KEYWORDS if key in each} for name, each in dag.params.items()}
+    properties = {name: {key: each[key] for key in KEYWORDS if key in each} for name, each in dag.params.items()}
     spec = {
         "description": dag.description[:4096],
         **schedules.starts_of(dag, catalog, findings),
@@ -65,7 +69,7 @@ def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Finding
         "vars": {identity.VARIABLE: {"dag": dag.id, "file": templates.escape(dag.file)}, "started": "${{ now() }}"},
         "outcome": "LastSteps",
         "output": "${{ null }}",
-        "steps": [*map(tasks.step, dag.tasks), *_result(dag)],
+        "steps": [*_steps(dag, tasks), *_result(dag)],
         "onExit": [tasks.callback(kind) for kind in dag.callbacks if dag.tasks],
     }
     tags = (re.sub(r"[^A-Za-z0-9_.-]+", "-", tag)[:63].strip("_.-") for tag in dag.tags)
@@ -75,6 +79,12 @@ def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Finding
         "metadata": {"name": workflow_name(dag.id), "labels": dict.fromkeys(filter(None, tags), "")},
         "spec": {key: value for key, value in spec.items() if value},
     }
+
+
+def _steps(dag: Dag, tasks: TaskCompiler) -> list[dict[str, Any]]:
+    """Each task's own step has the task's position, by which a problem finds its line."""
+    groups = [questions.split(tasks.step(x), x.question) if x.question else [tasks.step(x)] for x in dag.tasks]
+    return [group[0] for group in groups] + [step for group in groups for step in group[1:]]
 
 
 def _result(dag: Dag) -> list[dict[str, Any]]:

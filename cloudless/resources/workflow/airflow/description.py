@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from msgspec import Struct
 
 from cloudless.yamlfile.problem import Problem
+
+# The task checks a param against its whole schema. These keywords also refuse a bad value before a run starts.
+KEYWORDS: Final = ("type", "enum", "minimum", "maximum", "minLength", "maxLength", "title")
 
 Place = tuple[str, int]  # a file, relative to the directory that contains dags/, and a line
 
@@ -46,10 +49,23 @@ class Timetable(Struct, frozen=True):
     cron: str = ""
     zone: str = ""
     every_s: float = 0
+    times: tuple[str, ...] | None = None  # the due times, if neither `cron` nor `every_s` can express them
+    days_listed: int | None = None  # how far they reach; None: they are complete
     assets: Assets | None = None
     mapper: dict[str, Any] | None = None  # of partition keys, for the assets that are not in `mappers`
     mappers: tuple[tuple[Assets, dict[str, Any]], ...] = ()
     custom_mapper: str = ""  # a class that cannot be described
+
+
+class Question(Struct, frozen=True):
+    """Of a human-in-the-loop task."""
+
+    options: tuple[str, ...]
+    defaults: tuple[str, ...] = ()
+    multiple: bool = False
+    params: dict[str, Any] = {}  # the JSON Schema of each
+    users: tuple[str, ...] = ()
+    timeout_s: float = 0
 
 
 class Task(Struct, frozen=True):
@@ -74,6 +90,7 @@ class Task(Struct, frozen=True):
     length: Length | None = None
     mapped_group: str = ""
     pulls: bool = False  # its operator or templates may read any task's XComs
+    question: Question | None = None
     inlets: tuple[Assets, ...] = ()
     outlets: tuple[Assets, ...] = ()
     job: dict[str, Any] = {}  # executor_config["cloudless"]

@@ -9,6 +9,7 @@ from cloudless.workflow.engine.values import json_values
 
 VARIABLE: Final = "_airflow"
 ADDED: Final = "_-"  # begins the name of a step that is no task
+PART_OF: Final = "partOf"  # of such a step: the task's step that it prepares
 
 
 def stated(node: Node, name: str) -> str:
@@ -25,3 +26,8 @@ def task_id(node: Node) -> str:
 
 def is_task(graph: Graph, node: Node) -> bool:
     return bool(stated(node, "task") or not stated(graph.root, "dag"))
+
+
+def owner(node: Node) -> str:
+    """The step of the task that the node is, or is a part of."""
+    return (node.id.startswith(ADDED) and stated(node, PART_OF)) or node.id

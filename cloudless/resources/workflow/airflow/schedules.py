@@ -17,6 +17,7 @@ _UNTIMED: Final = (
 )
 _CRON: Final = ("CronTriggerTimetable", "CronDataIntervalTimetable", "CronPartitionTimetable")
 _DELTA: Final = ("DeltaTriggerTimetable", "DeltaDataIntervalTimetable")
+_DAYS_LISTED_MIN: Final = 360
 _REMEDY: Final = "use a cron expression, a timedelta, assets, or schedule=None"
 
 
@@ -49,15 +50,32 @@ def _schedule(dag: Dag, findings: Findings) -> dict[str, Any] | None:
     if timetable.kind == "ContinuousTimetable":
         findings.warn(dag, "with @continuous, the next run starts at the next full minute")
         return {"cron": "* * * * *", "concurrency": "Forbid"}
+    if timetable.times is not None:
+        return _listed(dag, timetable.times, findings)
     if timetable.kind in _CRON:
         schedule = {"cron": timetable.cron.replace("@quarterly", "0 0 1 */3 *"), "timeZone": timetable.zone}
     elif timetable.kind in _DELTA and timetable.every_s:
         schedule = {"every": duration(timetable.every_s)}
     else:
-        what = "a relativedelta" if timetable.kind in _DELTA else timetable.kind
-        findings.refuse(dag, f"the schedule is not supported: {what}", _REMEDY)
+        findings.refuse(dag, f"the schedule is not supported: {timetable.kind}", _REMEDY)
         return None
     if dag.catchup:
         findings.warn(dag, f"with catchup, a new workflow starts the runs since {dag.start[:10]}")
     schedule |= {key: time for key, time in (("start", dag.start), ("end", dag.end)) if time > "1971"}
     return schedule | {"concurrency": "Allow", "missed": "RunAll" if dag.catchup else "RunOnce"}
+
+
+def _listed(dag: Dag, times: tuple[str, ...], findings: Findings) -> dict[str, Any] | None:
+    kind, days = dag.timetable.kind, dag.timetable.days_listed
+    if not times:
+        findings.warn(dag, f"{kind} gives no due time")
+        return None
+    what = f"the due times of {kind} are computed in advance, and these {len(times):,} end on {times[-1][:10]}"
+    if days is not None and days < _DAYS_LISTED_MIN:
+        findings.refuse(dag, f"{what}, in less than a year", _REMEDY)
+    elif days is not None:
+        findings.warn(dag, what, "apply the file again before then, and when the timetable's data changes")
+    if dag.catchup:
+        findings.warn(dag, f"with catchup, a new workflow starts the runs since {times[0][:10]}")
+    missed = {"missed": "RunAll", "start": times[0]} if dag.catchup else {"missed": "RunOnce"}
+    return {"times": list(times), "concurrency": "Allow", **missed}

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, VARIABLES
-from cloudless.airflow_runtime.names import step_name
+from cloudless.airflow_runtime.names import CHOICE, step_name
 from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.airflow.assets import Catalog
 from cloudless.resources.workflow.airflow.description import Dag, Findings, Length, Task, duration
@@ -102,10 +102,10 @@ class TaskCompiler:
 
     def _check(self, task: Task) -> None:
         findings = self._findings
-        if "HITLOperator" in task.classes:
-            findings.refuse(
-                task, f"{task.operator} needs Airflow's web UI", "use a workflow with an approval or a form"
-            )
+        if "HITLOperator" in task.classes and task.question is None:
+            findings.refuse(task, f"a mapped {task.operator} is not supported", "ask once, or create tasks in a loop")
+        if task.question and CHOICE in task.question.params:
+            findings.refuse(task, f"its form has the options in the field {CHOICE}", "rename the param of that name")
         for name in task.settings:
             if name == "run_as_user":
                 remedy = 'set securityContext.runAsUser in executor_config["cloudless"]'
@@ -194,7 +194,9 @@ class TaskCompiler:
         if task.pulls or self._pulls or task.trigger_rule == "always" or len(task.upstream) > 100:
             return _template("steps")
         names: Iterable[str] = {*task.upstream, *(task.length.tasks() if task.length else ())}
-        return {step_name(name): {"output": _template(f"{_step(name)}.output")} for name in sorted(names)}
+        return {
+            step_name(name): {x: _template(f"{_step(name)}.{x}") for x in ("output", "state")} for name in sorted(names)
+        }
 
     def _assets(self, task: Task) -> dict[str, Any]:
         read = [*task.inlets, *(self._dag.triggers() if self._reads_events else ())]

@@ -45,7 +45,8 @@ export function PauseButton(key: Key) {
 export function WorkflowFacts({ of, ...key }: Key & { of: Schema<"Workflow"> }) {
   const triggers = useTriggers(key);
   const schedule = of.spec?.schedule;
-  const timing = schedule?.cron || `every ${Number(schedule?.everyMs) / 60_000} min`;
+  const listed = schedule?.times.length && `${schedule.times.length} listed times`;
+  const timing = schedule?.cron || listed || `every ${Number(schedule?.everyMs) / 60_000} min`;
   const messages = of.spec?.startOn
     .map(({ message, datasets }) => message || datasets.join(" and ") || "partitions")
     .join(", ");

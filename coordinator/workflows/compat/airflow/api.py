@@ -116,12 +116,17 @@ class Airflow:
         if failure is not None:
             message = await work_pool.compute(namespace, lambda: mask_of(graph, run).text(failure.message))
             shown.error = f"{failure.code}: {message}"
-        if instance.state == "success":
+        succeeded, left_xcoms = instance.state == "success", shown.from_file and instance.state in ("failed", "skipped")
+        if sequence := instance.success if succeeded else instance.failure * left_xcoms:
             records, _ = await self._backend.store.tables.read(
-                lambda view: reading.history_page(view, run.id, after=instance.success - 1, step="", limit=1)
+                lambda view: reading.history_page(view, run.id, after=sequence - 1, step="", limit=1)
             )
             for record in await work_pool.compute(namespace, views.history, graph, run, records):
-                shown.output_json = json_values.encode(json_values.decode(record.detail_json).get("output"))
+                detail = json_values.decode(record.detail_json)
+                if succeeded:
+                    shown.output_json = json_values.encode(detail.get("output"))
+                elif isinstance(info := detail.get("info"), dict) and "details" in info:
+                    shown.output_json = json_values.encode(info["details"])
         return shown
 
 

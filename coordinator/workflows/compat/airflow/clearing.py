@@ -70,7 +70,8 @@ async def _plan(exchange: Exchange, found: Any, selection: Selection, graphs: di
     whole = {node.id for node in graph.nodes.values() if {node.id, *(x.id for x in graph.scopes_of(node))} & {*steps}}
     cleared = [each for each in instances if each.step in whole]
     if graph.root.dag or not steps:
-        steps += [node.id for node in graph.members[ROOT] if steps and node.needs and not identity.is_task(graph, node)]
+        added = [node for node in graph.members[ROOT] if steps and not identity.is_task(graph, node)]
+        steps += [x.id for x in added if identity.owner(x) in steps or (x.needs and identity.owner(x) == x.id)]
         return Cleared(found, cleared, steps)
     if selection.task_ids is None and not selection.states:
         return Cleared(found, cleared, list(graph.root.starts))

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from cloudless.coordinator.workflows.api.progress import Progress, Step
-from cloudless.workflow.engine.graph import Executor, Graph, Node
+from cloudless.resources.workflow.airflow import identity
+from cloudless.workflow.engine.graph import Executor, Graph, Node, Trigger
 from cloudless.workflow.engine.history import HistoryRecord, Type
 from cloudless.workflow.engine.run import Failure, Role, Run, Status
 from cloudless.workflow.engine.values import json_values
@@ -19,6 +20,7 @@ _STATES: Final = {
     "queued": "queued",
     "running": "running",
     "waiting": "deferred",
+    "asking": "awaiting_input",
     "retrying": "up_for_retry",
     "incident": "failed",  # as in Airflow, clearing it runs it again
     "succeeded": "success",
@@ -34,6 +36,7 @@ _LIVE: Final = {
     Status.BACKOFF: "retrying",
     Status.INCIDENT: "incident",
 }
+_STRICT: Final = (Trigger.ALL_SUCCEEDED, Trigger.NONE_FAILED, Trigger.NONE_FAILED_ONE_SUCCEEDED)
 _ENDS: Final = (Type.STEP_SUCCEEDED, Type.STEP_FAILED, Type.STEP_SKIPPED, Type.STEP_CANCELLED)
 
 
@@ -44,6 +47,7 @@ class Instance:
     step: Step
     tries: list[tuple[int, int]]  # token and attempt
     success: int  # the sequence number of the history record with its last output
+    failure: int = 0  # the same for its last failed attempt
 
     @property
     def state(self) -> str:
@@ -64,6 +68,7 @@ class Instances(Progress):
         self._earlier: dict[str, dict[int, Step]] = {}  # the items before a rerun
         self._tries: dict[tuple[str, int], list[tuple[int, int]]] = {}
         self._successes: dict[tuple[str, int], int] = {}
+        self._failures: dict[tuple[str, int], int] = {}
 
     def add(self, record: HistoryRecord) -> None:
         super().add(record)
@@ -81,6 +86,10 @@ class Instances(Progress):
         elif record.type == Type.ITEMS_KEPT:
             earlier = self._earlier[record.node].items()
             self._items[record.node] = {at: each for at, each in earlier if each.state in ("succeeded", "skipped")}
+        if record.type == Type.ATTEMPT_FAILED:
+            self._failures[key] = record.sequence
+        elif record.type == Type.STEP_STARTED or (record.type == Type.STEP_SKIPPED and not record.attempt):
+            self._failures.pop(key, None)
         if mapped and record.type == Type.STEP_STARTED:
             self._items.setdefault(record.node, {})[record.index] = Step("running", started_ms=record.time_ms)
         elif mapped and (item := self._items.get(record.node, {}).get(record.index)) is not None:
@@ -94,8 +103,33 @@ class Instances(Progress):
         for token in run.tokens.values():
             if token.role is Role.ITEM and (item := self._items.get(token.node, {}).get(token.index)) is not None:
                 item.state, item.holder = _LIVE.get(token.status, "running"), token.holder
-        for node, step in self.steps(run):
+        steps = {node.id: step for node, step in self.steps(run)}
+        if identity.stated(self.graph.root, "dag"):
+            _show_parts(self.graph, steps)
+            _show_doomed(self.graph, steps)
+        for node, step in ((self.graph.nodes[name], step) for name, step in steps.items()):
             items = self._items.get(node.id) if step.started_ms else None
             for index, each in sorted((items or {UNMAPPED: step}).items()):
                 key = (node.id, index)
-                yield Instance(node, index, each, self._tries.get(key, []), self._successes.get(key, 0))
+                yield Instance(
+                    node, index, each, self._tries.get(key, []), self._successes.get(key, 0), self._failures.get(key, 0)
+                )
+
+
+def _show_parts(graph: Graph, steps: dict[str, Step]) -> None:
+    """A task has the state of the step that prepares it, while that runs or after it has failed."""
+    for name, step in list(steps.items()):
+        node = graph.nodes[name]
+        if step.state not in ("pending", "succeeded", "skipped", "upstreamFailed") and identity.owner(node) in steps:
+            asks = step.state == "waiting" and node.work is not None and node.work.executor is Executor.HUMAN
+            steps[identity.owner(node)] = replace(step, state="asking") if asks else step
+
+
+def _show_doomed(graph: Graph, steps: dict[str, Step]) -> None:
+    """Airflow shows upstream_failed as soon as it is certain. The engine waits for the other upstream steps."""
+    todo = [name for name, step in steps.items() if step.state in ("failed", "upstreamFailed")]
+    for name in todo:
+        for node in graph.dependents.get(name, ()):
+            if node.trigger in _STRICT and node.id in steps and steps[node.id].state == "pending":
+                steps[node.id] = replace(steps[node.id], state="upstreamFailed")
+                todo.append(node.id)

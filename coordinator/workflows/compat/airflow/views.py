@@ -105,6 +105,7 @@ def downstream(graph: Graph, node: Node) -> list[str]:
 
 def task(graph: Graph, node: Node, owner: str) -> Body:
     retry, after = node.retry, [graph.nodes[each] for each in downstream(graph, node)]
+    after = [graph.nodes.get(identity.owner(each), each) for each in after]
     return {
         "task_id": identity.task_id(node),
         "task_display_name": identity.stated(node, "task") or node.name or node.id,

@@ -271,3 +271,15 @@ async def test_a_period_counts_from_its_start_and_runs_get_input_from_schedule_a
     await backfill(fabric, "2027-01-15", "2027-01-15", max_active_runs=9)
     await asyncio.sleep(5)
     assert await times(fabric) == ["08:01", "07:40", "07:47", "07:54"]
+
+
+@triggered
+async def test_listed_times_start_runs_and_backfills_and_their_end_is_reported(fabric: Triggered) -> None:
+    listed = ", ".join(f"'2027-01-15T{each}:00Z'" for each in ("08:09", "07:10", "07:30", "08:02", "08:02"))
+    await fabric.put("w", from_yaml(f"schedule: {{times: [{listed}]}}\nsteps: [{{name: a, set: {{x: 1}}}}]"))
+    await asyncio.sleep(200)
+    assert (await times(fabric), fabric.events("run_skipped")) == (["08:02"], [])
+    await backfill(fabric, "2027-01-15", "2027-01-15", max_active_runs=9)
+    await asyncio.sleep(3600)
+    assert await times(fabric) == ["08:02", "07:10", "07:30", "08:09"]
+    assert "the last of schedule.times" in fabric.events("run_skipped")[0]

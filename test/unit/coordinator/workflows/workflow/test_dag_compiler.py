@@ -8,7 +8,16 @@ import pytest
 from cloudless.airflow_runtime.names import step_name
 from cloudless.client import WorkflowTest
 from cloudless.resources.workflow.airflow.dags import compile_dags
-from cloudless.resources.workflow.airflow.description import Assets, Dag, Description, Findings, Length, Task, Timetable
+from cloudless.resources.workflow.airflow.description import (
+    Assets,
+    Dag,
+    Description,
+    Findings,
+    Length,
+    Question,
+    Task,
+    Timetable,
+)
 
 AT = ("dags/a.py", 7)
 FAILS, SKIPS = {"error": "ValueError"}, {"error": "Skipped", "business": True}
@@ -66,7 +75,7 @@ def test_a_condition_on_assets_becomes_alternatives():
     assert spec["startOn"] == [{"datasets": ["s3://a", "s3://b"]}, {"datasets": ["s3://a", "s3://c"]}]
 
 
-def test_a_custom_timetable_is_refused_with_its_line():
+def test_a_timetable_without_listed_times_is_refused_with_its_line():
     (problem,) = compiled(task("t"), timetable=Timetable("Workdays"))
     assert problem.startswith("dags/a.py:7: DAG a: the schedule is not supported: Workdays")
 
@@ -80,3 +89,27 @@ def test_all_task_ids_get_valid_and_distinct_steps():
 def test_a_task_maps_over_instances_whose_outputs_are_large_together():
     tasks = task("a", length=Length("count", 4)), task("b", "a", length=Length("task", task="a"))
     assert len(run(*tasks, a={"output": {"xcom": {"return_value": "x" * 100_000}}}).steps["b"]["output"]) == 4
+
+
+def test_listed_times_must_reach_a_year_ahead():
+    times = ("2030-01-01T00:00:00Z",)
+    assert compiled(task("t"), timetable=Timetable("Own", times=times))["spec"]["schedule"]["times"] == list(times)
+    (problem,) = compiled(task("t"), timetable=Timetable("Own", times=times, days_listed=30))
+    assert "end on 2030-01-01, in less than a year" in problem
+
+
+def test_an_asset_takes_its_own_mapper_also_by_reference():
+    both, own = Assets(all=(Assets("a", "s3://a"), Assets("b", "s3://b"))), ((Assets("b"), {"key": "k"}),)
+    spec = compiled(task("t"), timetable=Timetable(assets=both, mapper={}, mappers=own))["spec"]
+    assert spec["startOn"] == [{"partitions": {"s3://a": {}, "s3://b": {"key": "k"}}}]
+    (problem,) = compiled(task("t"), timetable=Timetable(assets=both, custom_mapper="Own"))
+    assert problem.startswith("dags/a.py:7: DAG a: coordinators map partition keys, and cannot run the code of Own")
+
+
+@pytest.mark.parametrize(
+    ("before", "state"), [({"output": {}}, "succeeded"), (SKIPS, "skipped"), (FAILS, "upstreamFailed")]
+)
+def test_a_question_follows_its_upstream_task_and_ends_after_its_timeout(before, state):
+    tasks = task("a"), task("b", "a", question=Question(("yes", "no"), users=("ann",), timeout_s=5))
+    stubs = {"_-ask-b": {"output": {"subject": "Go?", "body": ""}}, "_-answer-b": {"error": "Timeout"}}
+    assert run(*tasks, a=before, **stubs).steps["b"]["state"] == state
