@@ -72,7 +72,9 @@ def test_a_user_chooses_a_branch_and_is_asked_again_after_a_clear(running):
     run = await_question()
     assert fabric.ctl("task", "complete", run, "--set", "chosen=sink", check=False).returncode
     fabric.ctl("task", "complete", run, "--set", "chosen=ship", "--set", "boxes=3")
-    states = {name: each["state"] for name, each in ended(running, "review")[1].items()}
+    tasks = ended(running, "review")[1]
+    assert tasks["route"]["xcom"]["answer"] == [{"boxes": 3}, "admin"]
+    states = {name: each["state"] for name, each in tasks.items()}
     assert states == {"route": "success", "ship": "success", "hold": "skipped"}
     body = {"task_ids": ["route"], "dry_run": False, "only_failed": False}
     api.post("/dags/review/clearTaskInstances", json=body).raise_for_status()

@@ -52,12 +52,19 @@ with DAG("late", schedule=TenDaysLate(), **MAY):
 
     fail() >> report()
 
+
+def remember(context):
+    summary = context["task"].hitl_summary
+    context["ti"].xcom_push("answer", [summary["params_input"], summary["responded_by_user"]["name"]])
+
+
 with DAG("review"):
     route = HITLBranchOperator(
         task_id="route",
         subject="Ship {{ run_id }}?",
         options=["ship", "hold"],
         params={"boxes": sdk.Param(1, type="integer")},
+        on_success_callback=remember,
         response_timeout=timedelta(days=1),
     )
     route >> [

@@ -16,7 +16,8 @@ TEXT_CHARS_MAX: Final = 256
 
 _TYPE: Final = (
     "CASE WHEN cause IN ('schedule', 'timer') THEN 'scheduled' WHEN cause = 'backfill' THEN 'backfill' "
-    "WHEN cause = 'call' THEN 'operator_triggered' WHEN cause = 'message' THEN 'asset_triggered' ELSE 'manual' END"
+    "WHEN cause = 'call' THEN 'operator_triggered' WHEN cause IN ('message', 'dataset') THEN 'asset_triggered' "
+    "ELSE 'manual' END"
 )
 _CREATED: Final = "strftime('%Y-%m-%dT%H:%M:%S+00:00', created_ms / 1000, 'unixepoch')"
 FIELDS: Final = {
