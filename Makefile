@@ -22,7 +22,7 @@ SOAK_WORKFLOW_SEEDS ?= 2000
 YEAR_SEEDS ?= 10
 SOAK_YEAR_SEEDS ?= 100
 SOAK_ROUNDS ?= 5
-PARSERS := audit bpmn codec manifest compose expressions registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot steps ingress_proxy ingress_patterns
+PARSERS := audit bpmn codec manifest compose expressions registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot steps ingress_proxy ingress_patterns partitions
 COORDINATORS ?= 1
 # 1.6, 1.7 or 2: the containerd that demo, test, chaos and bench run against
 CONTAINERD ?= $(CONTAINERD_SERIES)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pendulum
@@ -9,6 +10,8 @@ import pendulum
 from .timetables import core
 
 _INPUT = ("partitionKey", "partitionSources", "partitionTime")
+_KEYS_MAX = 1000
+_OUTPUT_BYTES_MAX = 256 * 2**10  # the coordinators do not read a larger one
 
 
 class Unsupported(Exception):
@@ -34,6 +37,15 @@ def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str
     return {"partition_key": key, "partition_date": date, "conf": {x: conf[x] for x in conf if x not in _INPUT}}
 
 
+def excess(output: dict[str, Any]) -> str:
+    """Why the partitions in a task's output would start no runs. Empty if they do."""
+    counts = [len(keys) for keys in output.get("partitions", {}).values()]
+    if counts and (max(counts) > _KEYS_MAX or len(json.dumps(output)) > _OUTPUT_BYTES_MAX):
+        limits = f"{_KEYS_MAX} of an asset, and {_OUTPUT_BYTES_MAX // 1024} KiB with its events and XComs"
+        return f"the task wrote {sum(counts)} partitions; the limits are {limits}. Split it with expand()"
+    return ""
+
+
 def _kind(item: Any, suffix: str) -> str:
     if not type(item).__module__.startswith(("airflow.sdk.", "airflow.partition_mappers.")):
         raise Unsupported(type(item).__name__)
@@ -42,7 +54,7 @@ def _kind(item: Any, suffix: str) -> str:
 
 def described(mapper: Any) -> dict[str, Any]:
     """Raises Unsupported, with the name of a class."""
-    limit = {"maxKeys": min(mapper.max_downstream_keys, 1000)} if getattr(mapper, "max_downstream_keys", 0) else {}
+    limit = {"maxKeys": min(mapper.max_downstream_keys, _KEYS_MAX)} if getattr(mapper, "max_downstream_keys", 0) else {}
     if _kind(mapper, "Mapper") != "Rollup":
         return _mapper(mapper) | limit
     minimum = {"minimum": mapper.wait_policy.n} if _kind(mapper.wait_policy, "") == "MinimumCount" else {}

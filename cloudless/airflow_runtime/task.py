@@ -120,6 +120,8 @@ def _attempt(own: Supervisor) -> dict[str, Any] | None:
         return None
     if own.has_state:
         own.send(comms.ClearTaskStateStore(ti_id=ti.id))
+    if why := partitions.excess(own.output):
+        return _failed("OutputTooLarge", why)
     return own.output if state == "success" else _unsuccessful(state, error, own.output["xcom"], log)
 
 

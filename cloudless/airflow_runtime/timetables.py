@@ -25,7 +25,10 @@ def is_listed(timetable: Any) -> bool:
 
 def core(timetable: Any) -> Any:
     from airflow.serialization.encoders import coerce_to_core_timetable  # slow to import
+    from airflow.timetables.events import EventsTimetable
 
+    if type(timetable).__module__ == "airflow.sdk.definitions.timetables.events":  # Airflow's conversion fails for it
+        return EventsTimetable(timetable.event_dates, timetable.restrict_to_events)
     return coerce_to_core_timetable(timetable)
 
 

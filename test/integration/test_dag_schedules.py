@@ -79,3 +79,7 @@ def test_a_user_chooses_a_branch_and_is_asked_again_after_a_clear(running):
     body = {"task_ids": ["route"], "dry_run": False, "only_failed": False}
     api.post("/dags/review/clearTaskInstances", json=body).raise_for_status()
     await_question()
+
+
+def test_an_event_is_a_listed_time(running):
+    assert "listed times until 2099-02-03" in running[0].ctl("describe", "workflow/launch").stdout

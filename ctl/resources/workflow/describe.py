@@ -24,7 +24,7 @@ def _start(entry: Any) -> str:
 
 def timing(schedule: Any) -> str:
     if schedule.times:
-        return f"{len(schedule.times)} times until {max(schedule.times)[:10]}"
+        return f"listed times until {max(schedule.times)[:10]}"
     return f"every {format_duration(schedule.every_ms)}" if schedule.every_ms else str(schedule.cron)
 
 

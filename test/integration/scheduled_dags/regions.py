@@ -71,3 +71,5 @@ with DAG("review"):
         EmptyOperator(task_id="ship"),
         TriggerDagRunOperator(task_id="hold", trigger_dag_id="late", execution_date="{{ ds }}"),
     ]
+
+launch = DAG("launch", schedule=sdk.EventsTimetable([pendulum.datetime(2099, 2, 3)]))

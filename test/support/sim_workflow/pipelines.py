@@ -31,7 +31,7 @@ async def run(fabric: Fabric, until_s: float) -> None:
     await fabric.deploy("consumer", spec_of("a, worker: {type: db}, pool: db", startOn="[{datasets: [d]}]"))
     steps = f"a, worker: {{type: db}}, forEach: {{items: 2}}, {_SENSOR}", f"b, {JOB}, writes: [d], {_SENSOR}"
     await fabric.deploy("joiner", spec_of(_JOIN, startOn="[{partitions: {left: {}, right: {}}}]"))
-    await fabric.deploy("producer", spec_of(_half("left"), steps[0], _half("right"), steps[1]))
+    await fabric.deploy("producer", spec_of(*steps, _half("left"), _half("right") + ", needs: [b]"))
     while fabric.world.loop.time() < until_s:
         name = f"producer/{next(fabric.numbers)}"
         request = StartRequest(NAMESPACE, "producer", actor=name, key=name)
