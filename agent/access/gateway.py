@@ -111,8 +111,7 @@ class Gateway:
         here = catalogue.nodes.get(self.node_id)
         if here is None or not here.subnets:
             raise FailedPrecondition("the node has no subnet yet", remedy="see `cloudlessctl network doctor`")
-        subnets = (subnet for node in catalogue.nodes.values() for subnet in node.subnets)
-        inside = merged(IPv4Network(each) for each in (catalogue.network, *subnets) if each)
+        inside = merged(map(IPv4Network, catalogue.networks()))
         return rules.Fabric(
             services=tuple(self.services.current().values()),
             policies=catalogue.restrictions(),

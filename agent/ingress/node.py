@@ -222,8 +222,7 @@ class IngressNode:
 
     def _is_inside(self, address: str) -> bool:
         catalogue, ip = self._context.catalogue, IPv4Address(address)
-        networks = (catalogue.network, *(subnet for node in catalogue.nodes.values() for subnet in node.subnets))
-        return any(ip in _network(each) for each in networks if each)
+        return any(ip in _network(each) for each in catalogue.networks())
 
     async def _copy_access_log(self) -> None:
         while True:

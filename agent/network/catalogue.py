@@ -47,7 +47,10 @@ class CatalogueCache:
 
     def __init__(self, path: Path, *, fabric: str, node_id: str = "") -> None:
         self.services: dict[tuple[str, str], CatalogueService] = {}
-        self.nodes: dict[str, CatalogueNode] = {}  # by id
+        self.nodes: dict[str, CatalogueNode] = {}  # by id; `_listed` and `_peers` together
+        self._listed: dict[str, CatalogueNode] = {}
+        self._peers: dict[str, CatalogueNode] = {}  # of a partial overlay map
+        self.replicas = ""  # the replica network if `nodes` is partial, else empty
         self.policies: dict[tuple[str, str], NetworkPolicy] = {}
         self.isolated = False  # whether the coordinators send `nodes`; older versions do not
         self.network = ""  # the virtual IP range; empty until a coordinator has sent the range
@@ -111,6 +114,10 @@ class CatalogueCache:
             if each.static_addresses
         }
 
+    def networks(self) -> set[str]:
+        """The fabric's networks: the virtual IP range and the subnets of all nodes. They may overlap."""
+        return {self.network, self.replicas, *(each for node in self.nodes.values() for each in node.subnets)} - {""}
+
     def restrictions(self) -> Policies:
         if not self.policies:
             return Policies()
@@ -134,8 +141,10 @@ class CatalogueCache:
         self._apps = None
         if parts[0].full:
             self.services.clear()
-            self.nodes.clear()
+            self._listed.clear()
             self.policies.clear()
+        if parts[0].full or parts[0].peers_full:
+            self._peers.clear()
         for part in parts:
             self.network, self.revision, self.isolated = _network(part.network), part.revision, part.isolated
             for gone in part.removed:
@@ -148,11 +157,10 @@ class CatalogueCache:
             for message in part.services:
                 service = from_proto(message, CatalogueService)
                 self.services[service.key] = _sanitized_service(service)
-            for entry in part.nodes:
-                if entry.subnets:
-                    self.nodes[entry.node_id] = _sanitized_node(from_proto(entry, CatalogueNode))
-                else:
-                    self.nodes.pop(entry.node_id, None)
+            _put_nodes(self._listed, part.nodes)
+            _put_nodes(self._peers, part.peers)
+        self.nodes = self._listed | self._peers
+        self.replicas = _network(parts[-1].replicas)
         self.announce()
 
     async def keep(self) -> None:
@@ -180,6 +188,7 @@ class CatalogueCache:
 
     def _serialized(self) -> bytes:
         message = session_pb2.Catalogue(revision=self.revision, full=True, network=self.network, isolated=self.isolated)
+        message.replicas = self.replicas
         message.services.extend(to_proto(each, service_pb2.CatalogueService) for each in self.services.values())
         message.nodes.extend(to_proto(each, service_pb2.CatalogueNode) for each in self.nodes.values())
         for (namespace, name), each in self.policies.items():
@@ -187,6 +196,14 @@ class CatalogueCache:
                 namespace=namespace, name=name, spec=to_proto(each.spec, service_pb2.NetworkPolicySpec)
             )
         return frame(message.SerializeToString(), fabric=self._fabric)
+
+
+def _put_nodes(nodes: dict[str, CatalogueNode], entries: Sequence[service_pb2.CatalogueNode]) -> None:
+    for entry in entries:
+        if entry.subnets:
+            nodes[entry.node_id] = _sanitized_node(from_proto(entry, CatalogueNode))
+        else:
+            nodes.pop(entry.node_id, None)
 
 
 def _destination(service: CatalogueService | None) -> str:

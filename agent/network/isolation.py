@@ -87,11 +87,18 @@ class RemoteFabric:
 
 
 def elsewhere(
-    node_id: str, nodes: Iterable[CatalogueNode], services: Iterable[CatalogueService], *, network: str, told: bool
+    node_id: str,
+    nodes: Iterable[CatalogueNode],
+    services: Iterable[CatalogueService],
+    *,
+    network: str,
+    told: bool,
+    replicas: str = "",
 ) -> RemoteFabric:
-    """The part of the catalog that node `node_id` needs for isolation."""
+    """The part of the catalog that node `node_id` needs for isolation. `replicas`: the network of unlisted nodes."""
     nodes = tuple(nodes)
-    inside = merged(IPv4Network(each) for each in (network, *(s for node in nodes for s in node.subnets)) if each)
+    networks = (network, replicas, *(subnet for node in nodes for subnet in node.subnets))
+    inside = merged(IPv4Network(each) for each in networks if each)
     others = [node for node in nodes if node.node_id != node_id]
     opened: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for service in services:

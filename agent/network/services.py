@@ -243,7 +243,14 @@ class ServiceNetwork:
     def _isolate(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
         known = self.catalogue
         self.isolation.learn(
-            elsewhere(self._node_id, known.nodes.values(), seen.values(), network=known.network, told=known.isolated)
+            elsewhere(
+                self._node_id,
+                known.nodes.values(),
+                seen.values(),
+                network=known.network,
+                told=known.isolated,
+                replicas=known.replicas,
+            )
         )
 
     def _update_dns(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
@@ -278,8 +285,7 @@ class ServiceNetwork:
         return frozenset(each.address for service in self.catalogue.services.values() for each in service.endpoints)
 
     def _is_inside(self) -> Callable[[str], bool]:
-        known = [self.catalogue.network, *(s for node in self.catalogue.nodes.values() for s in node.subnets)]
-        networks = merged(IPv4Network(each) for each in known if each)
+        networks = merged(map(IPv4Network, self.catalogue.networks()))
         return functools.cache(lambda address: any(IPv4Address(address) in network for network in networks))
 
     async def _write(self, wanted: Sequence[Mapping[Key, Backends]]) -> bool:

@@ -109,11 +109,24 @@ class Membership:
             known=self._digest,
             outside=self._outside,
             relays=self._relays,
-            # A relay serves any node, and a node with the whole map may be using any part of it.
-            takes_partial=not self._relays and (self.lookups.enabled or not self._map),
-            wanted_nodes=sorted({*self._map, *self.lookups.nodes}) if self.lookups.enabled else (),
+            takes_partial=self.takes_partial,
+            wanted_nodes=self.wanted_nodes(),
             wanted_blocks=self.lookups.blocks,
         )
+
+    @property
+    def takes_partial(self) -> bool:
+        """A relay serves any node, and a node with the whole map may be using any part of it. Without a mesh, nothing
+        looks peers up."""
+        return bool(self.subnets.mtu) and not self._relays and (self.lookups.enabled or not self._map)
+
+    def wanted_nodes(self) -> list[str]:
+        return sorted({*self._map, *self.lookups.nodes}) if self.lookups.enabled else []
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether there is no peer, and none to look up."""
+        return not self.peers and not self.lookups.enabled
 
     def relays(self) -> list[str]:
         """The host:port of the relay nodes that this node may use. A relay node uses no relays, as it could not tell
@@ -196,7 +209,7 @@ class Membership:
                 "runtime.subnet",
             )
         self.subnets.give([IPv4Network(subnet) for subnet in own.subnets], fabric)
-        if changed:
+        if changed or (self.lookups.enabled and not peers):
             for watcher in self._watchers:
                 watcher()
 

@@ -211,10 +211,10 @@ class Overlay:
         settings, create = f"{config.listen} {config.mtu} {config.relay_bytes}", partial(_bound, config.listen)
         socket = UdpSocket(opened=create() if kept is None else kept.socket("mesh", settings, create))
         self._membership.listen(socket.port)
-        if not self._membership.peers:  # otherwise the queued packets are for the mesh
+        if self._membership.is_alone:  # otherwise the queued packets are for the mesh
             loop.add_reader(socket.fileno(), read_into, socket, self._called)  # until the mesh reads the socket
         try:
-            while not self._membership.peers:
+            while self._membership.is_alone:
                 self._members_changed.clear()
                 await self._members_changed.wait()
             await self._carry(socket, await asyncio.to_thread(_load))

@@ -68,5 +68,5 @@ class NodeProxy:
     def _is_inside(self, address: Address) -> bool:
         if not isinstance(address, IPv4Address):
             return False
-        known = {self.catalogue.network, *(subnet for node in self.catalogue.nodes.values() for subnet in node.subnets)}
+        known = self.catalogue.networks()
         return any(str(IPv4Network((address, prefix), strict=False)) in known for prefix in _PREFIXES)

@@ -171,6 +171,9 @@ class Link:
             signed_lease=services.signed_lease() if services.node.revision >= RECOVERED_MIN else b"",
             recovery_copy_index=services.recovery_copy_index(),
         )
+        if services.network is not None and services.network.takes_partial:
+            hello.catalogue_partial = True
+            hello.catalogue_peers.extend(services.network.wanted_nodes())
         services.catalogue_position.offer(hello, self._identity)
         self._hello_device = to_proto(services.device(), types_pb2.DeviceInfo)
         hello.device.CopyFrom(self._hello_device)

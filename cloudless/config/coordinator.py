@@ -238,6 +238,12 @@ class NetworkConfig:
         "those subnets to them.",
         kinds.SUBNETS,
     )
+    whole_map_nodes_max: int = setting(
+        256,
+        "Largest fabric in which every node learns of all others. Nodes that join a larger one ask a coordinator for "
+        "each new peer.",
+        kinds.NUMBER,
+    )
     services: str = setting(
         "10.192.0.0/16", "IPv4 network of the services' virtual IPs; a change affects only new services.", kinds.SUBNET
     )

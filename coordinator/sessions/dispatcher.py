@@ -152,7 +152,7 @@ class Dispatcher:
 
         await self.catalogue.run(
             present,
-            lambda: self._to_all([session.catalogue_changed for session in self.sessions.values()]),
+            lambda: self._to_all([each.catalogue_changed for each in self.sessions.values() if each.needs_catalogue()]),
             ready=broadcast_done,
         )
 

@@ -119,7 +119,7 @@ class SessionHub:
         self._coordinator_id = coordinator_id
         self._peers: Peers = peers if peers is not None else _NoPeers()
         self._signer = signer
-        self._maps = NetworkMaps(network.replicas, network.own_subnets)
+        self._maps = NetworkMaps(network.replicas, network.own_subnets, whole_nodes_max=network.whole_map_nodes_max)
         self._sessions: dict[str, AgentSession] = {}
         interval_ms = config.heartbeat_interval_ms
         self.pacer = HeartbeatPacer(clock, config, lambda: store.snapshot.state.nodes)
@@ -151,7 +151,7 @@ class SessionHub:
             propose=lambda event: store.propose(event, actor=f"coordinator/{coordinator_id}"),
         )
         self._channels = ChannelTable(new_channel_id)
-        self._catalogue = Catalogue(services_network)
+        self._catalogue = Catalogue(services_network, replicas=network.replicas)
         self._announcer = Announcer(
             self._sessions,
             clock,

@@ -12,16 +12,17 @@ import hashlib
 import heapq
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer, NodeEndpoints
+from cloudless.config.coordinator import NetworkConfig
 from cloudless.core.model import Node
 from cloudless.core.overlay.routing import RELAYS_MAX
 from cloudless.core.overlay.subnets import lies_in, parse_endpoint
 
 _CHANGES_KEPT: Final = 4096  # a node that is further behind gets the full map
 _DIGEST_BYTES: Final = 16
-SMALL_NODES_MAX: Final = 256  # up to this size, all nodes get the whole map
 PARTIAL_PEERS_MAX: Final = 256  # a node that needs more peers gets the whole map
 _NAME_LENGTH_MAX: Final = 253
 _SEEDS: Final = 8  # peers that a node can ask for the coordinators' addresses, even if it talks to nobody
@@ -31,7 +32,14 @@ class NetworkMaps:
     """`replicas`: the fabric's replica network; `own_subnets`: further networks in which nodes may configure their own
     subnets. `version` grows with each change; it is local to this coordinator."""
 
-    def __init__(self, replicas: str, own_subnets: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        replicas: str,
+        own_subnets: Sequence[str] = (),
+        *,
+        whole_nodes_max: int = NetworkConfig.whole_map_nodes_max,
+    ) -> None:
+        self._whole_nodes_max = whole_nodes_max
         self.replicas = replicas
         self.own_subnets = own_subnets
         self.version = 0
@@ -55,7 +63,7 @@ class NetworkMaps:
 
     @property
     def is_small(self) -> bool:
-        return len(self._peers) <= SMALL_NODES_MAX
+        return len(self._peers) <= self._whole_nodes_max
 
     def partial(self, node_ids: Iterable[str]) -> NetworkMap:
         peers = [self._peers[node_id] for node_id in sorted(node_ids)]
@@ -67,7 +75,8 @@ class NetworkMaps:
         for node_id in sorted(set(nodes) | set(self._peers)) if changed is None else changed:
             self._put(node_id, _peer(nodes.get(node_id)))
         if self.changed:
-            seeds, relays = heapq.nsmallest(_SEEDS, self._peers), heapq.nsmallest(RELAYS_MAX, self._relays)
+            seeds = heapq.nsmallest(min(_SEEDS, self._whole_nodes_max), self._peers)
+            relays = heapq.nsmallest(RELAYS_MAX, self._relays)
             self.common = {*seeds, *relays, *self._outside}
         return bool(self.changed)
 
@@ -119,37 +128,44 @@ class MapView:
     """What one session was sent of the map. A whole map never becomes partial, and a partial one loses only nodes that
     left, so no peer that is in use is taken away."""
 
-    def __init__(self, maps: NetworkMaps, node_id: str, *, known: bytes) -> None:
+    def __init__(self, maps: NetworkMaps, node_id: str) -> None:
+        self.wanted = {node_id}  # the nodes of a partial map, even those that have yet to join
         self._maps = maps
-        self._node_id = node_id
-        self._version = maps.version if known == maps.digest else None  # of the node's whole map; None: it has none
-        self._wanted: set[str] = set()
+        self._version: int | None = None  # of the node's whole map; None: it has none
         self._sent = b""  # the hash of the last partial map; empty if the node has none
+
+    def offer(self, known: bytes) -> None:
+        """Takes the digest of the map that the node has. Call before the first `update`."""
+        if known == self._maps.digest:
+            self._version = self._maps.version
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether the node gets a partial map, if it takes one."""
+        return self._version is None and not self._maps.is_small and len(self.wanted) <= PARTIAL_PEERS_MAX
+
+    def want(self, node_ids: Iterable[str]) -> None:
+        """Adds peers to a partial map."""
+        self.wanted |= self._maps.common
+        self.wanted.update(each for each in islice(node_ids, PARTIAL_PEERS_MAX + 1) if len(each) <= _NAME_LENGTH_MAX)
 
     def is_affected(self) -> bool:
         """Whether the last `follow` may concern this node."""
-        maps, wanted = self._maps, self._wanted
+        maps, wanted = self._maps, self.wanted
         return not self._sent or maps.is_small or not wanted.isdisjoint(maps.changed) or not maps.common <= wanted
 
     def update(self, asked: NodeEndpoints, owners: Mapping[int, str]) -> NetworkMap | None:
         """The message to send, if any. `owners`: the node of each block of addresses."""
         maps = self._maps
-        if self._version is None and asked.takes_partial and not maps.is_small and self._want(asked, owners):
-            message = maps.partial(filter(maps.__contains__, self._wanted))
+        self.want(asked.wanted_nodes)
+        self.want(owners[block] for block in asked.wanted_blocks[:PARTIAL_PEERS_MAX] if block in owners)
+        if asked.takes_partial and self.is_partial:
+            message = maps.partial(filter(maps.__contains__, self.wanted))
             before, self._sent = self._sent, hashlib.sha256(message.SerializeToString()).digest()
             return None if before == self._sent else message
         version, self._version, self._sent = self._version, maps.version, b""
-        self._wanted.clear()
+        self.wanted.clear()
         return None if version == maps.version else maps.since(version)
-
-    def _want(self, asked: NodeEndpoints, owners: Mapping[int, str]) -> bool:
-        """Adds the requested peers, even those that have yet to enter the map. False if they are too many."""
-        if max(len(asked.wanted_nodes), len(asked.wanted_blocks)) > PARTIAL_PEERS_MAX:
-            return False
-        self._wanted.update([self._node_id], self._maps.common)
-        self._wanted.update(node_id for node_id in asked.wanted_nodes if len(node_id) <= _NAME_LENGTH_MAX)
-        self._wanted.update(owners[block] for block in asked.wanted_blocks if block in owners)
-        return len(self._wanted) <= PARTIAL_PEERS_MAX
 
 
 def _peer(node: Node | None) -> NetworkPeer | None:

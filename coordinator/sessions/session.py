@@ -29,6 +29,7 @@ from cloudless.coordinator.core.health.heartbeat_interval import node_interval_m
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
+from cloudless.coordinator.sessions.catalog_view import CatalogueView
 from cloudless.coordinator.sessions.overlay_map import MapView, NetworkMaps
 from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed, RolePeer
 from cloudless.coordinator.sessions.service_catalog import Catalogue
@@ -143,16 +144,16 @@ class AgentSession:
         self._assignment_signer: AssignmentSigner | None = None  # None: the agent is of an earlier version
         if signer is not None and hello.signed_assignments:
             self._assignment_signer = AssignmentSigner(signer, node_id, clock, patches=hello.assignment_patches)
-        self._catalogue = catalogue if hello.catalogue else None  # None: the agent did not request it
-        self._catalogue_version = 0  # the version that the node has
+        self._map_view = None if maps is None else MapView(maps, node_id)
+        self._catalogue: CatalogueView | None = None  # None: the agent did not request it
+        if catalogue is not None and hello.catalogue:
+            self._catalogue = CatalogueView(catalogue, self._map_view, hello)
         self._catalogue_due = True  # set only by the dispatcher, which paces thousands of sessions
-        self._catalogue_offered = (hello.catalogue_digest, hello.catalogue_revision)  # cleared after lookup
         self._current = asyncio.Event()  # the local state is at least as new as any that the node has seen
         self._maps = maps
         self._call = call  # asks another node to start an overlay session with this node
         self._wake = wake
         self._endpoints: session_pb2.NodeEndpoints | None = None  # None: the node is not in the overlay network
-        self._map_view: MapView | None = None
         self._network_due = False
         # Set for a removed node: the error that ends the session once the node is notified.
         self._dismissal: CloudlessError | None = None
@@ -178,6 +179,10 @@ class AgentSession:
         self._write_due.set()
         self._recorder.look_again()
 
+    def needs_catalogue(self) -> bool:
+        """Whether the latest changes of the catalog may concern this node."""
+        return self._catalogue is not None and self._catalogue.is_affected()
+
     def catalogue_changed(self) -> None:
         """Sends the node the catalog's changes, if it requested the catalog."""
         if self._catalogue is not None:
@@ -186,7 +191,7 @@ class AgentSession:
 
     def needs_network(self) -> bool:
         """Whether the latest change of the map may concern this node."""
-        return self._map_view is not None and self._map_view.is_affected()
+        return self._endpoints is not None and self._map_view is not None and self._map_view.is_affected()
 
     def network_changed(self) -> None:
         """Sends the node the changes of the overlay network's map."""
@@ -314,8 +319,8 @@ class AgentSession:
         self._recorder.take_heartbeat()
 
     def _on_endpoints(self, endpoints: session_pb2.NodeEndpoints) -> None:
-        if self._endpoints is None and self._maps is not None:
-            self._map_view = MapView(self._maps, self.node_id, known=endpoints.known)
+        if self._endpoints is None and self._map_view is not None:
+            self._map_view.offer(endpoints.known)
         self._endpoints = endpoints
         self._recorder.take_endpoints(endpoints)
         self.network_changed()
@@ -436,8 +441,8 @@ class AgentSession:
         tasks = () if theirs else assigned_tasks(snapshot.state, self.node_id)
         if assignments == self._assignments and volumes == self._volumes and tasks == self._volume_tasks:
             return
-        if self._catalogue is not None and self._catalogue.catch_up(snapshot.state, snapshot.index, self.node_id):
-            await self._send_catalogue(self._catalogue)
+        if (view := self._catalogue) and view.catalogue.catch_up(snapshot.state, snapshot.index, self.node_id):
+            await self._send_catalogue(view)
         with assigning(
             snapshot.state,
             self.node_id,
@@ -459,16 +464,10 @@ class AgentSession:
         ASSIGNMENT_SETS.inc()
         log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))
 
-    async def _send_catalogue(self, catalogue: Catalogue) -> None:
-        if self._catalogue_offered[0]:
-            offered, self._catalogue_offered = self._catalogue_offered, (b"", 0)
-            snapshot = self._store.snapshot
-            self._catalogue_version = catalogue.version_of(*offered, state=snapshot.state, index=snapshot.index)
-        version = catalogue.version
-        if version != self._catalogue_version:
-            for message in catalogue.since(self._catalogue_version):
-                await self._send(catalogue=message)
-            self._catalogue_version = version
+    async def _send_catalogue(self, view: CatalogueView) -> None:
+        snapshot = self._store.snapshot
+        for message in view.update(snapshot.state, snapshot.index):
+            await self._send(catalogue=message)
 
     async def _send_role_tables(self) -> None:
         for table in self._access.due() if self._access is not None else ():
@@ -490,7 +489,10 @@ class AgentSession:
         node = self._store.snapshot.state.nodes.get(self.node_id)
         if node is None or node.network is None or self.node_id not in self._maps:
             return  # a map without this node would imply that it has no subnet
-        if (message := self._map_view.update(self._endpoints, self._store.snapshot.state.subnets)) is not None:
+        message = self._map_view.update(self._endpoints, self._store.snapshot.state.subnets)
+        if self._catalogue is not None and self._catalogue.is_partial:
+            await self._send_catalogue(self._catalogue)  # first, as the node drops packets from unknown addresses
+        if message is not None:
             await self._send(network=message)
 
     async def _send(self, **message: Any) -> None:

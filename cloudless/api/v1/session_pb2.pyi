@@ -109,7 +109,7 @@ class ConnectResponse(_message.Message):
     def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressTable, _Mapping]] = ..., access: _Optional[_Union[_access_pb2.AccessTable, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Catalogue(_message.Message):
-    __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated", "policies", "removed_policies", "digest")
+    __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated", "policies", "removed_policies", "digest", "replicas", "peers", "peers_full")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
@@ -121,6 +121,9 @@ class Catalogue(_message.Message):
     POLICIES_FIELD_NUMBER: _ClassVar[int]
     REMOVED_POLICIES_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    PEERS_FIELD_NUMBER: _ClassVar[int]
+    PEERS_FULL_FIELD_NUMBER: _ClassVar[int]
     revision: int
     full: bool
     more: bool
@@ -132,7 +135,10 @@ class Catalogue(_message.Message):
     policies: _containers.RepeatedCompositeFieldContainer[_service_pb2.CataloguePolicy]
     removed_policies: _containers.RepeatedCompositeFieldContainer[ServiceName]
     digest: bytes
-    def __init__(self, revision: _Optional[int] = ..., full: bool = ..., more: bool = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: bool = ..., policies: _Optional[_Iterable[_Union[_service_pb2.CataloguePolicy, _Mapping]]] = ..., removed_policies: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., digest: _Optional[bytes] = ...) -> None: ...
+    replicas: str
+    peers: _containers.RepeatedCompositeFieldContainer[_service_pb2.CatalogueNode]
+    peers_full: bool
+    def __init__(self, revision: _Optional[int] = ..., full: bool = ..., more: bool = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: bool = ..., policies: _Optional[_Iterable[_Union[_service_pb2.CataloguePolicy, _Mapping]]] = ..., removed_policies: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., digest: _Optional[bytes] = ..., replicas: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., peers_full: bool = ...) -> None: ...
 
 class ServiceName(_message.Message):
     __slots__ = ("namespace", "name")
@@ -211,7 +217,7 @@ class CoordinatorList(_message.Message):
     def __init__(self, addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "access", "access_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision", "assignment_patches", "call_port", "signed_lease", "recovery_copy_index")
+    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "access", "access_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision", "assignment_patches", "catalogue_partial", "catalogue_peers", "call_port", "signed_lease", "recovery_copy_index")
     BOOT_ID_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
     DEVICE_FIELD_NUMBER: _ClassVar[int]
@@ -229,6 +235,8 @@ class Hello(_message.Message):
     CATALOGUE_DIGEST_FIELD_NUMBER: _ClassVar[int]
     CATALOGUE_REVISION_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENT_PATCHES_FIELD_NUMBER: _ClassVar[int]
+    CATALOGUE_PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    CATALOGUE_PEERS_FIELD_NUMBER: _ClassVar[int]
     CALL_PORT_FIELD_NUMBER: _ClassVar[int]
     SIGNED_LEASE_FIELD_NUMBER: _ClassVar[int]
     RECOVERY_COPY_INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -249,10 +257,12 @@ class Hello(_message.Message):
     catalogue_digest: bytes
     catalogue_revision: int
     assignment_patches: bool
+    catalogue_partial: bool
+    catalogue_peers: _containers.RepeatedScalarFieldContainer[str]
     call_port: int
     signed_lease: bytes
     recovery_copy_index: int
-    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., access: bool = ..., access_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ..., call_port: _Optional[int] = ..., signed_lease: _Optional[bytes] = ..., recovery_copy_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., access: bool = ..., access_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ..., catalogue_partial: bool = ..., catalogue_peers: _Optional[_Iterable[str]] = ..., call_port: _Optional[int] = ..., signed_lease: _Optional[bytes] = ..., recovery_copy_index: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("coordinator_id", "heartbeat_interval_ms", "wall_clock_ms", "coordinators", "leaderless", "next_heartbeat_ms")

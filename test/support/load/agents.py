@@ -158,6 +158,7 @@ class LoadAgent(asyncio.Protocol):
         hello.device.CopyFrom(self._device)
         if self.network is not None:
             hello.catalogue = True
+            hello.catalogue_partial = not self.network.map_digest
             hello.catalogue_digest = self.network.catalogue_digest
             hello.catalogue_revision = self.network.catalogue_revision
         self._transport.write(

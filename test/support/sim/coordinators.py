@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import member_pb2
 from cloudless.config import SchedulerConfig
+from cloudless.config.coordinator import NetworkConfig
 from cloudless.coordinator.apps.updates.controller import UpdateLoop
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.readiness import Readiness
@@ -112,6 +113,7 @@ class SimCoordinator(Host):
             peers=_Peers(self, directory),
             signer=authority.signer(self.name),
             services_network=VIRTUAL_IPS,
+            network=NetworkConfig(whole_map_nodes_max=world.profile.whole_map_nodes_max),
             new_channel_id=lambda: f"{rng.getrandbits(64):x}",
             jitter=rng.random,
             admit=self._fence(store),

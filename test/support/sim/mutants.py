@@ -228,7 +228,7 @@ MUTANTS: Final = (
     Mutant(
         "nodes do not hear of the newest change of services",
         "does not know service",
-        "coordinator.sessions.service_catalog:Catalogue._messages",
+        "coordinator.sessions.catalog_log:CatalogueLog._messages",
         (("> version,", "> version + 1,"),),
         profile=_SERVICES,
     ),

@@ -16,6 +16,7 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.runtime_api import Sandbox, SandboxView
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core.address_owners import address_owners_of
 from cloudless.coordinator.network.services.state import PutService
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.replacing import replace
@@ -44,7 +45,7 @@ class NodeNetwork:
     """One agent's network state. `directory` stores it for use while no coordinator is reachable."""
 
     def __init__(self, node_id: str, directory: Path) -> None:
-        self.subnets = Subnets()
+        self.subnets = Subnets(mtu=1280)
         host = int(node_id[1:]) + 1
         self.membership = Membership(
             node_id,
@@ -56,6 +57,13 @@ class NodeNetwork:
         self.membership.port = 7000
         self.catalogue = CatalogueCache(directory / "catalogue", fabric=TRUST_DOMAIN)
         self.sleep = NodeSleep(node_id, self.catalogue)
+        self.catalogue.followers.append(self._call_services)
+
+    def _call_services(self) -> None:
+        if self.membership.lookups.enabled:
+            for service in self.catalogue.services.values():
+                for endpoint in service.endpoints:
+                    self.home(endpoint.address)
 
     def load(self) -> None:
         """Loads the state that the agent saved before it terminated."""
@@ -63,11 +71,12 @@ class NodeNetwork:
         self.catalogue.load()
 
     def home(self, address: str) -> str:
-        """The node to which this one routes the address; empty if there is none."""
+        """The node to which this one routes the address; empty if there is none. Starts a lookup, as a packet does."""
         ip = IPv4Address(address)
         for peer in self.membership.everybody():
             if any(ip in IPv4Network(subnet) for subnet in peer.subnets):
                 return peer.node_id
+        self.membership.lookups.ask(int(ip) >> 8, lambda: None)
         return ""
 
 
@@ -127,4 +136,8 @@ def unreachable(world: World, state: State) -> str:
             )
             if reached != wanted:
                 return f"{agent.name} finds {reached} behind service {key[1]}, and {wanted} are ready"
+        for node_id in sorted({agent.identity, *network.membership.peers, *network.catalogue.nodes}):
+            entry = network.catalogue.nodes.get(node_id)
+            if (entry and replace(entry, members=())) != address_owners_of(state, node_id):
+                return f"{agent.name} does not know the addresses on {node_id}"
     return ""

@@ -92,6 +92,7 @@ class Profile:
     asked_millis: tuple[int, ...] = (100, 300, 700)
     twins: bool = False
     network: bool = False
+    whole_map_nodes_max: int = 256  # with `network`: in a larger fabric, agents look their peers up
     successors: bool = False
     offline_graces_ms: tuple[int, ...] = (1_000, 3_000, 20_000)  # each workload gets one of them
     deletions: float = 0.0  # the share of the users' writes that delete a replica

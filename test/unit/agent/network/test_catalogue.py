@@ -11,6 +11,7 @@ from cloudless.agent.network import catalogue as copied
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.network.services.state import DeleteService, PutService
+from cloudless.coordinator.sessions import catalog_log
 from cloudless.coordinator.sessions import service_catalog as told
 from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import Service, ServiceBackend, ServicePort, ServiceSpec
@@ -46,7 +47,7 @@ class Rig:
         """The catalog's version once all changes are published."""
         await asyncio.wait_for(self._changed.wait(), 20)
         self._changed.clear()
-        return self.catalogue.version
+        return self.catalogue.whole.version
 
     async def run(self) -> None:
         await self.catalogue.run(lambda: (self.fabric.state, len(self.fabric.log)), self._changed.set)
@@ -54,8 +55,8 @@ class Rig:
 
 @pytest.fixture
 async def rig(monkeypatch: pytest.MonkeyPatch):  # type: ignore[no-untyped-def]
-    monkeypatch.setattr(told, "PART_BYTES", 200)
-    monkeypatch.setattr(told, "GONE_KEPT", 2)
+    monkeypatch.setattr(catalog_log, "PART_BYTES", 200)
+    monkeypatch.setattr(catalog_log, "GONE_KEPT", 2)
     made = Rig()
     running = asyncio.ensure_future(made.run())
     yield made
@@ -79,9 +80,9 @@ async def test_incremental_catalog_matches_a_full_catalog(rig: Rig, tmp_path: Pa
             change(f"s{at}" if change == rig.put else f"s{at - 5}")
         version = await rig.settled()
         if number != 2:  # in this round the node is offline, so it later gets two changes at once
-            follower.take(list(rig.catalogue.since(known)))
+            follower.take(list(rig.catalogue.whole.since(known)))
             known = version
-            parts = list(rig.catalogue.since(0))
+            parts = list(rig.catalogue.whole.since(0))
             newcomer = CatalogueCache(tmp_path / "newcomer", fabric="f")
             newcomer.take(parts)
             assert [part.more for part in parts] == [True] * (len(parts) - 1) + [False]
@@ -96,7 +97,7 @@ async def test_unchanged_services_are_not_sent_again(rig: Rig) -> None:
     rig.catalogue.restart(rig.fabric.state)
     rig.put("b")
     assert await rig.settled() == version + 1
-    (message,) = rig.catalogue.since(version)
+    (message,) = rig.catalogue.whole.since(version)
     assert [service.name for service in message.services] == ["b"]
 
 

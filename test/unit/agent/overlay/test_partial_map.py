@@ -9,12 +9,15 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay import lookups
 from cloudless.agent.overlay.membership import Membership
 from cloudless.api.v1.session_pb2 import NodeEndpoints
-from cloudless.coordinator.sessions.overlay_map import SMALL_NODES_MAX, MapView, NetworkMaps
+from cloudless.config.coordinator import NetworkConfig
+from cloudless.coordinator.sessions.overlay_map import MapView, NetworkMaps
 from cloudless.core.model import Node, NodeNetwork
 from cloudless.core.overlay import paths
 from cloudless.core.overlay.subnets import blocks
 from cloudless.testing.identity import Fabric
 from cloudless.testing.network.mesh import MeshNode, packet
+
+SMALL_NODES_MAX = NetworkConfig().whole_map_nodes_max
 
 
 class Coordinator:
@@ -35,7 +38,8 @@ class Coordinator:
                 self.send(member)
 
     def connect(self, member):
-        self.sessions[member] = MapView(self.maps, member.node_id, known=member.endpoints().known)
+        self.sessions[member] = MapView(self.maps, member.node_id)
+        self.sessions[member].offer(member.endpoints().known)
         self.send(member)
         return member
 
@@ -137,7 +141,7 @@ def test_older_agents_relays_and_nodes_with_many_peers_get_the_whole_map(tmp_pat
     coordinator = Coordinator()
     busy = NodeEndpoints(takes_partial=True, wanted_nodes=list(coordinator.nodes)[50:])
     for asked in (NodeEndpoints(), membership("100", tmp_path, relays=True).endpoints(), busy):
-        assert len(MapView(coordinator.maps, "100", known=b"").update(asked, {}).peers) == 300
+        assert len(MapView(coordinator.maps, "100").update(asked, {}).peers) == 300
 
 
 def test_of_new_nodes_only_relays_and_those_that_need_a_route_are_announced(tmp_path):

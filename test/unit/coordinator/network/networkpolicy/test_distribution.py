@@ -70,9 +70,9 @@ def test_a_node_learns_its_replicas_before_they_start_and_keeps_them(fabric: Fab
     catalogue, copy = Catalogue("10.192.0.0/16"), CatalogueCache(tmp_path / "copy", fabric="f")
 
     def catch_up() -> None:
-        known = catalogue.version
+        known = catalogue.whole.version
         assert catalogue.catch_up(fabric.state, len(fabric.log), "n1")
-        copy.take(list(catalogue.since(known)))
+        copy.take(list(catalogue.whole.since(known)))
 
     catch_up()
     (member,) = copy.restrictions().replicas

@@ -77,7 +77,7 @@ class World:
         state, catalogue = self.fabric.state, Catalogue(VIRTUAL)
         assert catalogue.catch_up(state, len(self.fabric.log), "n1")
         first, self.copy = (CatalogueCache(self.directory / "copy", fabric="f") for _ in range(2))
-        first.take(list(catalogue.since(0)))
+        first.take(list(catalogue.whole.since(0)))
         (self.directory / "copy").write_bytes(first._serialized())
         self.copy.load()
         isolation, residents = Isolation("br0", apps=self.copy.apps), {}
