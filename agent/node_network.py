@@ -67,6 +67,7 @@ class NodeNetwork:
         self.overlay: Overlay | None = None
         if self.services is not None:
             self.services.resolver.descriptors = descriptors
+            self.membership.lookups.when_admitted = self.services.when_isolated
 
     @classmethod
     async def create(

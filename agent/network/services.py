@@ -90,6 +90,7 @@ class ServiceNetwork:
         self._written_as: tuple[IPv4Network, IPv4Address | None, frozenset[str]] | None = None
         self.entrances = NodePorts()
         self._programming = False  # keeps a newly reserved port from being reported before it is forwarded
+        self._awaiting_isolation: list[Callable[[], None]] = []
         self._outliers = OutlierDetector(
             lambda: self.catalogue.network, self._endpoints, self.catalogue.changed.set, ipv6
         )
@@ -197,6 +198,11 @@ class ServiceNetwork:
                 if not self._programming and self.entrances.retry():
                     self.catalogue.changed.set()
 
+    def when_isolated(self, then: Callable[[], None]) -> None:
+        """Calls `then` once the kernel filters by the present catalog; never if that write fails."""
+        self._awaiting_isolation.append(then)
+        self.catalogue.changed.set()
+
     async def _program(self, reports: Callable[[], StatusReports | None]) -> None:
         changed = self.catalogue.changed
         changed.set()  # the kernel's state is unknown
@@ -207,11 +213,14 @@ class ServiceNetwork:
             await asyncio.sleep(_GATHER_S)
             changed.clear()
             self._programming = True
+            waiting, self._awaiting_isolation = self._awaiting_isolation, []
             try:
                 seen = self._local_view(reports())
                 await self._note_leaving()
                 self._isolate(seen)
                 await self.isolation.write()
+                for then in waiting:
+                    asyncio.get_running_loop().call_soon(then)
                 try:
                     if self.catalogue.network and await self._route(seen):
                         PROGRAMMED_SECONDS.observe(time.monotonic() - began_s)

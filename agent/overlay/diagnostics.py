@@ -62,6 +62,7 @@ async def of_node(
     )
     return Facts(
         why_not=why_not,
+        is_partial=membership.lookups.enabled,
         others=len(membership.peers),
         port=membership.port,
         port_wanted=int(port) if port else 0,

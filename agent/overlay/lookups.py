@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Final, TypeAlias
 
 Key: TypeAlias = str | int  # a node id, or a block of addresses (`routing.block_of`)
@@ -18,6 +19,8 @@ class Lookups:
 
     def __init__(self, changed: Callable[[], None] = lambda: None) -> None:
         self.enabled = False
+        # Calls back once the firewall knows the new peers' addresses. Until then it would drop their first packets.
+        self.when_admitted: Callable[[Callable[[], None]], None] = lambda then: then()
         self._changed = changed
         self._pending: dict[Key, tuple[asyncio.TimerHandle, list[Callable[[], None]]]] = {}
 
@@ -51,9 +54,11 @@ class Lookups:
     def settle(self, is_known: Callable[[Key], bool]) -> None:
         """Resumes the work whose peers are now known."""
         for key in list(filter(is_known, self._pending)):
-            self._finish(key)
+            self.when_admitted(partial(self._finish, key))
 
     def _finish(self, key: Key) -> None:
+        if key not in self._pending:  # the time was up before the firewall was ready
+            return
         timer, waiting = self._pending.pop(key)
         timer.cancel()
         self._changed()

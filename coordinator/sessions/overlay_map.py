@@ -61,9 +61,9 @@ class NetworkMaps:
     def __contains__(self, node_id: str) -> bool:
         return node_id in self._peers
 
-    @property
-    def is_small(self) -> bool:
-        return len(self._peers) <= self._whole_nodes_max
+    def is_small_with(self, node_id: str) -> bool:
+        """Whether all nodes get the whole map, once this one has joined."""
+        return len(self._peers) + (node_id not in self._peers) <= self._whole_nodes_max
 
     def partial(self, node_ids: Iterable[str]) -> NetworkMap:
         peers = [self._peers[node_id] for node_id in sorted(node_ids)]
@@ -131,6 +131,7 @@ class MapView:
     def __init__(self, maps: NetworkMaps, node_id: str) -> None:
         self.wanted = {node_id}  # the nodes of a partial map, even those that have yet to join
         self._maps = maps
+        self._node_id = node_id
         self._version: int | None = None  # of the node's whole map; None: it has none
         self._sent = b""  # the hash of the last partial map; empty if the node has none
 
@@ -142,7 +143,8 @@ class MapView:
     @property
     def is_partial(self) -> bool:
         """Whether the node gets a partial map, if it takes one."""
-        return self._version is None and not self._maps.is_small and len(self.wanted) <= PARTIAL_PEERS_MAX
+        is_small = self._maps.is_small_with(self._node_id)
+        return self._version is None and not is_small and len(self.wanted) <= PARTIAL_PEERS_MAX
 
     def want(self, node_ids: Iterable[str]) -> None:
         """Adds peers to a partial map."""
@@ -152,7 +154,7 @@ class MapView:
     def is_affected(self) -> bool:
         """Whether the last `follow` may concern this node."""
         maps, wanted = self._maps, self.wanted
-        return not self._sent or maps.is_small or not wanted.isdisjoint(maps.changed) or not maps.common <= wanted
+        return not self._sent or not self.is_partial or not wanted.isdisjoint(maps.changed) or not maps.common <= wanted
 
     def update(self, asked: NodeEndpoints, owners: Mapping[int, str]) -> NetworkMap | None:
         """The message to send, if any. `owners`: the node of each block of addresses."""

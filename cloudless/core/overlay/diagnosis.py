@@ -68,6 +68,7 @@ class Facts:
     """
 
     why_not: str = ""
+    is_partial: bool = False  # `others` counts only the peers that the node has looked up
     others: int = 0  # the number of other nodes in the overlay
     port: int = 0
     port_wanted: int = 0
@@ -116,12 +117,15 @@ def _overlay(facts: Facts) -> Iterator[Finding]:
         else:
             yield Finding(WARNING, "overlay", text, "set mesh.listen if its replicas need to reach other nodes")
         return
-    if not facts.others:
+    if not facts.others and not facts.is_partial:
         yield Finding(OK, "overlay", "no other node has joined yet")
         return
-    yield Finding(
-        OK, "overlay", f"there {'is' if facts.others == 1 else 'are'} {facts.others} more in the overlay network"
-    )
+    text = f"there {'is' if facts.others == 1 else 'are'} {facts.others} more in the overlay network"
+    if facts.is_partial:
+        text = (
+            f"the node knows {facts.others} of the other nodes, and asks a coordinator for the rest when it needs them"
+        )
+    yield Finding(OK, "overlay", text)
     yield _port(facts)
     yield _nat(facts)
     yield _coordinators(facts)

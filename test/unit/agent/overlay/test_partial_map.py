@@ -85,6 +85,18 @@ async def test_the_first_packet_arrives_and_later_ones_need_no_coordinator(stran
     assert await b.sends(a)
 
 
+async def test_a_caller_is_admitted_only_once_the_firewall_knows_it(strangers):
+    coordinator, a, b = strangers
+    (_, member), waiting = coordinator.sessions, []
+    member.lookups.when_admitted = waiting.append
+    a.mesh.meet("b")
+    await b.until(lambda: waiting)
+    assert "a" in b.mesh.neighbours
+    assert not b.mesh.sessions()
+    waiting[0]()
+    await b.until(lambda: "a" in b.mesh.sessions())
+
+
 async def test_a_stranger_can_be_asked_to_call_back(strangers):
     _, a, b = strangers
     b.mesh.meet("a")
