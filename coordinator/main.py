@@ -131,6 +131,7 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
         log.info("coordinator.stopped")
         return
     gc_tuning.prefer_latency()
+    collecting = asyncio.create_task(gc_tuning.collect_old_cycles())
     try:
         if coordinator.new_admin_context is not None:
             _say(f"The first admin's context is in {coordinator.new_admin_context}")
@@ -141,6 +142,7 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
         await coordinator.wait(stop)
         log.info("coordinator.stopping")
     finally:
+        collecting.cancel()
         await coordinator.stop()
     log.info("coordinator.stopped")
 

@@ -7,11 +7,17 @@ scans every object in the process (up to 2 s with 30,000 users).
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
+
+COLLECT_INTERVAL_S: Final = 60.0
+COLLECT_OBJECTS_MAX: Final = 100_000  # a collection of more would stall heartbeats
+_CROWDED_INTERVAL_S: Final = 3600.0  # even counting many objects takes time
 
 _guard = threading.Lock()
 _paused = 0
@@ -55,3 +61,16 @@ def prefer_latency() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(5_000, 5, 4000)
+
+
+async def collect_old_cycles() -> None:
+    """Runs full collections while they are short. After `prefer_latency`, a cycle that outlives two young collections
+    could otherwise stay for months, and one frame of a traceback can hold a whole state. Runs until cancelled."""
+    while True:
+        await asyncio.sleep(COLLECT_INTERVAL_S)
+        if not gc.isenabled():
+            continue
+        if len(gc.get_objects()) <= COLLECT_OBJECTS_MAX:
+            gc.collect()
+        else:
+            await asyncio.sleep(_CROWDED_INTERVAL_S)

@@ -1,7 +1,11 @@
-"""What finished runs cost a coordinator in memory, and what loops without end cost other runs in time."""
+"""What finished runs cost a coordinator in memory, and what loops without end cost other runs in time.
+
+[ROUNDS=5] [BENCH_RUNS=100000] .venv/bin/python test/bench/bench_runs.py [--memory]
+"""
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import os
 import sys
@@ -53,7 +57,7 @@ async def run_times(client: AsyncClient) -> Sample:
     return sample(times)
 
 
-async def measure(report: Report, coordinator: psutil.Process, context: Path) -> None:
+async def measure(report: Report, coordinator: psutil.Process, context: Path, *, memory_only: bool) -> None:
     async with AsyncClient.from_context(config_file=context) as client:
         await client.apply(MANIFESTS, chain(3))
         # Several rounds, because the fixed-size caches of entries, changes and answers fill slowly.
@@ -64,6 +68,8 @@ async def measure(report: Report, coordinator: psutil.Process, context: Path) ->
             report.row(f"memory after {done:,} runs", memory, base=before)
             print(f"{done:,} runs: {memory.median:.0f} MiB", file=sys.stderr)
             before = memory
+        if memory_only:
+            return
 
         worker = AsyncWorker(client)
         worker.handler("add")(add)
@@ -80,11 +86,14 @@ async def measure(report: Report, coordinator: psutil.Process, context: Path) ->
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--memory", action="store_true", help="only measure the memory after each round")
+    options = parser.parse_args()
     report = Report("runs", "Finished runs and endless loops on one coordinator")
     with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:
         process, data = start_coordinator(Path(scratch))
         try:
-            asyncio.run(measure(report, psutil.Process(process.pid), data / "admin.yaml"))
+            asyncio.run(measure(report, psutil.Process(process.pid), data / "admin.yaml", memory_only=options.memory))
         finally:
             process.kill()
             process.wait()

@@ -12,7 +12,7 @@ import random
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import structlog
 
@@ -28,6 +28,7 @@ from cloudless.errors import CloudlessError, Internal, ResourceExhausted
 from cloudless.workflow.engine.limits import COST_PER_ADVANCE
 
 log = structlog.get_logger(__name__)
+E = TypeVar("E", bound=BaseException)
 
 ACTOR: Final = "system/workflows"
 ENTRY_BYTES_MAX: Final = 512 * 2**10  # a larger transaction has an entry to itself
@@ -49,9 +50,13 @@ class Outcome:
     interruption: Deferred | Held | None = None  # `commit` returns none of these
 
     def result(self) -> Any:
-        if self.error is not None:
+        """Call once."""
+        if self.error is None:
+            return self.value
+        try:
             raise self.error
-        return self.value
+        finally:
+            self.error = None  # its traceback refers to this outcome
 
 
 @dataclass(slots=True, eq=False)
@@ -138,7 +143,7 @@ class Committer:
                 raise _slow_down("too many changes of runs are waiting")
             outcome = await self._submit(_Operation(decide, read_index, namespace))
             if isinstance(outcome.interruption, Deferred):
-                outcome.interruption = None  # its frames hold a state, which must not wait with it
+                outcome.interruption = None  # its work may hold a state, which must not wait with it
                 async with self._deferring.take(namespace):
                     outcome = await self._commit_deferred(decide, namespace, read_index)
             if not isinstance(outcome.interruption, Held):
@@ -246,9 +251,9 @@ class Committer:
             operation.finish(Outcome(interruption=Held(held.run_id)))
             return None
         except Deferred as deferred:
-            return self._defer(operation, transaction, deferred)
+            return self._defer(operation, transaction, _without_frames(deferred))
         except (CloudlessError, Outdated) as error:
-            outcome.error = error
+            outcome.error = _without_frames(error)
         except Exception as error:
             outcome.error = _bug(error)
         if not transaction.after:  # else its answer rests on changes that may not be applied
@@ -280,6 +285,12 @@ class Committer:
                     listener(pending)
         elif operation.attempts >= ATTEMPTS_MAX:
             operation.finish(Outcome(error=_slow_down("other requests keep changing this run"), written=True))
+
+
+def _without_frames(error: E) -> E:
+    """The frames would form a cycle with the outcome, and keep a whole state until the next full collection."""
+    error.__cause__ = error.__context__ = None
+    return error.with_traceback(None)
 
 
 def _bug(error: Exception) -> Internal:

@@ -1,8 +1,12 @@
 """Pauses of the garbage collector are counted, so that they may overlap."""
 
+import asyncio
 import gc
 import sys
 import threading
+import weakref
+
+import pytest
 
 from cloudless.coordinator.wal import gc_tuning
 
@@ -67,3 +71,19 @@ def test_frozen_objects_are_excluded_from_later_collections():
         assert gc.isenabled()
     finally:
         gc.unfreeze()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("objects_max", [0, 10**9])
+async def test_an_old_cycle_is_collected_unless_that_would_take_long(objects_max, monkeypatch):
+    monkeypatch.setattr(gc_tuning, "COLLECT_INTERVAL_S", 0)
+    monkeypatch.setattr(gc_tuning, "COLLECT_OBJECTS_MAX", objects_max)
+    cycle = threading.Event()
+    cycle.itself, alive = cycle, weakref.ref(cycle)
+    gc.collect()
+    del cycle
+    collecting = asyncio.create_task(gc_tuning.collect_old_cycles())
+    for _ in range(2):
+        await asyncio.sleep(0)
+    collecting.cancel()
+    assert (alive() is None) == bool(objects_max)
