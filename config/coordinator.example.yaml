@@ -148,6 +148,8 @@ network:
   replicas: 10.160.0.0/11
   # Additional IPv4 networks in which nodes may set their own subnets (runtime.subnet); all other nodes route those subnets to them.
   own_subnets: []
+  # Largest fabric in which every node learns of all others. Nodes that join a larger one ask a coordinator for each new peer.
+  whole_map_nodes_max: 256
   # IPv4 network of the services' virtual IPs; a change affects only new services.
   services: 10.192.0.0/16
   # IPv4 network of private devices; after a change, revoke and add each device.
