@@ -14,7 +14,6 @@ from typing import Any, Final, TypeVar
 
 import structlog
 
-from cloudless.agent import malloc_tuning
 from cloudless.agent.access_role import AccessRole
 from cloudless.agent.channels import volume_rounds
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
@@ -72,7 +71,7 @@ from cloudless.api.v1 import session_pb2
 from cloudless.build import version
 from cloudless.config import AgentConfig
 from cloudless.core.model import Assignment, NodeUsage, ReleaseStatus
-from cloudless.host import traffic
+from cloudless.host import malloc_tuning, traffic
 from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
 from cloudless.observe import metrics as metrics_server
@@ -494,7 +493,6 @@ class Agent:
             write_private(config.data_dir / LISTEN_FILE, json.dumps({"metrics": metrics}).encode())
         except OSError as error:  # the agent must start on a full disk in order to free space
             log.warning("agent.address_not_noted", file=str(config.data_dir / LISTEN_FILE), cause=str(error))
-        malloc_tuning.trim_later()
         log.info(
             "agent.started",
             version=version(),
@@ -539,6 +537,7 @@ class Agent:
             pressure.run(),
             usage_samples.run(supervisor.ready),
             limits.run(),
+            malloc_tuning.trim_when_quiet(),
             upgrades.run(adopted=supervisor.ready.is_set, connected=lambda: session.connected),
             self._storage.run(storage_facts, features_changed=storage_changed),
             self._ingress.run(network, node_id=credentials.spiffe_id.name, fabric=fabric),

@@ -34,7 +34,6 @@ _RARELY_USED: Final = ("google.protobuf.internal.python_message", "html", "diffl
 
 # structlog imports rich for tracebacks if it can, which takes 4 MiB. The agent renders tracebacks itself.
 with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
-    from cloudless.agent import malloc_tuning
     from cloudless.agent.assembly import Agent
     from cloudless.agent.identity import enrollment
     from cloudless.agent.owner import terms_file
@@ -48,7 +47,7 @@ with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
         PermissionDenied,
         Unauthenticated,
     )
-    from cloudless.host import linux
+    from cloudless.host import linux, malloc_tuning
     from cloudless.host.file_errors import explained
     from cloudless.observe import exporting
     from cloudless.observe import log as logging_setup

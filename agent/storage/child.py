@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from cloudless.agent.storage import orders
-from cloudless.agent.storage.orders import Call, Orders, Report, Setup
+from cloudless.agent.storage.orders import Call, Handover, Orders, Report, Setup
 from cloudless.aio.waiting import first_done, wait_for_event
 from cloudless.errors import Unavailable, from_code
 
@@ -31,6 +31,8 @@ class Child:
         self.pid = process.pid
         self.metrics = ""  # the latest metrics, in Prometheus' text format
         self.failure = ""  # the process's last error message
+        self.handover: Handover | None = None  # set if it exits because it is idle
+        self.loaded: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._process, self._input, self._output = process, process.stdin, process.stdout
         self._sent: Orders | None = None
         self._answered = asyncio.Event()
@@ -81,6 +83,8 @@ class Child:
                 written = self._write(orders.line(Call(number, request)))
             if written:
                 await first_done(answered, self.ended)
+            elif self._input.is_closing():
+                await first_done(self.ended)  # its last report says whether it was idle
         finally:
             del self._calls[number]
         if not answered.done():
@@ -110,7 +114,9 @@ class Child:
         async for line in self._output:
             with contextlib.suppress(msgspec.DecodeError):
                 report = msgspec.json.decode(line, type=Report)
-                self.failure = report.failure
+                self.failure, self.handover = report.failure, report.handover or self.handover
+                if report.loaded:
+                    self.loaded.set_result(None)
                 if report.metrics is not None:
                     self.metrics = report.metrics
                     self._answered.set()

@@ -37,15 +37,16 @@ _RETRY_MS: Final = 3_600_000
 class GatewayTls:
     """`context` is for the listener, and presents the newest certificate."""
 
-    def __init__(self, *, certificate_file: str, key_file: str) -> None:
-        """Raises FailedPrecondition if the operator's files are unusable."""
+    def __init__(self, *, certificate_file: str, key_file: str, names: Sequence[str] = ()) -> None:
+        """`names` are those of the previous process's certificate; they stay advertised until the next one arrives.
+        Raises FailedPrecondition if the operator's files are unusable."""
         self.context = _server_context()
         self.context.sni_callback = self._choose
         self._current: ssl.SSLContext | None = None
         self._files = (certificate_file, key_file or certificate_file) if certificate_file else None
         self._files_changed: object = None
         self._key = new_private_key()
-        self._names: set[str] = set()  # the names that the fabric's certificate covers
+        self._names = set(names)  # the names that the fabric's certificate covers
         self._asked: object = None
         self._answered: object = None
         self._renew_at_ms = 0

@@ -2,7 +2,8 @@
 none of the process's libraries.
 
 The agent opens the listening sockets. It keeps the sockets for its own replicas open, so their connections wait while
-the process starts. When the set of sockets changes, the process is restarted.
+the process starts. When the set of sockets changes, the process is restarted. An idle process stops, and is started
+`on_demand`.
 
 The agent measures the process's memory itself, because a cgroup needs root or delegation, and its OOM kill is abrupt.
 """
@@ -14,7 +15,7 @@ import contextlib
 import hashlib
 import os
 import socket
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -26,12 +27,13 @@ from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.state.descriptors import Descriptors
 from cloudless.agent.storage import listeners, sockets, support
-from cloudless.agent.storage.child import Child
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, PLAIN
+from cloudless.agent.storage.on_demand import OnDemand
 from cloudless.agent.storage.orders import Orders, Setup
 from cloudless.aio.backoff import exponential_delay
+from cloudless.aio.tasks import cancel_all
 from cloudless.config import AgentConfig
 from cloudless.core.model import Feature
 from cloudless.core.overlay.subnets import endpoint
@@ -42,7 +44,7 @@ from cloudless.identity.credentials import Credentials
 
 log = structlog.get_logger(__name__)
 
-RUNNING = Gauge("cloudless_storage_process_running", "1 while this node runs a storage process.")
+RUNNING = Gauge("cloudless_storage_process_running", "1 while this node runs a storage process; an idle one stops.")
 FAILURES = Counter("cloudless_storage_process_failures_total", "Times that the storage process ended unexpectedly.")
 
 _LOOK_INTERVAL_S: Final = 0.5
@@ -78,7 +80,7 @@ class StorageLauncher:
         self._local: dict[str, socket.socket] = {}  # by host
         self._opening = asyncio.Lock()
         self._bound: dict[str, tuple[str, int]] = {}  # the running process's addresses, by role
-        self._child: Child | None = None
+        self._process: OnDemand | None = None
         self._problem = ""  # why the process keeps failing
         self._changed: Callable[[], None] = lambda: None
 
@@ -119,26 +121,25 @@ class StorageLauncher:
         return address, await asyncio.to_thread(ensure_token, self._config.data_dir)
 
     async def chunk_call(self, request: bytes) -> bytes:
-        """As `Child.call`."""
-        if self._child is None:
+        """As `OnDemand.call`."""
+        if self._process is None:
             raise Unavailable("the node runs no storage process", reason="StorageStopped")
-        return await self._child.call(request)
+        return await self._process.call(request)
 
     async def refresh_metrics(self) -> None:
-        if self._child is not None:
-            await self._child.refresh_metrics()
+        if self._process is not None and self._process.child is not None:
+            await self._process.child.refresh_metrics()
 
     def collect(self) -> Iterator[Metric]:
         """The process's metrics, for the agent's registry."""
-        if self._child is not None:
-            from prometheus_client.parser import text_string_to_metric_families
-
-            yield from text_string_to_metric_families(self._child.metrics)
+        if self._process is not None:
+            yield from self._process.metrics()
 
     async def run(self, facts: Callable[[], NodeFacts], *, features_changed: Callable[[], None]) -> None:
         """Runs until cancelled, which also stops the process."""
         self._changed = features_changed
         loop, failures = asyncio.get_running_loop(), 0
+        RUNNING.set_function(lambda: self._process is not None and self._process.child is not None)
         REGISTRY.register(self)
         try:
             while True:
@@ -177,26 +178,20 @@ class StorageLauncher:
         await self._open_local()
         public = self._public(facts())
         local = list(self._local.values())
-        child = self._child = await self._start(public, local)
-        RUNNING.set(1)
-        log.info("storage.process_started", pid=child.pid, **{k: endpoint(*v) for k, v in self._bound.items()})
-        try:
+        async with self._started(public, local, facts) as process:
             while self._wanted and local == list(self._local.values()) and public == self._public(now := facts()):
-                child.tell(self._orders(now))
+                process.tell(self._orders(now))
                 await self._open_firewall()
-                if (await asyncio.wait([child.ended], timeout=_LOOK_INTERVAL_S))[0]:
-                    return child.failure or f"it exited with status {child.ended.result()}"
-                if (used := child.memory_bytes()) > (limit := self._config.storage.memory_limit_bytes):
+                if (await asyncio.wait([process.ended], timeout=_LOOK_INTERVAL_S))[0]:
+                    return process.ended.result()
+                used = process.child.memory_bytes() if process.child is not None else 0
+                if used > (limit := self._config.storage.memory_limit_bytes):
                     return (
                         f"it used {used >> 20} MiB of memory, and storage.memory_limit is {format_bytes(limit)}; "
                         "raise that, or send fewer requests at once"
                     )
                 await self._open_local()
             return ""
-        finally:
-            self._child = None
-            RUNNING.set(0)
-            await child.stop()
 
     async def _open_local(self) -> None:
         await self._local_socket(LOOPBACK, "127.0.0.1")
@@ -233,10 +228,13 @@ class StorageLauncher:
         }
         return {role: address for role, address in addresses.items() if address}
 
-    async def _start(self, public: dict[str, str], local: Sequence[socket.socket]) -> Child:
+    @contextlib.asynccontextmanager
+    async def _started(
+        self, public: dict[str, str], local: Sequence[socket.socket], facts: Callable[[], NodeFacts]
+    ) -> AsyncIterator[OnDemand]:
         config, numbers = self._config, {}
         self._bound = {}
-        with contextlib.ExitStack() as stack:  # only the process keeps these sockets, so connects fail while it is down
+        with contextlib.ExitStack() as stack:  # closes the public sockets, so connects fail after a failure
             for role, address in public.items():
                 listener = await asyncio.to_thread(listeners.listen, config.data_dir, role, address)
                 stack.enter_context(listener)
@@ -256,8 +254,15 @@ class StorageLauncher:
                 http_sockets=tuple(http),
                 certificate_file=str(config.storage.s3_certificate_file) if own_certificate else "",
                 key_file=str(config.storage.s3_key_file) if config.storage.s3_key_file.name else "",
+                idle_timeout_ms=config.storage.idle_timeout_ms,
             )
-            return await Child.start(setup, sorted({*numbers.values(), *http}))
+            bound = {role: endpoint(*address) for role, address in self._bound.items()}
+            process = self._process = OnDemand(setup, self._orders(facts()), bound)
+            try:
+                yield process
+            finally:
+                self._process = None
+                await cancel_all([process.ended])
 
     def _orders(self, facts: NodeFacts) -> Orders:
         config, bound = self._config.storage, self._bound

@@ -1,6 +1,6 @@
 """The agent's messages to its storage process, as JSON lines on standard input: `Setup` once, then `Orders` on change,
-`METRICS` or a `Call`. The process writes a `Report` for each of the last two, and one before it exits with an error.
-It stops at the end of its input."""
+`METRICS` or a `Call`. The process writes a `Report` for each of the last two, one when it has loaded, and one before it
+exits because it is idle or has failed. It also stops at the end of its input."""
 
 from __future__ import annotations
 
@@ -8,8 +8,31 @@ from typing import Final
 
 import msgspec
 
+from cloudless.agent.storage.repair.schedule import Schedule
+from cloudless.identity.credentials import Credentials
+
 METRICS: Final = b"metrics\n"
 LINE_BYTES_MAX: Final = 16 * 2**20
+
+
+class HolderState(msgspec.Struct, frozen=True):
+    """Spares the next process a walk through all chunk files."""
+
+    disk_id: str
+    sizes: list[int]  # by subdirectory
+    trash_sizes: dict[int, int]  # by hour
+    full: bool
+    schedule: Schedule
+
+
+class Handover(msgspec.Struct, frozen=True):
+    """Goes from an idle process to the agent's standby, and from there to the next process."""
+
+    report: bytes  # the last `ConnectStorageRequest`
+    view: bytes  # a `ConnectStorageResponse` with the whole map
+    capacity_bytes: int  # this and the next are from the `Orders` on which the report rests
+    s3_endpoints: tuple[str, ...]
+    holder: HolderState | None
 
 
 class Setup(msgspec.Struct, frozen=True):
@@ -27,6 +50,9 @@ class Setup(msgspec.Struct, frozen=True):
     http_sockets: tuple[int, ...]
     certificate_file: str
     key_file: str
+    idle_timeout_ms: int = 0  # 0: it never stops
+    handover: Handover | None = None
+    chunk_connections: tuple[int, ...] = ()  # accepted by the agent, and unread
 
 
 class Orders(msgspec.Struct, frozen=True, tag=True):
@@ -39,6 +65,9 @@ class Orders(msgspec.Struct, frozen=True, tag=True):
     addresses: tuple[str, ...]  # host:port of the chunk server
     s3_endpoints: tuple[str, ...]
     avoided: tuple[str, ...]  # overlay addresses of the nodes that are reachable only through a coordinator
+
+    def credentials(self) -> Credentials:
+        return Credentials.from_pem(key_pem=self.key_pem, chain_pem=self.chain_pem, bundle_pem=self.bundle_pem)
 
     def __repr__(self) -> str:
         return "Orders()"  # hides the key
@@ -53,6 +82,8 @@ class Call(msgspec.Struct, frozen=True, tag=True):
 
 class Report(msgspec.Struct, frozen=True, omit_defaults=True):
     metrics: str | None = None
+    loaded: bool = False  # it is about to open its session
+    handover: Handover | None = None  # it exits because it is idle
     failure: str = ""  # why the process exits
     number: int = 0  # of the call that this answers
     answer: bytes = b""  # a `ChunkAnswer`

@@ -18,7 +18,7 @@ import msgspec
 import uvloop
 from prometheus_client import REGISTRY, Metric, ProcessCollector, disable_created_metrics, generate_latest
 
-from cloudless.host import extras
+from cloudless.host import extras, malloc_tuning
 
 # structlog imports rich if it can, for tracebacks that we render ourselves.
 with extras.hidden("rich"):
@@ -31,7 +31,6 @@ with extras.hidden("rich"):
     from cloudless.observe import log as logging_setup
 
 _PR_SET_PDEATHSIG: Final = 1
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 _OPEN_FILES: Final = 16384
 _THREADS: Final = 96  # more than the pools of asyncio, gRPC and the chunk store have together
 
@@ -55,11 +54,8 @@ def _tune(agent_pid: int) -> None:
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != agent_pid:
         sys.exit(0)
-    # By default glibc maps and unmaps each buffer of a chunk's size, and the page faults cost more than the hashing.
-    if hasattr(libc, "mallopt"):
-        libc.mallopt(_M_MMAP_THRESHOLD, 4 * 2**20)
-        libc.mallopt(_M_TRIM_THRESHOLD, 32 * 2**20)
-        libc.mallopt(_M_ARENA_MAX, 1)
+    malloc_tuning.reuse_large_buffers()
+    malloc_tuning.limit_arenas(1)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _OPEN_FILES)), hard))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # the process's memory holds the keys of buckets
@@ -92,6 +88,7 @@ async def _run() -> None:
     if not (line := await lines.readline()):
         return
     node = StorageNode(setup, msgspec.json.decode(line, type=Orders))
+    _send(Report(loaded=True))
 
     async def answer(call: Call) -> None:
         try:
@@ -109,8 +106,11 @@ async def _run() -> None:
             else:
                 node.obey(message)
 
-    running, listening = asyncio.create_task(node.run()), asyncio.create_task(listen())
-    done, _ = await asyncio.wait((running, listening), return_when=asyncio.FIRST_COMPLETED)
+    async def serve() -> None:
+        _send(Report(handover=await node.run(), metrics=generate_latest(_OwnMetrics()).decode()))
+
+    running, *others = map(asyncio.create_task, (serve(), listen(), malloc_tuning.trim_when_quiet()))
+    done, _ = await asyncio.wait((running, *others), return_when=asyncio.FIRST_COMPLETED)
     running.cancel()
     await asyncio.wait([running])
     for task in done:

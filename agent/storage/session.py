@@ -9,7 +9,6 @@ from typing import Any, Final
 
 import grpc.aio
 import structlog
-from prometheus_client import Gauge
 
 from cloudless.agent.storage.coordinators import Connection, CoordinatorClient
 from cloudless.agent.storage.view import MapView
@@ -23,8 +22,6 @@ from cloudless.identity.channel import write_to
 from cloudless.identity.credentials import Credentials
 
 log = structlog.get_logger(__name__)
-
-CONNECTED = Gauge("cloudless_storage_session_connected", "1 while the storage process has a session.")
 
 HEARTBEAT_S: Final = 5.0
 SILENCE_S: Final = 20.0
@@ -77,7 +74,6 @@ class StorageSession:
                 last_cause = str(error)
             finally:
                 self._client.connection = None
-                CONNECTED.set(0)
                 self._closing.spawn(connection.close(gracefully=renewed))
 
     async def _serve(self, connection: Connection) -> None:
@@ -106,7 +102,6 @@ class StorageSession:
                 self._heard_s = asyncio.get_running_loop().time()
                 if not self._established:
                     self._established, self._client.connection = True, connection
-                    CONNECTED.set(1)
                     log.info("storage.session_established", coordinator=connection.address)
                 self._view.take(message)
                 self._take(message)

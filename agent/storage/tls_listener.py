@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from cloudless.aio.tasks import TaskSet
+from cloudless.aio.waiting import ready
 
 HANDSHAKES_MAX: Final = 512
 HANDSHAKE_TIMEOUT_S: Final = 20.0
@@ -38,24 +39,34 @@ class TlsListener:
         for connection in list(self._pending):
             self._drop(connection)
 
+    @property
+    def busy(self) -> bool:
+        return bool(self._pending)
+
+    def adopt(self, connection: socket.socket, client: str = "") -> None:
+        """Takes ownership of an accepted connection from which nothing was read."""
+        if len(self._pending) >= HANDSHAKES_MAX:
+            [(greediest, _)] = Counter(self._pending.values()).most_common(1)
+            self._drop(next(each for each, address in self._pending.items() if address == greediest))
+        self._pending[connection] = client
+        self._handshakes.spawn(self._shake_hands(connection))
+
     async def _accept(self, listener: socket.socket) -> None:
-        loop = asyncio.get_running_loop()
         while True:
+            await ready(listener.fileno())  # a cancelled `sock_accept` can lose a connection that it has accepted
             try:
-                connection, address = await loop.sock_accept(listener)
+                connection, address = listener.accept()
+            except BlockingIOError:
+                continue
             except OSError:  # no descriptor is free, or the client has given up
                 await asyncio.sleep(_ACCEPT_RETRY_S)
                 continue
-            if len(self._pending) >= HANDSHAKES_MAX:
-                [(greediest, _)] = Counter(self._pending.values()).most_common(1)
-                self._drop(next(each for each, client in self._pending.items() if client == greediest))
-            self._pending[connection] = address[0]
-            self._handshakes.spawn(self._shake_hands(connection))
-            await asyncio.sleep(0)  # `sock_accept` may not yield while clients are waiting
+            self.adopt(connection, address[0])
 
     async def _shake_hands(self, connection: socket.socket) -> None:
         try:
             with contextlib.suppress(OSError):  # the transport has closed the socket
+                connection.setblocking(False)
                 await asyncio.get_running_loop().connect_accepted_socket(
                     self._protocol, connection, ssl=self._tls, ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S
                 )

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable
 from typing import Final
 
 from cloudless.api.v1 import storage_pb2 as pb
-from cloudless.api.v1.convert import from_proto
+from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.storage.chunk_placement import Holder
 from cloudless.errors import Unavailable
 
 _TICKET_TIMEOUT_S: Final = 30.0
 _TICKET_ASK_S: Final = 1.0
 _NEW_CLIENT_S: Final = 5.0  # a new node may connect before the map that lists it arrives
+
+
+def boottime_ms() -> int:
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
 
 
 class MapView:
@@ -49,6 +54,18 @@ class MapView:
         heard, self._heard = self._heard, asyncio.Event()
         heard.set()
         self.on_change()
+
+    def whole(self) -> pb.ConnectStorageResponse:
+        """The message from which another view can `take` all that this one knows."""
+        holders = [to_proto(holder, pb.StorageHolder) for holder in self.holders.values()]
+        clients = [pb.StorageClient(node_id=node_id, public_key_sha256=key) for node_id, key in self.keys.items()]
+        return pb.ConnectStorageResponse(
+            ticket=self.ticket,
+            inline_max_bytes=self.inline_max_bytes,
+            wall_clock_ms=self.now_ms(),
+            probe=self.probe,
+            map=pb.StorageMap(full=True, holders=holders, clients=clients),
+        )
 
     async def wait_for_ticket(self, above: int) -> None:
         try:

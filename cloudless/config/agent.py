@@ -238,6 +238,11 @@ class StorageConfig:
     memory_limit_bytes: int = setting(
         2**30, "The agent restarts the storage process when it uses more memory than this.", kinds.SIZE
     )
+    idle_timeout_ms: int = setting(
+        300_000,
+        "The storage process stops after this long without work, and the next request waits for its start; 0: never.",
+        kinds.DURATION_OR_NONE,
+    )
 
 
 @dataclasses.dataclass(frozen=True)

@@ -44,3 +44,6 @@ def write(descriptor: int, stamp: int, chunk: bytes) -> None:
 def occupied(file_bytes: int) -> int:
     """The disk space that a file of this size takes."""
     return -(-file_bytes // _BLOCK_BYTES) * _BLOCK_BYTES
+
+
+FILE_BYTES_MAX: Final = occupied(HEADER_BYTES + CHUNK_BYTES_MAX)

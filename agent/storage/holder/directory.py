@@ -21,7 +21,7 @@ from typing import Final
 from blake3 import blake3
 
 from cloudless.agent.storage.holder import chunk_file, layout
-from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX, HEADER_BYTES, occupied
+from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX, FILE_BYTES_MAX, HEADER_BYTES, occupied
 from cloudless.agent.storage.holder.trash import Trash
 from cloudless.agent.storage.interfaces import StoredChunk
 from cloudless.errors import Corrupt, DiskFull, InvalidArgument, NotFound
@@ -48,19 +48,18 @@ class ChunkDirectory:
         self.trash = Trash(self.root / "trash")
         self._locks = [threading.Lock() for _ in range(256)]
         self._saved = self._load_sizes()
-        self._sizes = list(self._saved)  # each entry is guarded by its subdirectory's lock
+        self.sizes = list(self._saved)  # each entry is guarded by its subdirectory's lock
         self._space = threading.Lock()
         self._incoming_bytes = 0  # guarded by `_space`
         self._numbers = itertools.count()
 
     @property
     def used_bytes(self) -> int:
-        return sum(self._sizes)
+        return sum(self.sizes)
 
     def is_full(self) -> bool:
         """Whether a chunk of the largest size would be refused even with an empty trash."""
-        size = occupied(HEADER_BYTES + CHUNK_BYTES_MAX)
-        return self.used_bytes + size > self.capacity_bytes or size > self._free_bytes() + self.trash.size_bytes
+        return min(self.capacity_bytes - self.used_bytes, self._free_bytes() + self.trash.size_bytes) < FILE_BYTES_MAX
 
     def put(self, name: bytes, chunk: bytes, stamp: int) -> None:
         """Raises InvalidArgument, DiskFull."""
@@ -130,10 +129,10 @@ class ChunkDirectory:
     def recount(self, first: int) -> None:
         """Replaces the estimate of one subdirectory's size."""
         with self._locks[first], os.scandir(self._subdirectory(first)) as entries:
-            self._sizes[first] = sum(occupied(entry.stat().st_size) for entry in entries)
+            self.sizes[first] = sum(occupied(entry.stat().st_size) for entry in entries)
 
     def save_sizes(self) -> None:
-        if (sizes := list(self._sizes)) != self._saved:
+        if (sizes := list(self.sizes)) != self._saved:
             write_private(self.root / "usage.json", json.dumps(sizes).encode())
             self._saved = sizes
 
@@ -151,7 +150,7 @@ class ChunkDirectory:
         return f"{self.root}/{name[0]:02x}/{name.hex()}"
 
     def _count(self, name: bytes, change: int) -> None:
-        self._sizes[name[0]] = max(0, self._sizes[name[0]] + change)
+        self.sizes[name[0]] = max(0, self.sizes[name[0]] + change)
 
     def _stamp(self, name: bytes, stamp: int, *, equal_to: bytes | None = None) -> bool:
         """Durably raises the stamp of a chunk that is present, and returns whether it is."""
@@ -207,8 +206,7 @@ class ChunkDirectory:
                 self._incoming_bytes -= size
 
     def _free_bytes(self) -> int:
-        stat = os.statvfs(self.root)
-        return stat.f_bavail * stat.f_frsize - self.reserve_bytes
+        return layout.free_bytes(self.root) - self.reserve_bytes
 
     def _from_trash(self, name: bytes) -> bytes | None:
         for path in self.trash.paths(name):

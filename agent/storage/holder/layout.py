@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import re
 import secrets
 import shutil
@@ -50,6 +51,11 @@ def read_disk_id(root: Path, trust_domain: str = "") -> str:
             remedy="move or delete that directory",
         )
     return disk_id if _DISK_ID.fullmatch(disk_id) else ""
+
+
+def free_bytes(root: Path) -> int:
+    stat = os.statvfs(root)
+    return stat.f_bavail * stat.f_frsize
 
 
 def remove(root: Path) -> None:

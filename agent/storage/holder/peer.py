@@ -30,11 +30,13 @@ class _Connection(NamedTuple):
 
 class Peer:
     """The server must prove that it holds the node's key; `key` is its hash, as the coordinators recorded it. A
-    node whose key or addresses change gets a new `Peer`."""
+    node whose key or addresses change gets a new `Peer`. `host` is the server name to send, if any."""
 
-    def __init__(self, key: str, addresses: Sequence[str], tls: Callable[[], ssl.SSLContext]) -> None:
+    def __init__(
+        self, key: str, addresses: Sequence[str], tls: Callable[[], ssl.SSLContext], *, host: str = ""
+    ) -> None:
         self.key, self.addresses = key, tuple(addresses)
-        self._tls = tls
+        self._tls, self._host = tls, host
         self._loop = asyncio.get_running_loop()
         self._slots = asyncio.Semaphore(CONNECTIONS_MAX)
         self._idle: list[tuple[_Connection, float]] = []  # oldest first
@@ -59,7 +61,8 @@ class Peer:
 
     async def request(self, method: str, target: str, body: bytes = b"") -> bytes:
         """The body of the answer. Raises the holder's error, or Unavailable. Every request may be retried."""
-        head = f"{method} {target} HTTP/1.1\r\nHost: holder\r\nContent-Length: {len(body)}\r\n\r\n".encode()
+        host = self._host or "holder"
+        head = f"{method} {target} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S), self._slots:
                 try:
@@ -115,7 +118,12 @@ class Peer:
             await outcome(self._search)
             if self._failure is not None:
                 raise self._failure.copy()
+            self._drop_closed()
         return self._idle.pop()[0]
+
+    def _drop_closed(self) -> None:
+        """A process that stopped meanwhile has closed its connections. The newest stays, to bound the attempts."""
+        self._idle[:-1] = [each for each in self._idle[:-1] if not each[0].writer.is_closing()]
 
     async def _connect(self) -> None:
         """Adds a connection to the pool, or notes the failure. Attempts on the peer's addresses overlap."""
@@ -152,7 +160,7 @@ class Peer:
         host, _, port = address.rpartition(":")
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(
-                host.strip("[]"), int(port), ssl=self._tls(), server_hostname="", limit=CHUNK_BYTES_MAX
+                host.strip("[]"), int(port), ssl=self._tls(), server_hostname=self._host, limit=CHUNK_BYTES_MAX
             )
         if protocol.peer_key(writer.transport) != self.key:
             writer.transport.abort()

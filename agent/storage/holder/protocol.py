@@ -6,6 +6,9 @@
     GET  /v1/ping
 
 NAME is in hex. Success is status 200. An error has another status, and its code, reason and message as JSON.
+
+Pings have connections of their own, with `PING_HOST` as the TLS server name and the Host header. The agent answers
+these while the storage process is stopped.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from cloudless.errors import CloudlessError, Unavailable, from_code
 
+PING_HOST: Final = "ping.holder.invalid"
+PING_TARGET: Final = "/v1/ping"
 NAME_BYTES: Final = 32
 CONFIRM_NAMES_MAX: Final = 1024
 _TEXT_MAX: Final = 300

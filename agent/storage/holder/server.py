@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 import socket
 import ssl
@@ -13,6 +14,7 @@ from typing import Any, Final
 from aiohttp import web
 from prometheus_client import Counter
 
+from cloudless.agent.storage.activity import Activity
 from cloudless.agent.storage.holder import protocol
 from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX
 from cloudless.agent.storage.interfaces import ChunkStore
@@ -53,8 +55,8 @@ class _Connection(web.RequestHandler):
 class ChunkServer:
     """`client_of` returns the node that has a public key, or "" if that node is not a client."""
 
-    def __init__(self, store: ChunkStore, client_of: Callable[[str], Awaitable[str]]) -> None:
-        self._store, self._client_of = store, client_of
+    def __init__(self, store: ChunkStore, client_of: Callable[[str], Awaitable[str]], activity: Activity) -> None:
+        self._store, self._client_of, self._activity = store, client_of, activity
         self._http = web.Server(self._handle)
         self._slots = asyncio.Semaphore(_AT_ONCE)
         self._requests: Count[str] = Count()
@@ -91,8 +93,11 @@ class ChunkServer:
         return TlsListener(listener, connection, tls)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        # The pings of an older node count as work, because each of them would start the process again.
+        is_ping = (request.raw_path, request.headers.get("Host")) == (protocol.PING_TARGET, protocol.PING_HOST)
         try:
-            response = await self._admit(request)
+            with contextlib.nullcontext() if is_ping else self._activity:
+                response = await self._admit(request)
         except CloudlessError as error:
             REQUESTS.labels(error.code).inc()
             response = web.Response(status=_STATUS.get(error.code, 503), body=protocol.encode_error(error))

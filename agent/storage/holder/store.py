@@ -37,16 +37,19 @@ _CHECKS_PER_SAVE: Final = 10
 
 
 class LocalStore:
-    """`ticket` returns the newest ticket that this node has received from a coordinator."""
+    """`ticket` returns the newest ticket that this node has received from a coordinator. `counted`: the
+    directory's sizes are exact, not estimates."""
 
-    def __init__(self, directory: ChunkDirectory, terms: Terms, ticket: Callable[[], int]) -> None:
-        self.directory = directory
+    def __init__(
+        self, directory: ChunkDirectory, terms: Terms, ticket: Callable[[], int], *, counted: bool = False
+    ) -> None:
+        self.directory, self.counted = directory, counted
         self._terms, self._ticket = terms, ticket
         self._loop = asyncio.get_running_loop()
         self._writers = ThreadPoolExecutor(_WRITERS, "chunk-writer")
         self._readers = ThreadPoolExecutor(_READERS, "chunk-reader")
         self._damage = asyncio.Event()
-        self._full = directory.is_full()
+        self.full = directory.is_full()
         directory.on_damage = self._on_damage
         CAPACITY.set_function(lambda: directory.capacity_bytes)
         USED.set_function(lambda: directory.used_bytes)
@@ -58,20 +61,22 @@ class LocalStore:
 
     @property
     def refusing(self) -> str:
-        return self._terms.resting or ("DiskFull" if self._full else "")
+        return self._terms.resting or ("DiskFull" if self.full else "")
 
     async def run(self) -> None:
         """Keeps the usage counts accurate. Raises FailedPrecondition when the directory was removed or replaced, so
         that the next process reports a new disk."""
         directory = self.directory
-        for first in range(256):
-            await self._in(self._writers, directory.recount, first)
-        await self._in(self._writers, directory.trash.recount)
+        if not self.counted:
+            for first in range(256):
+                await self._in(self._writers, directory.recount, first)
+            await self._in(self._writers, directory.trash.recount)
+            self.counted = True
         while True:
             for _ in range(_CHECKS_PER_SAVE):
                 if await self._in(self._readers, layout.read_disk_id, directory.root) != self.disk_id:
                     raise FailedPrecondition(f"{directory.root} was removed or replaced", reason="ChunkDirectoryLost")
-                self._full = await self._in(self._readers, directory.is_full)
+                self.full = await self._in(self._readers, directory.is_full)
                 await asyncio.sleep(_CHECK_INTERVAL_S)
             await self._loop.run_in_executor(self._writers, self.save_usage)
 

@@ -21,32 +21,32 @@ class Trash:
     def __init__(self, root: Path) -> None:
         self._root = root
         self._lock = threading.Lock()
-        self._sizes = {int(name): 0 for name in os.listdir(root) if name.isascii() and name.isdigit()}
+        self.sizes = {int(name): 0 for name in os.listdir(root) if name.isascii() and name.isdigit()}
 
     @property
     def size_bytes(self) -> int:
-        return sum(list(self._sizes.values()))
+        return sum(list(self.sizes.values()))
 
     @property
     def empty(self) -> bool:
-        return not self._sizes
+        return not self.sizes
 
     def recount(self) -> None:
         for hour in self._hours():
             with self._lock:
-                if hour in self._sizes:
-                    self._sizes[hour] = sum(size for _, size in self._files(hour))
+                if hour in self.sizes:
+                    self.sizes[hour] = sum(size for _, size in self._files(hour))
 
     def add(self, path: str, size: int, now_ms: int) -> None:
         hour = now_ms // _HOUR_MS
         with self._lock:
             directory = self._root / str(hour)
             directory.mkdir(mode=0o700, exist_ok=True)
-            self._sizes.setdefault(hour, 0)
+            self.sizes.setdefault(hour, 0)
             target = directory / os.path.basename(path)
             again = target.exists()
             os.rename(path, target)
-            self._sizes[hour] += 0 if again else size
+            self.sizes[hour] += 0 if again else size
 
     def paths(self, name: bytes) -> Iterator[str]:
         """Where a chunk may be, newest first."""
@@ -64,7 +64,7 @@ class Trash:
                 pass  # purges in steps, so that a write that needs space can take the lock
 
     def _hours(self) -> list[int]:
-        return sorted(self._sizes)
+        return sorted(self.sizes)
 
     def _delete(self, hour: int, size: int) -> int:
         freed = 0
@@ -73,9 +73,9 @@ class Trash:
                 os.unlink(path)
                 freed += taken
                 if freed >= size:
-                    self._sizes[hour] = max(0, self._sizes[hour] - freed)
+                    self.sizes[hour] = max(0, self.sizes[hour] - freed)
                     return freed
-            self._sizes.pop(hour, None)
+            self.sizes.pop(hour, None)
             with contextlib.suppress(FileNotFoundError):
                 os.rmdir(self._root / str(hour))
         return freed

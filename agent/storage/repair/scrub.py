@@ -36,15 +36,15 @@ class Scrubber:
     def __init__(self, view: StorageView, coordinators: Coordinators, store: ChunkStore, terms: Terms) -> None:
         self._view, self._coordinators, self._store, self._terms = view, coordinators, store, terms
         self._pacer = Pacer()
-        self._progress: Progress | None = None
+        self.progress: Progress | None = None
 
     async def step(self, orders: Callable[[], pb.PollRepairResponse]) -> None:
         """Runs a due scrub until it ends or the owner's terms interrupt it. Raises CloudlessError."""
-        progress = self._progress = self._progress or await self._load()
+        progress = self.progress = self.progress or await self._load()
         interval_ms, now_ms = orders().scrub_interval_ms, self._view.now_ms()
         expired = not progress.running and 0 < interval_ms <= abs(now_ms - progress.started_at_ms)
         if expired or orders().scrub > progress.request:
-            progress = self._progress = Progress(started_at_ms=now_ms, request=orders().scrub, running=True)
+            progress = self.progress = Progress(started_at_ms=now_ms, request=orders().scrub, running=True)
         if progress.running and not self._terms.resting:
             if await self._read(progress, orders):
                 result = pb.ScrubResult(request=progress.request, chunks=progress.chunks, damaged=progress.damaged)

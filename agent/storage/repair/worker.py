@@ -13,6 +13,7 @@ from cloudless.agent.storage.interfaces import ChunkStore, Coordinators, Holders
 from cloudless.agent.storage.repair.batches import Batch
 from cloudless.agent.storage.repair.comparison import Comparison
 from cloudless.agent.storage.repair.pacing import Pacer
+from cloudless.agent.storage.repair.schedule import Schedule
 from cloudless.agent.storage.repair.scrub import Scrubber
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import wait_for_event
@@ -35,6 +36,7 @@ class RepairWorker:
         store: ChunkStore,
         terms: Terms,
         rng: random.Random,
+        done: Schedule | None = None,
     ) -> None:
         self._view, self._coordinators, self._holders, self._store = view, coordinators, holders, store
         self._terms, self._rng = terms, rng
@@ -47,6 +49,24 @@ class RepairWorker:
         self._finished = 0  # the last finished batch
         self._compared: tuple[int, float] | None = None  # the last compared sweep, and when the next is due
         self._emptied_s: float | None = None
+        self._unfinished: set[str] = set()  # the steps that are running, or wait for a retry
+        if done is not None:  # by the previous process
+            self._finished, self._compared = done.batch, (done.sweep, done.compare_at_s)
+
+    def idle(self) -> Schedule | None:
+        """None while work is running or due."""
+        if self._unfinished or self._compared is None or (scrub := self._scrubber.progress) is None:
+            return None
+        done = Schedule(
+            batch=self._finished,
+            sweep=self._compared[0],
+            compare_at_s=self._compared[1],
+            scrub_request=scrub.request,
+            scrub_started_at_ms=scrub.started_at_ms,
+            scrubbing=scrub.running,
+        )
+        now_s, resting = asyncio.get_running_loop().time(), bool(self._terms.resting)
+        return None if done.due(self._orders, now_ms=self._view.now_ms(), monotonic_s=now_s, resting=resting) else done
 
     async def run(self) -> None:
         """Never returns."""
@@ -102,13 +122,16 @@ class RepairWorker:
 
     async def _report_damage(self) -> None:
         for name in await self._store.damaged():
+            self._unfinished.add("damage")
             await self._comparison.absent(name)
             await self._store.discard_damaged([name])
+        self._unfinished.discard("damage")
 
     async def _compare(self) -> None:
         """The first comparison ignores the owner's hours: until then, lost files count as copies."""
         await self._has_orders.wait()
         self._sweep_changed.clear()
+        self._unfinished.add("comparison")
         orders, now_s = self._orders, asyncio.get_running_loop().time()
         compared = self._compared
         if compared is None or (not self._terms.resting and (compared[0] != orders.sweep or now_s >= compared[1])):
@@ -119,10 +142,13 @@ class RepairWorker:
         if due and self._orders.trash_retention_ms and self._compared and self._compared[0] == self._orders.sweep:
             await self._store.empty_trash(self._view.now_ms() - self._orders.trash_retention_ms)
             self._emptied_s = now_s
+        self._unfinished.discard("comparison")
         await wait_for_event(self._sweep_changed, _LOOK_INTERVAL_S)
 
     async def _scrub(self) -> None:
         await self._has_orders.wait()
         self._scrub_changed.clear()
+        self._unfinished.add("scrub")
         await self._scrubber.step(lambda: self._orders)
+        self._unfinished.discard("scrub")
         await wait_for_event(self._scrub_changed, _LOOK_INTERVAL_S)

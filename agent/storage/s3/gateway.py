@@ -61,6 +61,10 @@ class S3Gateway:
     def connection(self) -> asyncio.Protocol:
         return Connection(self._server, self._connections)
 
+    @property
+    def busy(self) -> bool:
+        return bool(self._connections.open)
+
     async def close(self, grace_s: float = 2.0) -> None:
         """Ends all connections after a grace period for running requests. Close the listeners first."""
         self._server.pre_shutdown()

@@ -13,7 +13,8 @@ import pytest
 
 from cloudless.agent.storage import tls_listener
 from cloudless.agent.storage import view as views
-from cloudless.agent.storage.holder import peer, server
+from cloudless.agent.storage.activity import Activity
+from cloudless.agent.storage.holder import peer, pings, server
 from cloudless.agent.storage.holder.client import HolderClient
 from cloudless.agent.storage.holder.directory import ChunkDirectory
 from cloudless.agent.storage.holder.server import ChunkServer
@@ -78,7 +79,7 @@ def address_of(listener):
 async def pair(tmp_path, monkeypatch):
     monkeypatch.setattr(views, "_NEW_CLIENT_S", 0.05)
     made = Pair(tmp_path)
-    made.server = ChunkServer(made.store, made.view.client_of)
+    made.server = ChunkServer(made.store, made.view.client_of, Activity())
     listening = await made.server.listen(made.listener, tls.accepting(lambda: made.members["h"]))
     yield made
     made.client.close()
@@ -98,6 +99,63 @@ async def test_chunks_are_stored_confirmed_and_read_on_pooled_connections(pair):
         await pair.client.get("h", absent[0])
     assert pair.server.connections == 1
     assert set(await asyncio.gather(*(pair.client.get("h", NAME) for _ in range(100)))) == {DATA}
+
+
+@pytest.fixture
+async def stopped(tmp_path):
+    """The agent of `h` listens in place of its storage process."""
+    made = Pair(tmp_path)
+    made.wanted, made.context = asyncio.Event(), tls.accepting(lambda: made.members["h"])
+    made.pings = pings.PingListener(made.listener.dup(), made.context, made.wanted.set)
+    yield made
+    made.client.close()
+    for each in (*made.pings.hand_over(), made.listener):
+        each.close()
+    await asyncio.sleep(0)
+
+
+async def test_neither_a_ping_nor_a_stray_connection_starts_the_process(stopped):
+    await stopped.client.ping("h")
+    for sent in (b"", b"GET / HTTP/1.0\r\n\r\n"):
+        reader, writer = await asyncio.open_connection(*stopped.listener.getsockname())
+        writer.write(sent)
+        writer.write_eof()
+        with contextlib.closing(writer), contextlib.suppress(ConnectionResetError):
+            assert await reader.read() == b""
+    await stopped.client.ping("h")
+    assert not stopped.wanted.is_set()
+
+
+async def test_a_request_is_handed_to_the_process_on_its_own_connection(stopped):
+    await stopped.client.ping("h")
+    status = asyncio.create_task(asyncio.to_thread(stopped.raw, "GET", f"/v1/chunks/{NAME.hex()}"))  # never retries
+    await stopped.wanted.wait()
+    [accepted] = stopped.pings.hand_over()
+    process = ChunkServer(stopped.store, stopped.view.client_of, Activity())
+    with contextlib.closing(await process.listen(stopped.listener.dup(), stopped.context)) as listening:
+        listening.adopt(accepted)
+        assert await status == 404
+        await stopped.client.ping("h")
+    await process.close()
+
+
+async def test_the_agent_holds_few_silent_connections(stopped):
+    with contextlib.ExitStack() as stack:
+        for _ in range(2 * pings.CONNECTIONS_MAX):
+            stack.enter_context(socket.create_connection(stopped.listener.getsockname()))
+        await stopped.wanted.wait()
+        assert len([stack.enter_context(each) for each in stopped.pings.hand_over()]) == pings.CONNECTIONS_MAX
+
+
+async def test_only_the_ping_of_an_older_node_keeps_the_process_running(pair, monkeypatch):
+    touched = []
+    monkeypatch.setattr(Activity, "touch", lambda _: touched.append(True))
+    await pair.client.ping("h")
+    await pair.client.ping("h")
+    assert not touched
+    assert await asyncio.to_thread(pair.raw, "GET", "/v1/ping") == 200
+    await pair.server.close()
+    assert touched
 
 
 async def test_refusals_reach_the_client_with_their_cause(pair):

@@ -1,0 +1,26 @@
+"""Continues the storage process's metrics across its idle stops. Prometheus would miss the reset of a counter that
+reaches its old value between two scrapes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from prometheus_client import Metric
+from prometheus_client.parser import text_string_to_metric_families
+
+_PER_PROCESS: Final = "cloudless_storage_process_"
+
+
+def continued(earlier: Iterable[Metric], text: str) -> list[Metric]:
+    """The metrics in `text`, with the earlier counts added. A gauge has its latest value."""
+    families = {each.name: each for each in earlier if not each.name.startswith(_PER_PROCESS)}
+    for family in text_string_to_metric_families(text):
+        if family.type in ("counter", "histogram") and family.name in families:
+            samples = {(each.name, *each.labels.items()): each for each in families[family.name].samples}
+            for sample in family.samples:
+                before = samples.get(key := (sample.name, *sample.labels.items()))
+                samples[key] = sample._replace(value=sample.value + (before.value if before else 0))
+            family.samples = list(samples.values())
+        families[family.name] = family
+    return list(families.values())

@@ -1,0 +1,50 @@
+"""Tunes glibc's malloc to use less memory, because our processes share their device with the workloads."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import functools
+import gc
+import time
+from typing import Final
+
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8  # of mallopt(3)
+_TRIM_INTERVAL_S: Final = 10.0
+_BUSY_CPU_S: Final = 1.0  # in one interval
+
+
+def limit_arenas(count: int = 2) -> None:
+    """The default is one per thread. Call before any thread starts."""
+    _call("mallopt", _M_ARENA_MAX, count)
+
+
+def reuse_large_buffers() -> None:
+    """By default glibc maps and unmaps each buffer of a chunk's size, and the page faults cost more than hashing it."""
+    _call("mallopt", _M_MMAP_THRESHOLD, 4 * 2**20)
+    _call("mallopt", _M_TRIM_THRESHOLD, 32 * 2**20)
+
+
+async def trim_when_quiet() -> None:
+    """Returns freed memory to the system, except under load, which would soon need it again. Runs until cancelled."""
+    was_busy = True
+    while True:
+        before_s = time.process_time()
+        await asyncio.sleep(_TRIM_INTERVAL_S)
+        busy = time.process_time() - before_s >= _BUSY_CPU_S
+        if not busy:
+            if was_busy:
+                gc.collect()  # a quiet process allocates too little to trigger a full collection
+            _call("malloc_trim", 0)
+        was_busy = busy
+
+
+def _call(function: str, *arguments: int) -> None:
+    with contextlib.suppress(AttributeError, OSError):  # another C library
+        getattr(_libc(), function)(*arguments)
+
+
+@functools.cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None)
