@@ -29,8 +29,17 @@ from typing import Final, TextIO
 from cloudless.host import extras
 from cloudless.host.deferred_imports import deferred
 
-# Imported for protobuf without its C extension, for error pages of metrics, and for hints on misspelt names.
-_RARELY_USED: Final = ("google.protobuf.internal.python_message", "html", "difflib")
+# Imported for protobuf without its C extension, for error pages of metrics, for hints on misspelt names, for shutil's
+# archives, for the owner's hours, and for the S3 calls that child processes make.
+_RARELY_USED: Final = (
+    "google.protobuf.internal.python_message",
+    "html",
+    "difflib",
+    "bz2",
+    "lzma",
+    "zoneinfo",
+    "cloudless.s3.xml_documents",
+)
 
 # structlog imports rich for tracebacks if it can, which takes 4 MiB. The agent renders tracebacks itself.
 with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
@@ -146,7 +155,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         linux.keep_selinux_domain()
         flush_traces = exporting.configure(config.tracing, PROGRAM, os.environ, instance=config.node_name)
         try:
-            with _prepare(config):
+            # With the first image pull, httpx would import its command line: click, rich and pygments, or 5 MiB.
+            with _prepare(config), extras.hidden("httpx._main"):
                 asyncio.run(_run(config))
         finally:
             flush_traces()

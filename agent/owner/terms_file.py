@@ -11,11 +11,11 @@ import contextlib
 import dataclasses
 import json
 import re
+import zoneinfo
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
-from zoneinfo import ZoneInfo
 
 from cloudless.agent.core.owner import Terms, validated
 from cloudless.config import AgentConfig, OwnerConfig, OwnerTermsConfig, leaves, overlaid
@@ -72,12 +72,12 @@ def check(settings: OwnerConfig) -> None:
     read_terms(settings)
 
 
-def zone_of(settings: OwnerConfig) -> ZoneInfo | None:
+def zone_of(settings: OwnerConfig) -> zoneinfo.ZoneInfo | None:
     """The time zone of the hours; None: the device's own. Raises InvalidArgument (BadSetting)."""
     if not settings.time_zone:
         return None
     try:
-        return ZoneInfo(settings.time_zone)
+        return zoneinfo.ZoneInfo(settings.time_zone)
     except (KeyError, ValueError, OSError):
         raise InvalidArgument(
             f"owner.time_zone {settings.time_zone!r} is not a known time zone",

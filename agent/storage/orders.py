@@ -1,6 +1,9 @@
 """The agent's messages to its storage process, as JSON lines on standard input: `Setup` once, then `Orders` on change,
 `METRICS` or a `Call`. The process writes a `Report` for each of the last two, one when it has loaded, and one before it
-exits because it is idle or has failed. It also stops at the end of its input."""
+exits because it is idle or has failed. It also stops at the end of its input.
+
+A new field needs a default: after an upgrade in place, the running agent starts the new version's process.
+"""
 
 from __future__ import annotations
 

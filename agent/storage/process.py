@@ -12,6 +12,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Final
 
 import msgspec
@@ -19,14 +20,16 @@ import uvloop
 from prometheus_client import REGISTRY, Metric, ProcessCollector, disable_created_metrics, generate_latest
 
 from cloudless.host import extras, malloc_tuning
+from cloudless.host.deferred_imports import deferred
+from cloudless.host.tls_clients import without_system_cas
 
-# structlog imports rich if it can, for tracebacks that we render ourselves.
-with extras.hidden("rich"):
+# structlog imports rich if it can, for tracebacks that we render ourselves. aiohttp loads the system's CAs twice, for
+# a client that we do not use. Every import delays the request that starts this process.
+with extras.hidden("rich"), without_system_cas(), deferred("google.protobuf.internal.python_message"):
     from cloudless.agent.storage import orders
     from cloudless.agent.storage.node import StorageNode
     from cloudless.agent.storage.orders import Call, Orders, Report, Setup
     from cloudless.aio.tasks import TaskSet
-    from cloudless.config import LogConfig
     from cloudless.errors import CloudlessError
     from cloudless.observe import log as logging_setup
 
@@ -82,7 +85,7 @@ async def _run() -> None:
     setup = msgspec.json.decode(line, type=Setup)
     _tune(setup.agent_pid)
     _limit_allocations(setup.memory_limit_bytes)
-    logging_setup.configure(LogConfig(setup.log_level, setup.log_format), "storage")
+    logging_setup.configure(SimpleNamespace(level=setup.log_level, format=setup.log_format), "storage")
     disable_created_metrics()  # type: ignore[no-untyped-call]
     ProcessCollector(namespace="cloudless_storage")
     if not (line := await lines.readline()):

@@ -12,7 +12,7 @@ from typing import Any, Final
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.api.v1 import builtin_pb2 as pb
-from cloudless.builtin_worker import ai_step, http_step, lineage, notifications
+from cloudless.builtin_worker import ai_step, http_step, lineage
 from cloudless.builtin_worker.coordinator import Coordinator
 from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Failed, Task
@@ -36,12 +36,18 @@ async def _rest(task: Task, outside: OutboundClient) -> Any:
     return await rest_connector.execute(task, outside)
 
 
+async def _notify(task: Task, outside: OutboundClient) -> Any:
+    from cloudless.builtin_worker import notifications  # only these need the mail libraries
+
+    return await notifications.execute(task, outside)
+
+
 # Each with the seconds that an attempt may take if its step has no timeout.
 EXECUTORS: Final[Mapping[str, tuple[Callable[[Task, OutboundClient], Awaitable[Any]], float]]] = {
     "http": (http_step.execute, 60),
     "rest": (_rest, 3600),
     "ai": (ai_step.execute, 600),
-    "notify": (notifications.execute, 60),
+    "notify": (_notify, 60),
     "lineage": (lineage.execute, 30),
 }
 

@@ -12,6 +12,7 @@ from typing import Final
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8  # of mallopt(3)
 _TRIM_INTERVAL_S: Final = 10.0
+_COLLECT_EVERY: Final = 360  # quiet intervals
 _BUSY_CPU_S: Final = 1.0  # in one interval
 
 
@@ -28,16 +29,15 @@ def reuse_large_buffers() -> None:
 
 async def trim_when_quiet() -> None:
     """Returns freed memory to the system, except under load, which would soon need it again. Runs until cancelled."""
-    was_busy = True
+    quiet = 0
     while True:
         before_s = time.process_time()
         await asyncio.sleep(_TRIM_INTERVAL_S)
-        busy = time.process_time() - before_s >= _BUSY_CPU_S
-        if not busy:
-            if was_busy:
-                gc.collect()  # a quiet process allocates too little to trigger a full collection
+        quiet = 0 if time.process_time() - before_s >= _BUSY_CPU_S else quiet + 1
+        if quiet % _COLLECT_EVERY == 1:
+            gc.collect()  # a quiet process allocates too little to trigger a full collection
+        if quiet:
             _call("malloc_trim", 0)
-        was_busy = busy
 
 
 def _call(function: str, *arguments: int) -> None:

@@ -10,12 +10,11 @@ import traceback
 from collections.abc import Mapping, MutableMapping
 from contextvars import ContextVar
 from types import TracebackType
-from typing import Any, TextIO
+from typing import Any, Protocol, TextIO
 
 import structlog
 from opentelemetry import trace
 
-from cloudless.config import LogConfig
 from cloudless.errors import InvalidArgument
 from cloudless.observe import redaction
 
@@ -117,7 +116,17 @@ class _SafePrinter(structlog.PrintLogger):
     fatal = failure = err = error = critical = exception = msg
 
 
-def configure(config: LogConfig, component: str, *, stream: TextIO | None = None) -> None:
+class LogSettings(Protocol):
+    """As `config.LogConfig`, whose package a helper process need not load."""
+
+    @property
+    def level(self) -> str: ...
+
+    @property
+    def format(self) -> str: ...
+
+
+def configure(config: LogSettings, component: str, *, stream: TextIO | None = None) -> None:
     """Sets up logging for this process. Raises InvalidArgument for an unknown level or format."""
     if config.level not in _LEVELS:
         raise InvalidArgument(

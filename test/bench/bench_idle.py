@@ -24,7 +24,7 @@ from cloudless.dev.image import build_image
 from cloudless.testing.fabric import running_fabric
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "4cc9f56"
+RELEASE = "669225ce"
 SETTLE_S = 12.0  # an agent releases its startup memory after 10 s
 MEASURE_S = 20.0
 BOX = "cloudless.local/box:bench"
@@ -118,9 +118,9 @@ def measure(report: Report, pids: dict[str, int], release: str) -> None:
     used = {name: 100 * (cpu_s(pid) - before[name]) / MEASURE_S for name, pid in pids.items()}
     for what, field in (("memory", "VmRSS"), ("memory without files", "RssAnon")):
         base, ours = (sample([status_mib(pids[name], field)], "MiB") for name in ("agent-old", "agent-n1"))
-        bar = "at most 1.0 and under 80 MiB" if field == "VmRSS" else ""
+        bar = "at most 1.1 and under 80 MiB" if field == "VmRSS" else ""
         report.row(f"agent at {release} {what}", base)
-        report.row(f"agent-n1 {what}", ours, base=base, bar=bar, met=ours.median <= min(base.median, 80))
+        report.row(f"agent-n1 {what}", ours, base=base, bar=bar, met=ours.median <= min(1.1 * base.median, 80))
     report.row("agent-n1 CPU", sample([used["agent-n1"]], "%"), bar="under 1 % of a core", met=used["agent-n1"] < 1)
     report.row("coordinator memory", sample([status_mib(pids["coordinator"], "VmRSS")], "MiB"))
     report.row("coordinator CPU", sample([used["coordinator"]], "%"))

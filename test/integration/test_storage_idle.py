@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 import shutil
+import time
 
 import pytest
 
@@ -83,3 +84,15 @@ def test_a_removed_directory_is_noticed_and_filled_again(fabric):
     local = fabric.local
     local.wait_for(lambda: "directory is new" in local.ctl("events", "-A").stdout, what="it", retry=(CloudlessError,))
     local.wait_for(lambda: fabric.chunk_files("n2"), what="the repair", timeout_s=120)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(900)
+def test_no_request_is_lost_around_a_stop(fabric):
+    rng, starts = random.Random(1), len(causes(fabric, "n2"))
+    for number in range(40):
+        time.sleep(rng.uniform(1.0, 2.4))  # a process stops 1 to 2 s after its last request
+        body = rng.randbytes(3_500_000)
+        s3(fabric, "put_object", https=number % 2 == 0, Key="race", Body=body)
+        assert s3(fabric, "get_object", Key="race") == body
+    assert len(causes(fabric, "n2")) > starts
