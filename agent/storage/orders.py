@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from cloudless.agent.storage.repair.schedule import Schedule
+from cloudless.agent.storage.maintenance import Schedule
 from cloudless.identity.credentials import Credentials
 
 METRICS: Final = b"metrics\n"

@@ -10,10 +10,10 @@ from typing import Final
 import structlog
 
 from cloudless.agent.storage.interfaces import ChunkStore, Coordinators, Holders, StorageView, Terms
+from cloudless.agent.storage.maintenance import Schedule
 from cloudless.agent.storage.repair.batches import Batch
 from cloudless.agent.storage.repair.comparison import Comparison
 from cloudless.agent.storage.repair.pacing import Pacer
-from cloudless.agent.storage.repair.schedule import Schedule
 from cloudless.agent.storage.repair.scrub import Scrubber
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import wait_for_event

@@ -38,7 +38,7 @@ ROLES = {
     "built-in worker": (
         "builtin_worker.__main__",
         f"{RPC} {CODECS} certifi httpx idna",
-        "cloudless.workflow.expressions cloudless.core.spec smtplib",
+        "cloudless.workflow.expressions.feel cloudless.core.spec smtplib",
     ),
 }
 

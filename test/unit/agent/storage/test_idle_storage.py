@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from cloudless.agent.storage.carried_metrics import continued
-from cloudless.agent.storage.repair.schedule import Schedule
+from cloudless.agent.storage.maintenance import Schedule
 from cloudless.agent.storage.view import MapView
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.api.v1.repair_pb2 import PollRepairResponse
