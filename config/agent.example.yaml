@@ -138,6 +138,8 @@ storage:
   s3_local_port: 8448
   # The agent restarts the storage process when it uses more memory than this.
   memory_limit: 1Gi
+  # The storage process stops after this long without work, and the next request waits for its start; 0: never.
+  idle_timeout: 5m
 
 registries:
   # Mirrors to try, in order, before a registry: {docker.io: mirror.lan:5000 other.lan}; * matches every registry.
