@@ -121,7 +121,8 @@ class ReplicaNetworks:
     def reserve(self, replica_id: str) -> IPv4Address:
         """Allocates the replica's address, before its network is created. Raises ResourceExhausted."""
         address = self._allocator.allocate(replica_id)
-        self._subnets.use(self._in_use())
+        if self._subnets.of(address) not in self._subnets.used:
+            self._subnets.use(self._in_use())
         ADDRESSES_USED.set(len(self._allocator))
         return address
 

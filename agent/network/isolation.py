@@ -24,7 +24,7 @@ from collections.abc import Callable, Container, Coroutine, Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import structlog
 
@@ -48,6 +48,8 @@ from cloudless.errors import CloudlessError
 from cloudless.resources.service.networks import AppReplicas
 
 log = structlog.get_logger(__name__)
+
+_NO_APPS: Final = AppAddresses()  # equal from one write to the next, whatever the catalog
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +246,10 @@ class Isolation:
         self._named = NamedAddresses(time.monotonic)
         self._opening = 0  # DNS responses that wait for a kernel update
         self._written: tuple[Table, ...] | None = None  # None: the kernel's state is unknown
+        self._inputs: tuple[object, ...] = ()  # all that `_written` was computed from
         self._writing = asyncio.Lock()
+        self._requested = 0  # counts the calls of `write`
+        self._fulfilled = 0  # the last call that came before the start of a successful write
         self._standing_in = False
 
     def restore(self, residents: Mapping[str, AttachedReplica]) -> None:
@@ -302,7 +307,7 @@ class Isolation:
         listed = (each for each in apps.by_id.values() if homes.get(each.address) == each.namespace)
         found = {each.address: each for each in listed if each.address not in self._by_address}
         found |= {address: each for address in self._by_address if (each := self.app_replica_at(address))}
-        return AppAddresses(found, apps)
+        return AppAddresses(found, apps) if found else _NO_APPS
 
     def held(self) -> Mapping[str, str]:
         """The ids of the replicas that have egress rules, by address."""
@@ -353,7 +358,11 @@ class Isolation:
     async def write(self) -> None:
         """Returns once the kernel has all earlier changes. Concurrent changes are batched. Raises Internal or
         FailedPrecondition, after which the next call rewrites everything."""
+        request = self._requested = self._requested + 1
         async with self._writing:
+            if request <= self._fulfilled and self._written is not None:
+                return
+            covered = self._requested
             hosts = egress.hosts(self._by_name.values())
             if self._written is None and hosts:
                 for host, addresses in (
@@ -367,6 +376,7 @@ class Isolation:
             await run_to_completion(work)
             networks = {id_: each.network for id_, each in self._residents.items() if each.network is not None}
             await self._static.write(networks, self._redirects())
+            self._fulfilled = covered
 
     def _write(
         self,
@@ -377,7 +387,11 @@ class Isolation:
         apps: AppAddresses,
     ) -> None:
         residents = tuple(by_id.values())
-        before, self._written = self._written, None
+        # Most calls follow a change of a replica's status, which no table depends on.
+        inputs = (by_id, remote, known_hosts, restrictions, apps, self.s3, egress.why_not(), why_not())
+        if self._written is not None and inputs == self._inputs:
+            return
+        before, self._written, self._inputs = self._written, None, inputs
         held = {each.address: each.egress for each in residents if each.egress is not None}
         wanted = [packets(self.bridge, residents, remote, family, apps) for family in self.families]
         if not egress.why_not():  # otherwise no replica with egress rules is placed here

@@ -33,7 +33,7 @@ from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.node_ports import NodePorts
 from cloudless.agent.network.outlier_detection import OutlierDetector
 from cloudless.agent.network.sleep.node import NodeSleep
-from cloudless.agent.state.status import StatusReports
+from cloudless.agent.state.status import PacedReader, StatusReports
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1.session_pb2 import EgressDenial
@@ -170,10 +170,11 @@ class ServiceNetwork:
     async def _follow(self, reports: StatusReports, all_known: asyncio.Event) -> None:
         await all_known.wait()
         self._reports = reports
+        reader = PacedReader(reports)
         while True:
             version = reports.version
             self.catalogue.announce()
-            await reports.wait_beyond(version)
+            await reader.wait_beyond(version)
 
     async def _keep_tables(self) -> None:
         """Restores the tables when another program removes them, as `nft flush ruleset` does."""

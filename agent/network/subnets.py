@@ -82,7 +82,8 @@ class Subnets:
 
     def of(self, address: IPv4Address) -> IPv4Network:
         """The subnet of a local address; its /24 if that subnet is no longer known."""
-        return next((subnet for subnet in self.own if address in subnet), IPv4Network(f"{address}/24", strict=False))
+        known = next((subnet for subnet in self.own if address in subnet), None)
+        return known or IPv4Network(f"{address}/24", strict=False)
 
     def _tell(self) -> None:
         for watcher in list(self._watchers):

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from cloudless.agent.core.owner import Claim, Terms, surplus
 from cloudless.agent.owner.watcher import OwnerWatch
-from cloudless.agent.state.status import StatusReports
+from cloudless.agent.state.status import PacedReader, StatusReports
 from cloudless.core.gpus import is_lent
 from cloudless.core.host_access import host_access_refusal
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -70,9 +70,9 @@ class OwnerRules:
 
     async def run(self) -> None:
         """Rejects new replicas from other namespaces or beyond the share, until cancelled."""
-        version = -1
+        reader, version = PacedReader(self._supervisor.reports), -1
         while True:
-            await self._supervisor.reports.wait_beyond(version)
+            await reader.wait_beyond(version)
             version = self._supervisor.reports.version
             self._refuse()
             self._shed()

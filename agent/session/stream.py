@@ -20,7 +20,7 @@ from cloudless.agent.session.heartbeats import Heartbeats
 from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, AssignmentVerifier, Renewal, VerifiedAssignments
-from cloudless.agent.state.status import Observation, StatusReports
+from cloudless.agent.state.status import Observation, PacedReader, StatusReports
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
@@ -250,8 +250,9 @@ class Link:
         node = self._services.node
         await node.ready.wait()  # an earlier report would wrongly say that nothing runs here
         version = await self._deliver(since=None)
+        reader = PacedReader(node.reports)
         while True:
-            await node.reports.wait_beyond(version)
+            await reader.wait_beyond(version)
             version = await self._deliver(since=version)
 
     async def _deliver(self, *, since: int | None) -> int:

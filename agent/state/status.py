@@ -9,8 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Final
 
 from cloudless.core.model import ReplicaStatus
+
+_BURST: Final = 8  # changes that a reader gets without delay: more than one replica has from its start to its removal
+_INTERVAL_S_PER_REPLICA: Final = 0.001
+_INTERVAL_S_MAX: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +50,10 @@ class StatusReports:
         """Grows with each change."""
         return self._version
 
+    @property
+    def count(self) -> int:
+        return len(self._entries)
+
     def put(self, replica_id: str, status: ReplicaStatus) -> None:
         self._write(Observation(replica_id, status, traceparent=self._trace_of(replica_id)))
 
@@ -68,7 +77,8 @@ class StatusReports:
         entry = self._entries.get(replica_id)
         if entry is not None:
             entry.assigned = assigned
-            self._sweep()
+            if not assigned:
+                self._sweep()
 
     def get(self, replica_id: str) -> Observation | None:
         entry = self._entries.get(replica_id)
@@ -96,3 +106,24 @@ class StatusReports:
         for replica_id, entry in list(self._entries.items()):
             if entry.observation.gone and not entry.assigned and entry.version <= self._acknowledged:
                 del self._entries[replica_id]
+
+
+class PacedReader:
+    """Waits for changes on behalf of a task that then visits every replica.
+
+    If that task ran after each change, starting n replicas would cost n squared. So a token bucket batches a long
+    series of changes, at an interval that grows with the number of replicas. An occasional change is not delayed.
+    """
+
+    def __init__(self, reports: StatusReports) -> None:
+        self._reports = reports
+        self._refilled_at_s = 0.0  # when the bucket is full again
+
+    async def wait_beyond(self, version: int) -> None:
+        await self._reports.wait_beyond(version)
+        interval_s = min(self._reports.count * _INTERVAL_S_PER_REPLICA, _INTERVAL_S_MAX)
+        now_s = asyncio.get_running_loop().time()
+        owed_s = min(max(self._refilled_at_s - now_s, 0.0), _BURST * interval_s) + interval_s
+        self._refilled_at_s = now_s + owed_s
+        if (delay_s := owed_s - _BURST * interval_s) > 0:
+            await asyncio.sleep(delay_s)

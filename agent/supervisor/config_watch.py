@@ -12,6 +12,7 @@ import structlog
 
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import Runtime
+from cloudless.agent.state.status import PacedReader
 from cloudless.agent.supervisor.operations import sandbox_of
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import Assignment
@@ -45,9 +46,9 @@ async def follow_config(running: Callable[[], Mapping[str, Assignment]], runtime
 
 async def follow_logs(supervisor: Supervisor, log_path: Callable[[str, str], Path], watcher: LogWatcher) -> None:
     """Tells the watcher which logs the replicas have. Runs until cancelled."""
-    version = -1
+    reader, version = PacedReader(supervisor.reports), -1
     while True:
-        await supervisor.reports.wait_beyond(version)
+        await reader.wait_beyond(version)
         version = supervisor.reports.version
         paths = []
         for replica_id, assignment in supervisor.running().items():

@@ -29,6 +29,8 @@ _tracer = trace.get_tracer("cloudless.agent")
 _TIMEOUT_S: Final = 120.0
 # Stops have their own limit: waiting for a container to exit costs nothing, and must not block starts.
 _STOPS_AT_ONCE: Final = 64
+# A new sandbox mostly waits for the packet filter, and all that wait share one update of it.
+_SANDBOXES_AT_ONCE: Final = 32
 
 BeforeRemoval: TypeAlias = Callable[[Assignment], Awaitable[None]]
 """Awaited before a sandbox is removed, outside the slots. It must finish in bounded time, and must not raise."""
@@ -56,7 +58,7 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
 
 @dataclass(eq=False)
 class OperationRunner:
-    """Runs at most `operations_at_once` operations at a time. Stops have a separate, fixed limit."""
+    """Runs at most `operations_at_once` operations at a time. Stops and new sandboxes have their own limits."""
 
     runtime: Runtime
     _: KW_ONLY
@@ -67,6 +69,7 @@ class OperationRunner:
     def __post_init__(self) -> None:
         self._slots = asyncio.Semaphore(self.operations_at_once)
         self._stops = asyncio.Semaphore(_STOPS_AT_ONCE)
+        self._sandboxes = asyncio.Semaphore(_SANDBOXES_AT_ONCE)
 
     async def run(
         self, replica_id: str, operation: m.Operation, assignment: Assignment | None, *, parent: str | None = None
@@ -83,6 +86,8 @@ class OperationRunner:
         slots, timeout_s = self._slots, _TIMEOUT_S
         if isinstance(operation, m.StopContainer):
             slots, timeout_s = self._stops, _TIMEOUT_S + operation.grace_ms / 1000
+        elif isinstance(operation, m.EnsureSandbox):
+            slots = self._sandboxes
         attributes = {"replica": replica_id, "container": container}
         if isinstance(operation, m.RemoveSandbox) and assignment is not None and self.before_removal is not None:
             await self.before_removal(assignment)

@@ -1,10 +1,13 @@
 """Benchmarks 200 replicas on one node.
 
-It measures their start time compared with `ctr run -d`, the recovery from a killed containerd, and the idle cost
-without health checks and with one check per replica every ten seconds. CPU is a share of one core. runc starts each
-check's process, so the shims' share includes runc and the check itself.
+`start` compares their start rate with `ctr run -d`, in turns. Those containers have no network, seccomp filter or
+limits; a further row shows what the filter alone costs `ctr`. It takes about a minute for each round.
 
-.venv/bin/python test/bench/bench_node.py [--replicas 200] [--seconds 60]
+`rest` measures the recovery from a killed containerd, and the idle cost without health checks and with one check per
+replica every ten seconds. CPU is a share of one core. runc starts each check's process, so the shims' share includes
+runc and the check itself.
+
+.venv/bin/python test/bench/bench_node.py [--part start|rest] [--rounds 2] [--replicas 200] [--seconds 60]
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -32,7 +36,9 @@ from cloudless.testing.fabric import running_fabric
 
 BOX = "cloudless.local/box:bench"
 NODE = "n1"
-AT_ONCE = 4  # an agent's limit on concurrent operations
+PLAN = AgentPlan(name=NODE, index=1, settings={"owner-cpu": "64"})
+PARTS = ("start", "rest")
+AT_ONCE = 4  # an agent's limit on concurrent starts
 COMMAND = ("sleep", "100000")
 PERIOD_S = 10
 SETTLE_S = 10.0
@@ -77,12 +83,12 @@ class Ctr:
     def _call(self, *arguments: str) -> None:
         subprocess.run([*self._base, *arguments], check=True, capture_output=True)
 
-    def run(self, containers: int) -> tuple[float, float]:
+    def run(self, containers: int, *flags: str) -> tuple[float, float]:
         """Returns the seconds until all run and the MiB that their shims use, then removes them."""
         names = [f"b{number}" for number in range(containers)]
         with ThreadPoolExecutor(AT_ONCE) as pool:
             began = time.perf_counter()
-            list(pool.map(lambda name: self._call("run", "-d", BOX, name, *COMMAND), names))
+            list(pool.map(lambda name: self._call("run", "-d", *flags, BOX, name, *COMMAND), names))
             took_s = time.perf_counter() - began
             memory_mib = Shims(self._address, "bench-ctr").memory_mib()
             list(pool.map(lambda name: self._call("task", "delete", "--force", name), names))
@@ -120,8 +126,12 @@ class Node:
         (outcome,) = self._stub.ApplyWorkloads(request, timeout=60).outcomes
         if outcome.error_code:
             raise FailedPrecondition(outcome.error_message)
-        self._wait(lambda: len(self.ready()) == self._count, "all replicas to be ready")
-        return time.perf_counter() - began
+        # Listing the replicas at each poll would take CPU time from their start.
+        get = control_pb2.GetWorkloadRequest(namespace="default", name="many")
+        self._wait(lambda: self._stub.GetWorkload(get, timeout=30).workload.status.ready == self._count, "all ready")
+        took_s = time.perf_counter() - began
+        assert len(self.ready()) == self._count
+        return took_s
 
     def remove(self) -> None:
         self._stub.DeleteWorkload(control_pb2.DeleteWorkloadRequest(namespace="default", name="many"), timeout=60)
@@ -153,13 +163,16 @@ class Node:
         folder = self._daemon.state / "io.containerd.runtime.v2.task" / self._namespace
         return {path.parent.name: ProcessId.of(int(path.read_text())) for path in folder.glob("*/init.pid")}
 
+    def agent_pid(self) -> int:
+        return self._local.pid(f"agent-{NODE}")
+
     def shims(self) -> Shims:
         return Shims(self._daemon.address, self._namespace)
 
     def at_rest(self, seconds: float) -> dict[str, float]:
         """The idle CPU use of the agent, containerd and the shims, in % of a core."""
         time.sleep(SETTLE_S)
-        agent, shims = self._local.pid(f"agent-{NODE}"), self.shims()
+        agent, shims = self.agent_pid(), self.shims()
         daemon = self._daemon.process()
         assert daemon is not None
 
@@ -196,70 +209,84 @@ def one(value: float, unit: str) -> Sample:
     return sample([value], unit)
 
 
-def measure(report: Report, directory: Path, *, count: int, seconds: float) -> None:
-    plan = AgentPlan(name=NODE, index=1, settings={"owner-cpu": "64"})
-    with running_fabric(directory, tag="clnode", agents=[plan], subnet_prefix="10.205") as local:
-        archive = directory / "box.tar"
-        build_image(archive, BOX, cmd=["/bin/sh"])
-        local.ctl("image", "import", str(archive))
-        node = Node(local, containerd.PrivateContainerd(directory / "containerd"), count)
-        agent = local.pid(f"agent-{NODE}")
-        empty_mib = proportional_mib(agent)
-
-        ctr_s, ctr_mib = Ctr(local.containerd_address, archive).run(count)
-        took_s = node.start(probed=False)
-        base = one(count / ctr_s, "/s")
-        report.row(f"ctr run -d, {AT_ONCE} at a time", base)
-        report.row(
-            "apply to ready", one(count / took_s, "/s"), base=base, bar="at least 0.67", met=took_s < 1.5 * ctr_s
-        )
-        base = one(ctr_mib / count, "MiB")
-        report.row("shim of a container of ctr, memory", base)
-        shims_mib = node.shims().memory_mib()
-        report.row("shims of a replica, memory", one(shims_mib / count, "MiB"), base=base, bar="at most 1.1",
-                   met=shims_mib <= 1.1 * ctr_mib)  # fmt: skip
-        base, full_mib = one(empty_mib, "MiB"), proportional_mib(agent)
-        report.row("agent without replicas, memory", base)
-        report.row(
-            "agent with all of them, memory", one(full_mib, "MiB"), base=base, bar="under 80 MiB", met=full_mib < 80
-        )
-        quiet = node.at_rest(seconds)
+def start(report: Report, node: Node, ctr: Ctr, *, count: int, rounds: int) -> None:
+    figures: defaultdict[str, list[float]] = defaultdict(list)
+    for _ in range(rounds):
+        took_s, shims_mib = ctr.run(count)
+        figures["ctr"].append(count / took_s)
+        figures["ctr's shim"].append(shims_mib / count)
+        before_s = cpu_s(node.agent_pid(), children=True)
+        figures["ours"].append(count / node.start(probed=False))
+        figures["agent"].append(1000 * (cpu_s(node.agent_pid(), children=True) - before_s) / count)
+        figures["our shim"].append(node.shims().memory_mib() / count)
         node.remove()
+        figures["filtered"].append(count / ctr.run(count, "--seccomp")[0])
+    base, ours = sample(figures["ctr"], "/s"), sample(figures["ours"], "/s")
+    report.row(f"ctr run -d, {AT_ONCE} at a time", base)
+    report.row("the same with --seccomp", sample(figures["filtered"], "/s"), base=base)
+    report.row("apply to ready", ours, base=base, bar="at least 1.0", met=ours.median >= base.median)
+    report.row("agent, CPU of one start", sample(figures["agent"], "ms"))
+    base, ours = sample(figures["ctr's shim"], "MiB"), sample(figures["our shim"], "MiB")
+    report.row("shim of a container of ctr, memory", base)
+    report.row("shims of a replica, memory", ours, base=base, bar="at most 1.1", met=ours.median <= 1.1 * base.median)
 
-        node.start(probed=True)
-        probed = node.at_rest(seconds)
-        for name, value in quiet.items():
-            bar = "under 1 % of a core" if name == "agent" else ""
-            report.row(f"{name} at rest, no checks", one(value, "%"), bar=bar, met=value < 1)
-        checks_per_s = count / PERIOD_S
-        for name, value in probed.items():
-            report.row(f"{name} with {checks_per_s:.0f} checks/s", one(value, "%"))
-        for name, value in probed.items():
-            report.row(f"{name}, CPU of one check", one(10 * (value - quiet[name]) / checks_per_s, "ms"))
 
-        for who, kill in (("containerd", node.kill_containerd), ("agent", lambda: node.kill_agent(plan))):
-            before, restarts = node.processes(), sum(r.status.restart_count for r in node.replicas())
-            back_s = kill()
-            time.sleep(PERIOD_S + 2)  # wait for each container's next health check
-            after = node.processes()
-            same = sum(after.get(name) == process for name, process in before.items() if process)
-            fresh = sum(r.status.restart_count for r in node.replicas()) - restarts
-            kept = same == len(node.ready()) == len(before) == count and not fresh
-            report.row(f"{who} killed: containers that ran on", one(same, ""), bar=f"{count}, no restart", met=kept)
-            report.row(f"{who} killed: all in hand again after", one(back_s, "s"), bar="under 10 s", met=back_s < 10)
-        node.remove()
+def rest(report: Report, node: Node, *, count: int, seconds: float) -> None:
+    agent = node.agent_pid()
+    empty_mib = proportional_mib(agent)
+    node.start(probed=False)
+    base, full_mib = one(empty_mib, "MiB"), proportional_mib(agent)
+    report.row("agent without replicas, memory", base)
+    report.row("agent with all of them, memory", one(full_mib, "MiB"), base=base, bar="under 80 MiB", met=full_mib < 80)
+    quiet = node.at_rest(seconds)
+    node.remove()
+
+    node.start(probed=True)
+    probed = node.at_rest(seconds)
+    for name, value in quiet.items():
+        bar = "under 1 % of a core" if name == "agent" else ""
+        report.row(f"{name} at rest, no checks", one(value, "%"), bar=bar, met=value < 1)
+    checks_per_s = count / PERIOD_S
+    for name, value in probed.items():
+        report.row(f"{name} with {checks_per_s:.0f} checks/s", one(value, "%"))
+    for name, value in probed.items():
+        report.row(f"{name}, CPU of one check", one(10 * (value - quiet[name]) / checks_per_s, "ms"))
+
+    for who, kill in (("containerd", node.kill_containerd), ("agent", lambda: node.kill_agent(PLAN))):
+        before, restarts = node.processes(), sum(r.status.restart_count for r in node.replicas())
+        back_s = kill()
+        time.sleep(PERIOD_S + 2)  # wait for each container's next health check
+        after = node.processes()
+        same = sum(after.get(name) == process for name, process in before.items() if process)
+        fresh = sum(r.status.restart_count for r in node.replicas()) - restarts
+        kept = same == len(node.ready()) == len(before) == count and not fresh
+        report.row(f"{who} killed: containers that ran on", one(same, ""), bar=f"{count}, no restart", met=kept)
+        report.row(f"{who} killed: all in hand again after", one(back_s, "s"), bar="under 10 s", met=back_s < 10)
+    node.remove()
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser()
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--part", choices=PARTS, help="run only this part")
+    parser.add_argument("--rounds", type=int, default=2, help="of the start")
     parser.add_argument("--replicas", type=int, default=200)
     parser.add_argument("--seconds", type=float, default=60.0, help="of each measurement at rest")
     options = parser.parse_args()
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
     report = Report("node", f"{options.replicas} replicas on one node")
-    with tempfile.TemporaryDirectory() as scratch:
-        measure(report, Path(scratch), count=options.replicas, seconds=options.seconds)
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        running_fabric(Path(scratch), tag="clnode", agents=[PLAN], subnet_prefix="10.205") as local,
+    ):
+        archive = Path(scratch, "box.tar")
+        build_image(archive, BOX, cmd=["/bin/sh"])
+        local.ctl("image", "import", str(archive))
+        node = Node(local, containerd.PrivateContainerd(Path(scratch, "containerd")), options.replicas)
+        if options.part != "start":  # first, while the agent has never had a replica
+            rest(report, node, count=options.replicas, seconds=options.seconds)
+        if options.part != "rest":
+            start(report, node, Ctr(local.containerd_address, archive), count=options.replicas, rounds=options.rounds)
     report.write()
 
 

@@ -7,7 +7,10 @@ modules. The last item is `end=`, so a file truncated by a power loss reads as a
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+
+TYPE_CHECKING = False  # every shim would pay for importing `typing` or `collections`
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
 
 Record = dict[str, list[str]]
 _RESERVED_BYTES = 512  # more than an exit record needs
