@@ -7,7 +7,8 @@ timeout; 130 SIGINT; 129 SIGHUP; 143 SIGTERM. `exec` exits with the remote progr
 
 from __future__ import annotations
 
-import cloudless.aio.interrupts  # noqa: F401 (for what it does)
+import cloudless.aio.interrupts
+import cloudless.ctl.cli.preload  # noqa: F401
 
 # isort: split
 import gc
@@ -31,6 +32,8 @@ from cloudless.host.file_errors import explained
 INTERRUPTED = 130
 # allocations between garbage collections; with the default of 700, they take a tenth of a short command
 _ALLOCATIONS = 100_000
+# Protobuf imports these for timestamps, and for machines where it has no C extension.
+_RARELY_USED = ("calendar", "google.protobuf.internal.python_message")
 _SHOWN = 100  # characters of invalid text shown in the error
 
 
@@ -135,7 +138,7 @@ def _run_whole() -> int:
     # Set before gRPC is imported. Our own error describes a failed handshake better than its log lines.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     streams.prepare()
-    with deferred("google.protobuf.internal.python_message"):  # used only where protobuf has no C extension
+    with deferred(*_RARELY_USED):
         code = run()
     try:
         streams.flush()

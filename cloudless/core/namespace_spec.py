@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 
 
-@dataclass(frozen=True, slots=True)
+@quick_frozen
 class NamespaceSpec:
     """A namespace has no settings."""
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from cloudless.core.model import Taint
+from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_label_key, is_label_value
 from cloudless.core.violations import Violation
 
 
-@dataclass(frozen=True, slots=True)
+@quick_frozen
 class NodeSpec:
     """The settable node fields, other than the labels in its metadata."""
 

@@ -14,6 +14,9 @@ from enum import Enum
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from cloudless.core.quick import quick_frozen
+from cloudless.core.type_hints import field_hints
+
 E = TypeVar("E", bound=type[Enum])
 
 # Up to this schema, each command has a function that computes its schema, and released logs fix the results. Later
@@ -23,7 +26,7 @@ LAST_BY_FUNCTION: Final = 16
 _MEMBERS: Final[dict[type, dict[Any, int]]] = {}
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@quick_frozen
 class Since:
     """The field's default must be protobuf's default, because an entry of an older schema decodes to that value."""
 
@@ -43,7 +46,7 @@ def member_schema(member: Enum) -> int:
     return _MEMBERS.get(type(member), {}).get(member, 0)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@quick_frozen
 class DeclaredField:
     name: str
     since: int  # 0: as old as its class
@@ -53,7 +56,7 @@ class DeclaredField:
 
 @cache
 def declared_fields(cls: type) -> tuple[DeclaredField, ...]:
-    hints = typing.get_type_hints(cls, include_extras=True)
+    hints = field_hints(cls, include_extras=True)
     found = []
     for field in dataclasses.fields(cls):
         parts = list(type_parts(hints[field.name]))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import secrets
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -88,7 +87,7 @@ def write_private(path: Path, data: bytes) -> None:
 def write_atomic(path: Path, data: bytes, *, mode: int = PRIVATE_FILE, durable: bool = False) -> None:
     """Replaces the file's content, so that a reader sees the old or the new bytes. Follows no link at `path`. Unless
     `durable`, a power cut may leave the file empty. Raises OSError."""
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
+    temporary = path.with_name(f".{path.name}.{os.urandom(8).hex()}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL  # fails for a link
     try:
         descriptor = os.open(temporary, flags, PRIVATE_FILE)

@@ -7,17 +7,16 @@ validates them. Each step collects `Problem`s instead of raising. `encode` is th
 Kinds are found through `cloudless.resources`, which does not import this package.
 """
 
-from cloudless.manifest.documents import (
-    Manifest,
-    NamespaceManifest,
-    NodeManifest,
-    Parsed,
-    PolicyManifest,
-    SecretManifest,
-    ServiceManifest,
-)
+from typing import TYPE_CHECKING
+
+from cloudless.manifest.documents import Manifest, NamespaceManifest, NodeManifest, Parsed
 from cloudless.manifest.parse import Source, parse
 from cloudless.yamlfile.problem import Problem
+
+if TYPE_CHECKING:
+    from cloudless.manifest.documents import PolicyManifest, SecretManifest, ServiceManifest
+else:
+    from cloudless.manifest.documents import __getattr__  # noqa: F401 (imports those three on first use)
 
 __all__ = [
     "Manifest",

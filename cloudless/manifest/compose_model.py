@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
+from cloudless.core.quick import quick_frozen
 
-@dataclass(frozen=True, slots=True)
+
+@quick_frozen
 class ComposeModel:
     """Only its syntax has been checked, so `content` may have any shape."""
 

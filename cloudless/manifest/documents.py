@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
 from cloudless.core.node_spec import NodeSpec, validate_node
@@ -19,10 +19,12 @@ from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.local_work import DagImage, ImageBuild, VolumeUpload
 from cloudless.resources import KINDS, NAMESPACE, NODE, WORKLOAD
 from cloudless.resources.document import Document, document_class
-from cloudless.resources.policy.manifest import PolicyManifest as PolicyManifest
-from cloudless.resources.secret.manifest import SecretManifest as SecretManifest
-from cloudless.resources.service.manifest import ServiceManifest as ServiceManifest
 from cloudless.yamlfile.problem import Problem
+
+if TYPE_CHECKING:
+    from cloudless.resources.policy.manifest import PolicyManifest as PolicyManifest
+    from cloudless.resources.secret.manifest import SecretManifest as SecretManifest
+    from cloudless.resources.service.manifest import ServiceManifest as ServiceManifest
 
 D = TypeVar("D", bound=Document)
 
@@ -98,14 +100,20 @@ class _Classes(Mapping[str, type[Document]]):
 
 CLASSES: Final[Mapping[str, type[Document]]] = _Classes()  # by a manifest's `kind:`
 
-_FIELD_OF: Final[Mapping[type, str]] = {
-    Manifest: "manifests",
-    PolicyManifest: "policies",
-    SecretManifest: "secrets",
-    ServiceManifest: "services",
-    NodeManifest: "nodes",
-    NamespaceManifest: "namespaces",
+_FIELD_OF: Final[Mapping[str, str]] = {
+    "Workload": "manifests",
+    "Policy": "policies",
+    "Secret": "secrets",
+    "Service": "services",
+    "Node": "nodes",
+    "Namespace": "namespaces",
 }
+
+
+def __getattr__(name: str) -> type[Document]:
+    if name not in ("PolicyManifest", "SecretManifest", "ServiceManifest"):
+        raise AttributeError(f"cloudless.manifest has no attribute {name!r}")
+    return CLASSES[name.removesuffix("Manifest")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +142,7 @@ class Parsed:
     def from_documents(cls, documents: Iterable[Document], problems: Iterable[Problem]) -> Parsed:
         fields: dict[str, list[Any]] = {"manifests": [], "problems": list(problems)}
         for document in documents:
-            fields.setdefault(_FIELD_OF.get(type(document), "rest"), []).append(document)
+            fields.setdefault(_FIELD_OF.get(document.kind.name, "rest"), []).append(document)
         return cls(**{name: tuple(values) for name, values in fields.items()})
 
     @property

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from pathlib import Path
 
+from cloudless.core.quick import quick_frozen
 
-@dataclass(frozen=True, slots=True)
+
+@quick_frozen
 class ImageBuild:
     """A `build:` section. `image` is the name that the workloads use, and `at` is FILE:LINE for messages."""
 
@@ -24,7 +26,7 @@ class ImageBuild:
     may_pull: bool = False  # the service also names an image, which nodes can pull if there is no builder
 
 
-@dataclass(frozen=True, slots=True)
+@quick_frozen
 class DagImage:
     """The image of Airflow's DAG files. Its tag is a hash of the next three fields."""
 
@@ -45,7 +47,7 @@ class Holds(StrEnum):
     UNRECORDED = ""  # small, and only `copyFrom` follows it, which deletes nothing
 
 
-@dataclass(frozen=True, slots=True)
+@quick_frozen
 class VolumeUpload:
     """A local path, or else a Docker volume, that the CLI copies into a Volume."""
 

@@ -11,7 +11,6 @@ import re
 import types
 import typing
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache
 from typing import Any, Final, Literal, Union
@@ -19,7 +18,9 @@ from typing import Any, Final, Literal, Union
 from cloudless import resources
 from cloudless.core.fields import KEY, KIND
 from cloudless.core.node_spec import NodeSpec
+from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.type_hints import field_hints
 
 API_VERSION: Final = "cloudless.dev/v1"
 KINDS: Final = tuple(kind.name for kind in (resources.WORKLOAD, *resources.KINDS, resources.NODE, resources.NAMESPACE))
@@ -35,7 +36,7 @@ Kind = Literal[
 ]  # fmt: skip
 
 
-@dataclass(frozen=True)
+@quick_frozen
 class Type:
     """How a value is written. `cls` is the enum of a choice or the dataclass of an object. `item` is the item type of a
     list, or of a map whose values may be numbers."""
@@ -45,7 +46,7 @@ class Type:
     item: Type | None = None
 
 
-@dataclass(frozen=True)
+@quick_frozen
 class Field:
     """`key` is the manifest's spelling, `snake` an accepted alternative, and `attribute` the dataclass's name."""
 
@@ -130,7 +131,7 @@ def snake(key: str) -> str:
 
 @cache
 def fields(cls: Any) -> tuple[Field, ...]:
-    hints = typing.get_type_hints(cls)
+    hints = field_hints(cls)
     rows = []
     for field in dataclasses.fields(cls):
         hint, optional = _unwrap(hints[field.name])

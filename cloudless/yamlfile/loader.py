@@ -13,7 +13,6 @@ from typing import Any, Final
 
 import yaml
 
-from cloudless.yamlfile import pasted
 from cloudless.yamlfile.problem import Problem
 
 BYTES_MAX: Final = 16 * 2**20
@@ -108,6 +107,8 @@ def load(
     except _Refused as refused:
         composer.problems.append(refused.problem)
     except yaml.MarkedYAMLError as error:
+        from cloudless.yamlfile import pasted
+
         composer.problems.append(pasted.syntax_error_cause(text, _syntax(error, file)))
     except yaml.YAMLError as error:
         message = str(getattr(error, "reason", "") or error).splitlines()[0]
@@ -254,6 +255,8 @@ class _Composer:
         # libyaml gives '' for the style of a plain scalar, the Python parser None.
         plain = not event.style and event.tag not in ("!", _STR_TAG)
         if plain and length > len(event.value):
+            from cloudless.yamlfile import pasted
+
             follows_key = bool(self._stack) and self._stack[-1].key is not None and self._stack[-1].key_at[0] == line
             if problem := pasted.misplaced_space(self.file, line, column, event.value, follows_key=follows_key):
                 raise _Refused(problem)

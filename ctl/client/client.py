@@ -24,7 +24,6 @@ class Client(Transport):
 
 def gather(functions: Iterable[Callable[[], Any]], *, threads: int = 16) -> list[Any]:
     """Runs the calls concurrently. Returns each result, or the CloudlessError that it raised, in order."""
-    from concurrent.futures import ThreadPoolExecutor
 
     def run(function: Callable[[], Any]) -> Any:
         try:
@@ -32,8 +31,13 @@ def gather(functions: Iterable[Callable[[], Any]], *, threads: int = 16) -> list
         except CloudlessError as error:
             return error
 
+    calls = list(functions)
+    if len(calls) <= 1:
+        return list(map(run, calls))
+    from concurrent.futures import ThreadPoolExecutor
+
     with ThreadPoolExecutor(threads) as pool:
-        return list(pool.map(run, functions))
+        return list(pool.map(run, calls))
 
 
 def gather_all(functions: Iterable[Callable[[], Any]]) -> list[Any]:

@@ -25,8 +25,6 @@ from cloudless.ctl.output.errors import naming
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
-from cloudless.ctl.resources.workload import image_volumes
-from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.deployed import compose_updates
 from cloudless.deployed.compose_requests import split_apps
@@ -177,6 +175,9 @@ def apply(
     if not server:
         deployed.remove_former_routes(read)
     if wait and not suffix:
+        from cloudless.ctl.resources.workload import image_volumes
+        from cloudless.ctl.resources.workload import wait as waiting
+
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:
             done = partial(waiting.print_available, app) if format == "table" else lambda _: None

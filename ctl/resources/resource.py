@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import importlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -29,8 +30,7 @@ class TableContext:
 Cell = Callable[[Any, TableContext], str]
 
 
-@dataclass(frozen=True)
-class Column:
+class Column(NamedTuple):
     header: str
     cell: Cell
     wide: bool = False
@@ -41,7 +41,7 @@ class Put(Protocol):
         """Writes documents of one kind and returns the response to each. Raises the first CloudlessError."""
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True, eq=False, repr=False)
 class Resource:
     """A resource type. An item is one of its protobuf records. `standard` builds this for a registered kind."""
 
@@ -91,6 +91,11 @@ class Resource:
         if with_namespace and self.namespaced:
             columns.insert(0, Column("NAMESPACE", lambda item, _: self.namespace(item)))
         return [c.header for c in columns], [[c.cell(item, at) or "-" for c in columns] for item in items]
+
+
+def described_in(module: str) -> Callable[[App, Any], Iterator[str]]:
+    """That module's `describe`, imported on first use: it draws on other types, which a listing does not need."""
+    return lambda app, item: importlib.import_module(module).describe(app, item)
 
 
 def default_namespace(app: App, kind: Kind) -> str:

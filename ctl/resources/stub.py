@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
@@ -34,8 +34,7 @@ class Query:
         )
 
 
-@dataclass(frozen=True)
-class Watch:
+class Watch(NamedTuple):
     """A watch RPC. `request` takes a query and the revision to start from. `item` is the response field with the
     changed record, and `deleted` returns the name of a deleted one."""
 

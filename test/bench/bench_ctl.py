@@ -1,36 +1,91 @@
-"""Measures the run time of `cloudlessctl get nodes`, compared with the start time of the bare interpreter."""
+"""Times everyday `cloudlessctl` commands as whole processes, in turns with the last release.
+
+Both have compiled bytecode, use the same interpreter and libraries, and call the same coordinator. The first row
+is a lower bound: it only imports those libraries. Takes under a minute.
+
+    .venv/bin/python test/bench/bench_ctl.py [--rounds 21]
+"""
 
 from __future__ import annotations
 
+import argparse
+import os
+import resource
 import subprocess
 import sys
 import tempfile
+import time
+from collections import defaultdict
 from pathlib import Path
 
-from cloudless.dev.bench import Report, timed_ms
+from cloudless.dev.bench import Report, sample, timed_ms
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.testing import last_release
+from cloudless.testing.fabric import running_fabric
 
-RUNS = 15
+# Each command, and its target ratio if it has one.
+COMMANDS = {"get nodes": 0.7, "get workloads": 0, "get services": 0, "logs one": 0, "apply -f one.yaml": 0}
+LIBRARIES = """
+import gc, os; gc.disable()
+import cloudless.ctl.cli.preload
+from cloudless.host.deferred_imports import deferred
+with deferred("asyncio", "grpc.aio", "calendar", "google.protobuf.internal.python_message"):
+    import grpc._channel, hashlib, yaml, cloudless.api.v1.control_pb2
+os._exit(0)
+"""
+MANIFEST = """
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {name: one}
+spec: {containers: [{name: main, process: [/bin/sleep, "1000"]}]}
+"""
+
+
+def children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def run_ms(fabric: LocalFabric, programs: Path, command: str) -> tuple[float, float]:
+    """The wall time and the CPU time."""
+    argv = [str(programs / "cloudlessctl"), *command.split()]
+    environment = {**os.environ, "CLOUDLESS_CONFIG": str(fabric.context_file)}
+    cpu_s, began_s = children_cpu_s(), time.perf_counter()
+    subprocess.run(argv, env=environment, cwd=fabric.directory, capture_output=True, check=True)
+    return 1000 * (time.perf_counter() - began_s), 1000 * (children_cpu_s() - cpu_s)
+
+
+def compare(report: Report, fabric: LocalFabric, release: Path, command: str, rounds: int) -> None:
+    runs: defaultdict[Path, list[tuple[float, float]]] = defaultdict(list)
+    for _ in range(1 + rounds):  # the first warms the caches
+        for programs in (release, fabric.programs):
+            runs[programs].append(run_ms(fabric, programs, command))
+    base, base_cpu = map(sample, zip(*runs[release][1:], strict=True))
+    ours, our_cpu = map(sample, zip(*runs[fabric.programs][1:], strict=True))
+    limit = COMMANDS[command]
+    bar = f"at most {limit}" if limit else ""
+    report.row(f"{command}: {last_release.COMMIT}", base)
+    report.row(f"{command}: this tree", ours, base=base, bar=bar, met=ours.median <= limit * base.median)
+    report.row(f"{command}: this tree, CPU", our_cpu, base=base_cpu)
 
 
 def main() -> None:
-    report = Report("ctl", "cloudlessctl as a whole process")
-    with tempfile.TemporaryDirectory() as scratch:
-        fabric = LocalFabric(Path(scratch), tag="clbench")
-        try:
-            fabric.start_coordinator()
-            plan = AgentPlan(name="n1", index=1, runtimes=("process",))
-            fabric.start_agent(plan)
-            fabric.wait_for(fabric.ready_nodes, what="a ready node", timeout_s=30)
-            bare = timed_ms(lambda: subprocess.run([sys.executable, "-c", "pass"], check=True), runs=RUNS)
-            grpc = timed_ms(lambda: subprocess.run([sys.executable, "-c", "import grpc"], check=True), runs=RUNS)
-            nodes = timed_ms(lambda: fabric.ctl("get", "nodes"), runs=RUNS)
-            report.row("python -c pass", bare)
-            report.row("python -c 'import grpc'", grpc)
-            report.row("cloudlessctl get nodes", nodes, base=grpc, bar="under 300 ms", met=nodes.median < 300)
-        finally:
-            fabric.stop("agent-n1")
-            fabric.stop("coordinator")
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rounds", type=int, default=21)
+    rounds = parser.parse_args().rounds
+    release = last_release.compiled_programs()
+    report = Report("ctl", "cloudlessctl as a whole process; ratios are to the last release")
+    plan = AgentPlan(name="n1", index=1, runtimes=("process",))
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        running_fabric(Path(scratch), tag="clbench", agents=[plan], with_containerd=False) as fabric,
+    ):
+        (fabric.directory / "one.yaml").write_text(MANIFEST)
+        run_ms(fabric, fabric.programs, "apply -f one.yaml --wait")
+        floor = timed_ms(lambda: subprocess.run([sys.executable, "-c", LIBRARIES], check=True), runs=rounds)
+        report.row("import of Typer, gRPC, PyYAML and the messages", floor)
+        for command in COMMANDS:
+            compare(report, fabric, release, command, rounds)
     report.write()
 
 

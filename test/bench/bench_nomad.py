@@ -2,9 +2,9 @@
 
 A start lasts from launching the CLI until every process has sent a datagram. The two take turns. Everything runs in
 PID and network namespaces that have only loopback, and Nomad's update check and cloud fingerprinters are off.
-Needs root; takes under four minutes.
+Needs root; takes under four minutes, and `--part one` about one.
 
-    .venv/bin/python test/bench/bench_nomad.py [--part memory|start|silence] [--rounds 9]
+    .venv/bin/python test/bench/bench_nomad.py [--part memory|one|fifty|silence] [--rounds 9]
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from cloudless.dev.peers import conda_program
 from cloudless.testing.fabric import running_fabric
 
 NODES = ("n1", "n2", "n3")
-PARTS = ("memory", "start", "silence")
+PARTS = ("memory", "one", "fifty", "silence")
 STABLE_S = 100  # our failure detector trusts a link after 90 s
 NOMAD_CGROUPS = ("nomad.slice", "*/nomad")
 
@@ -214,20 +214,20 @@ def memory(report: Report, systems: list[System]) -> None:
         compare(report, what, "MiB", figures)
 
 
-def start(report: Report, systems: list[System], rounds: int) -> None:
+def start(report: Report, systems: list[System], *, replicas: int, warm: int, counted: int, limit: float = 0) -> None:
     added: dict[str, list[float]] = {system.name: [] for system in systems}
-    for replicas, warm, counted, limit in ((1, len(NODES), rounds, 1.0), (50, 0, max(1, rounds // 4), 0)):
-        times: dict[str, list[float]] = {system.name: [] for system in systems}
-        for _ in range(warm + counted):
-            for system in systems:
-                job, processes, before_mib = Job(system, replicas), len(psutil.pids()), proportional_mib()
-                times[system.name].append(job.start_ms())
-                time.sleep(0.3)
-                if replicas > 1:
-                    added[system.name].append((proportional_mib() - before_mib) / replicas)
-                job.remove(processes=processes)
-        compare(report, f"CLI to {replicas} running", "ms", {name: ms[warm:] for name, ms in times.items()}, limit)
-    compare(report, "memory for each of 50", "MiB", added)
+    times: dict[str, list[float]] = {system.name: [] for system in systems}
+    for _ in range(warm + counted):
+        for system in systems:
+            job, processes, before_mib = Job(system, replicas), len(psutil.pids()), proportional_mib()
+            times[system.name].append(job.start_ms())
+            time.sleep(0.3)
+            if replicas > 1:
+                added[system.name].append((proportional_mib() - before_mib) / replicas)
+            job.remove(processes=processes)
+    compare(report, f"CLI to {replicas} running", "ms", {name: ms[warm:] for name, ms in times.items()}, limit)
+    if replicas > 1:
+        compare(report, f"memory for each of {replicas}", "MiB", added)
 
 
 def silence(report: Report, systems: list[System], stable_at: float) -> None:
@@ -269,8 +269,10 @@ def measure(program: str, parts: list[str], rounds: int) -> None:
             systems: list[System] = [nomad, Ours(fabric)]
             if "memory" in parts:
                 memory(report, systems)
-            if "start" in parts:
-                start(report, systems, rounds)
+            if "one" in parts:
+                start(report, systems, replicas=1, warm=len(NODES), counted=rounds, limit=1.0)
+            if "fifty" in parts:
+                start(report, systems, replicas=50, warm=0, counted=max(1, rounds // 4))
             if "silence" in parts:
                 silence(report, systems, stable_at)
         for mount in psutil.disk_partitions(all=True):  # the secrets directories of Nomad's tasks

@@ -19,7 +19,9 @@ from typing import Any, Final, Literal, Union
 from google.protobuf.descriptor import EnumDescriptor
 
 from cloudless.core.model import FilterRejection
+from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import WorkloadSpec
+from cloudless.core.type_hints import field_hints
 
 Kind = Literal["scalar", "enum", "message", "messages", "scalars", "map", "oneof"]
 
@@ -29,7 +31,7 @@ Kind = Literal["scalar", "enum", "message", "messages", "scalars", "map", "oneof
 SHARED: Final = (WorkloadSpec, FilterRejection)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@quick_frozen
 class Field:
     """A field of a class and its counterpart in the message. `cls` is the enum or the nested message's class. For a
     oneof, `descriptor` is the oneof's and `parts` are its fields."""
@@ -44,7 +46,7 @@ class Field:
 
 def fields(cls: type, descriptor: Any) -> Iterator[Field]:
     """In the order of the class. Raises TypeError when the two shapes do not match."""
-    hints = typing.get_type_hints(cls)
+    hints = field_hints(cls)
     for field in dataclasses.fields(cls):
         name, hint = field.name, hints[field.name]
         classes = [each for each in typing.get_args(hint) if each is not type(None)] if _is_union(hint) else [hint]

@@ -10,7 +10,6 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.app import updates
-from cloudless.ctl.resources.app.git import git_lines
 from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
@@ -42,6 +41,8 @@ def _status(item: Any) -> dict[str, Any]:
 
 
 def _describe(app: App, item: Any) -> Iterator[str]:
+    from cloudless.ctl.resources.app.git import git_lines
+
     revision, status = current(item), item.status
     yield from metadata_lines(item)
     yield pair("Status", ": ".join(filter(None, (status.phase, status.message))))

@@ -9,7 +9,6 @@ from cloudless.api.v1 import app_update_pb2 as pb
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, pair
-from cloudless.resources.app.updates import KEEP, SETTLE_MS, TIMEOUT_MS, activity, is_running
 
 
 def change(image: Any) -> str:
@@ -23,6 +22,8 @@ def column(state: Any) -> str:
 
 
 def policy_text(policy: Any) -> str:
+    from cloudless.resources.app.updates import KEEP, SETTLE_MS, TIMEOUT_MS
+
     verb = "reports new images" if policy.report_only else "updates"
     parts = [
         f"{verb} at '{policy.schedule}' {policy.time_zone or 'UTC'}" if policy.schedule else "updates on request",
@@ -36,6 +37,8 @@ def policy_text(policy: Any) -> str:
 
 def next_steps(update: Any, name: str, namespace: str) -> Iterator[str]:
     """The commands that lead from an ended update to the states that it has left."""
+    from cloudless.resources.app.updates import is_running
+
     scope = "" if namespace == "default" else f" -n {namespace}"
     if update.phase == pb.APP_UPDATE_PHASE_ABORTED and "snapshot" in update.cause:
         yield f"to leave out a volume: cloudlessctl app update-policy {name} --exclude-volume VOLUME{scope}"
@@ -58,6 +61,8 @@ def next_steps(update: Any, name: str, namespace: str) -> Iterator[str]:
 
 
 def update_lines(item: Any, now_ms: int) -> Iterator[str]:
+    from cloudless.resources.app.updates import activity
+
     state = item.update
     yield pair("Updates", policy_text(item.spec.updates))
     if state.checked_at_ms:

@@ -11,7 +11,6 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.bucket import snapshots
-from cloudless.ctl.resources.bucket.health import describe_health
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import block, labels, metadata_lines, pair
 from cloudless.ctl.resources.replica.calls import list_workloads
@@ -50,6 +49,8 @@ def _status(bucket: Any) -> dict[str, Any]:
 
 
 def _describe(app: App, bucket: Any) -> Iterator[str]:
+    from cloudless.ctl.resources.bucket.health import describe_health
+
     namespace, name, spec, status = bucket.metadata.namespace, bucket.metadata.name, bucket.spec, bucket.status
     yield from metadata_lines(bucket)
     yield pair("Class", spec.storage_class)

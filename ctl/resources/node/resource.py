@@ -12,10 +12,9 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.cells import labels, rough_bytes, rough_cpu
-from cloudless.ctl.resources.node import chunks, device
-from cloudless.ctl.resources.node.describe import describe
+from cloudless.ctl.resources.node import device
 from cloudless.ctl.resources.node.device import node_status
-from cloudless.ctl.resources.resource import Column, Query, Resource, Watch
+from cloudless.ctl.resources.resource import Column, Query, Resource, Watch, described_in
 from cloudless.errors import NotFound
 
 
@@ -29,6 +28,8 @@ def _get_node(app: App, name: str) -> Any:
 
 
 def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
+    from cloudless.ctl.resources.node import chunks
+
     with suppress(NotFound):  # the removal reports that
         chunks.refuse_last_copy(name, chunks.held_chunks(app, exact_node(app, name).node, current=True))
     app.client.call("Node", "RemoveNode", control_pb2.RemoveNodeRequest(id=name, force=force), write=True)
@@ -84,7 +85,7 @@ NODE: Final = Resource(
     _list_nodes,
     _get_node,
     lambda v: v.node.id,
-    describe,
+    described_in("cloudless.ctl.resources.node.describe"),
     delete=_remove_node,
     deleted_word="removed",
     watch=Watch(

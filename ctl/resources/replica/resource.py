@@ -8,9 +8,8 @@ from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
-from cloudless.ctl.resources.replica.describe import describe
 from cloudless.ctl.resources.replica.status import away, port, replica_status, restarts
-from cloudless.ctl.resources.resource import Column, Query, Resource, Watch
+from cloudless.ctl.resources.resource import Column, Query, Resource, Watch, described_in
 
 
 def _list_replicas(app: App, query: Query) -> tuple[list[Any], int]:
@@ -47,7 +46,7 @@ REPLICA: Final = Resource(
     _list_replicas,
     _get_replica,
     lambda r: r.id,
-    describe,
+    described_in("cloudless.ctl.resources.replica.describe"),
     namespace=lambda r: r.namespace,
     unreachable_nodes=away,
     delete=_delete_replica,

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
 from cloudless.client._workload_status import failure, is_available, is_sleeping
-from cloudless.core.sleep import SLEEP, WAKE_TIMEOUT_S
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.calls import get_workload
 
@@ -18,6 +17,8 @@ def wake(app: App, workload: Any) -> bool:
     """Returns whether it slept. The wait also ends if the start fails; the caller then finds no running replica."""
     if not is_sleeping(workload):
         return False
+    from cloudless.core.sleep import SLEEP, WAKE_TIMEOUT_S
+
     namespace, name = workload.metadata.namespace, workload.metadata.name
     app.note(f"note: waking workload/{name}")
     request = control_pb2.StartWorkloadsRequest(namespace=namespace, names=[name], reason=SLEEP)

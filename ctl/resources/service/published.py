@@ -9,7 +9,6 @@ from itertools import islice
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, discovery_pb2
-from cloudless.core.service import WILDCARDS
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.errors import FailedPrecondition, PermissionDenied
@@ -120,6 +119,8 @@ def _nodes(app: App) -> dict[str, Any]:
 
 def _places(service: Any, at: int, nodes: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     """Node, address and problem."""
+    from cloudless.core.service import WILDCARDS
+
     bound = service.spec.ports[at].node_address
     for node_id, problem in states_of(service, at):
         if bound not in ("", *WILDCARDS) or node_id not in nodes:

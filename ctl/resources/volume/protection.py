@@ -15,8 +15,6 @@ from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
-from cloudless.resources.volume.policy import KEEP
-from cloudless.resources.volume.standby import INTERVAL_MS
 from cloudless.wording import counted
 
 _SNAPSHOTS_SHOWN: Final = 5
@@ -59,6 +57,8 @@ def describe_transfer(volume: Any, now_ms: int) -> Iterator[str]:
 
 
 def describe_standby(volume: Any, now_ms: int) -> Iterator[str]:
+    from cloudless.resources.volume.standby import INTERVAL_MS
+
     standby = volume.status.standby
     if standby.synced_at_ms:
         every = format_duration(volume.spec.standby.interval_ms or INTERVAL_MS)
@@ -74,6 +74,8 @@ def describe_standby(volume: Any, now_ms: int) -> Iterator[str]:
 
 
 def describe_snapshots(app: App, volume: Any) -> Iterator[str]:
+    from cloudless.resources.volume.policy import KEEP
+
     spec, now_ms = volume.spec, app.clock.now_ms()
     policy = volume.status.snapshots if volume.status.schedule else spec.snapshots
     to, check = policy.destination, volume.status.check

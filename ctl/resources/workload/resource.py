@@ -9,11 +9,10 @@ from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.resources import kinds
-from cloudless.ctl.resources.resource import Column, Query, Resource
+from cloudless.ctl.resources.resource import Column, Query, Resource, described_in
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, to_manifest, with_revision
 from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.workload import status
-from cloudless.ctl.resources.workload.describe import describe
 
 _STUB: Final = Stub(kinds.WORKLOAD, "Workload", control_pb2, put_verb="Update")
 
@@ -45,7 +44,9 @@ _COLUMNS: Final = (
     Column("MESSAGE", lambda w, _: w.status.message, wide=True),
 )
 # `apply` writes workloads in batches instead of through `put`.
-_ALL: Final = replace(standard(_STUB, _COLUMNS, describe=describe), data=_data, put=None)
+_ALL: Final = replace(
+    standard(_STUB, _COLUMNS, describe=described_in("cloudless.ctl.resources.workload.describe")), data=_data, put=None
+)
 
 
 def _of_type(type: str) -> Resource:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.client._workload_status import can_complete as can_complete
 from cloudless.client._workload_status import failure as failure
@@ -12,7 +12,9 @@ from cloudless.client._workload_status import is_complete as is_complete
 from cloudless.client._workload_status import is_stopped
 from cloudless.client._workload_status import newest_run as newest_run
 from cloudless.ctl.output.formats import field_word
-from cloudless.problems.model import Facts, Problem
+
+if TYPE_CHECKING:
+    from cloudless.problems.model import Problem
 
 RUN_TYPES: Final = ("job", "cron")
 
@@ -29,6 +31,7 @@ def pending_command(workload: Any) -> str:
 
 def problem(workload: Any, now_ms: int) -> Problem | None:
     from cloudless.problems.find import find_problems  # its rules load the messages of every kind
+    from cloudless.problems.model import Facts
 
     return next(iter(find_problems(Facts(now_ms, workloads=[workload]))), None)
 

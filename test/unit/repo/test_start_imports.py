@@ -46,6 +46,7 @@ def test_the_agent_imports_no_unused_feature():
 
 def test_applying_a_workload_imports_no_other_kind():
     kinds = ("ingress", "workflow", "bucket", "volume", "volumesnapshot", "autoscaler", "networkpolicy", "configmap")
+    kinds += ("policy", "secret", "service")
     packages = [f"cloudless.{side}resources.{kind}" for kind in kinds for side in ("", "ctl.")]
     others = ("cloudless.manifest.foreign", "cloudless.console", "textual", "cryptography", "structlog", "asyncio")
     assert imported(APPLY, *LIBRARIES.split(), *packages, *others) == []

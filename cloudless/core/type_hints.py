@@ -1,0 +1,34 @@
+"""Resolves the field types of dataclasses, for the modules that derive schemas and codecs from them."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+import typing
+from functools import cache
+from types import SimpleNamespace
+from typing import Any
+
+
+def field_hints(cls: type, *, include_extras: bool = False) -> dict[str, Any]:
+    """Like `typing.get_type_hints`, which compiles the text of every field on every call. That is slow for a command:
+    a workload has hundreds of fields, and few distinct types. A type may use only the names of its module."""
+    if any(dataclasses.is_dataclass(base) for base in cls.__bases__):  # its fields may come from several modules
+        return typing.get_type_hints(cls, include_extras=include_extras)
+    resolve: Any = _with_extras if include_extras else _without_extras
+    return {field.name: resolve(field.type, cls.__module__) for field in dataclasses.fields(cls)}
+
+
+@cache
+def _with_extras(annotation: Any, module: str) -> Any:
+    return _evaluate(annotation, module, include_extras=True)
+
+
+@cache
+def _without_extras(annotation: Any, module: str) -> Any:
+    return _evaluate(_with_extras(annotation, module), module, include_extras=False)
+
+
+def _evaluate(annotation: Any, module: str, *, include_extras: bool) -> Any:
+    holder = SimpleNamespace(__annotations__={"field": annotation})
+    return typing.get_type_hints(holder, vars(sys.modules[module]), include_extras=include_extras)["field"]
