@@ -399,6 +399,7 @@ async def test_a_failed_item_is_named_and_a_rerun_forgets_the_exit_steps(ctl: Ct
     await ctl("apply -f -", stdin=HEAD + spec)
     said = (await ctl("run workflow/w --wait", code=1)).err
     assert 'failed at a: Bad: item 1 ("bad"): ' in said
+    assert "1 of 2 done, 1 failed" in said
     assert "tidy: succeeded" in said
     assert ":exit" not in said + (await ctl("describe run/1")).out + (await ctl("workflow history 1")).out
     await ctl("workflow pool db --slots 0")

@@ -58,6 +58,12 @@ def test_pools_sensors_and_dataset_starts_work_under_faults():
     assert dict(outcome.counts)["runs by partition"]
 
 
+def test_files_large_outputs_and_intervals_reach_their_job_under_faults():
+    outcome = run_seed(0, profile=Profile(dataflow=True, fault_phase_s=25.0, stalls=0.0, start_pause_s=10.0))
+    assert outcome.violation == ""
+    assert dict(outcome.counts)["merges"]
+
+
 def test_only_greedy_and_quota_limited_namespaces_are_refused():
     outcome = run_seed(0, profile=Profile(neighbours=True, fault_phase_s=15.0, stalls=0.0, start_pause_s=4.0))
     assert outcome.violation == ""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import step_job_pb2 as pb
@@ -16,11 +15,7 @@ from cloudless.coordinator.workflows.jobs import logs, reports
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on
 from cloudless.coordinator.workflows.jobs.state import StepLog
 from cloudless.coordinator.workflows.runs import inputs
-from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
-from cloudless.errors import FailedPrecondition
-from cloudless.workflow.engine.run import ancestry, task_input
-from cloudless.workflow.engine.values import json_values
 
 
 class StepJobs(BaseHandlers):
@@ -31,20 +26,12 @@ class StepJobs(BaseHandlers):
     async def GetStepInput(self, request: pb.GetStepInputRequest, context: Any) -> pb.GetStepInputResponse:
         node_id = await self._node(request)
         replica, step = attempt_on(self._backend.state, node_id, request.replica_id)
-        live = engine_of(self._backend).live(replica.namespace, step.run)
-        token = None if live is None else live[1].tokens.get(step.token)
-        if live is None or token is None or token.attempt != step.attempt:
-            raise FailedPrecondition("the attempt has ended", reason="AttemptEnded")
+        engine = engine_of(self._backend)
+        attempt = inputs.attempt_of(engine, replica.namespace, step)
         if request.check_only:
             return pb.GetStepInputResponse()
-        engine, (version, run) = engine_of(self._backend), live
-        text = json_values.encode(json_values.decode(task_input(run, token))["input"])
-        response = pb.GetStepInputResponse(input=await inputs.whole(engine, run, token, text))
-        nodes, scopes = graph_of(version).nodes, list(ancestry(run.tokens, token.parent))
-        for source in nodes[token.node].files:
-            found = await engine.store.tables.read(partial(inputs.files_of, run_id=run.id, node=source, scopes=scopes))
-            response.files.update({nodes[source].name: ""} | found)
-        return response
+        text, files = await inputs.of_job(engine, *attempt)
+        return pb.GetStepInputResponse(input=text, files=files)
 
     async def ReportStepResult(self, request: pb.ReportStepResultRequest, context: Any) -> pb.ReportStepResultResponse:
         await reports.report(engine_of(self._backend), await self._node(request), from_proto(request, StepResult))

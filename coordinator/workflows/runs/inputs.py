@@ -10,14 +10,37 @@ from functools import partial
 from typing import Final
 
 from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
+from cloudless.core.spec import StepAttempt
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow.engine import events, large_inputs
+from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.history import Type
-from cloudless.workflow.engine.run import Failure, Role, Run, Token
-from cloudless.workflow.engine.values import large
+from cloudless.workflow.engine.run import Failure, Role, Run, Token, ancestry, task_input
+from cloudless.workflow.engine.values import json_values, large
 
 _PAGE: Final = 200
+
+
+def attempt_of(engine: RunEngine, namespace: str, step: StepAttempt) -> tuple[Graph, Run, Token]:
+    """Raises FailedPrecondition (AttemptEnded)."""
+    live = engine.live(namespace, step.run)
+    token = None if live is None else live[1].tokens.get(step.token)
+    if live is None or token is None or token.attempt != step.attempt:
+        raise FailedPrecondition("the attempt has ended", reason="AttemptEnded")
+    return graph_of(live[0]), live[1], token
+
+
+async def of_job(engine: RunEngine, graph: Graph, run: Run, token: Token) -> tuple[str, dict[str, str]]:
+    """A job's input, and the `s3://` prefixes of its files by directory. Raises what `whole` does."""
+    text = await whole(engine, run, token, json_values.encode(json_values.decode(task_input(run, token))["input"]))
+    files: dict[str, str] = {}
+    scopes = list(ancestry(run.tokens, token.parent))
+    for source in graph.nodes[token.node].files:
+        found = await engine.store.tables.read(partial(files_of, run_id=run.id, node=source, scopes=scopes))
+        files |= {graph.nodes[source].name: ""} | found
+    return text, files
 
 
 async def whole(engine: RunEngine, run: Run, token: Token, text: str) -> str:

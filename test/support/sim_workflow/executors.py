@@ -14,6 +14,7 @@ from cloudless.coordinator.workflows.runs.index import WORKER
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.core.spec import StepAttempt
 from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.testing.sim_workflow.dataflow import Dataflow
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR
 from cloudless.workflow.engine import events
@@ -32,6 +33,7 @@ class Executors:
         self.sent: dict[AttemptId, list[str]] = defaultdict(list)  # outputs
         self.acknowledged: list[tuple[AttemptId, str]] = []
         self.keys: dict[tuple[int, int], str] = {}  # the step key that was given with a task, by run and token
+        self.dataflow = Dataflow(fabric)
         self._fabric, self._tasks, self._counts = fabric, tasks, fabric.world.counts
         self._rng = random.Random(fabric.world.rng.getrandbits(64))
         self._taken: set[AttemptId] = set()
@@ -124,5 +126,8 @@ class Executors:
             event = events.Lose(step.token, step.attempt, "its node was lost")
         elif fate in ("fail", "decline"):
             event = self._failure(attempt, fate)
+        elif step.bucket:
+            event = await self.dataflow.work(step)
+            self.sent[attempt].append(event.output)
         await self._fabric.call(lambda engine: end_attempt(engine, NAMESPACE, step.run, event))
         self._counts["jobs run"] += 1

@@ -30,6 +30,7 @@ _BPMN: Final = replace(_CALM, bpmn=True, unreliable=0.1, fault_phase_s=6.0)
 _RACES: Final = replace(_CALM, coordinators=3, keys=1.0, unreliable=0.1, fault_phase_s=6.0)
 _OPERATED: Final = replace(_CALM, operators=True)
 _PIPELINES: Final = replace(_CALM, pipelines=True, start_pause_s=10.0, unreliable=0.1)
+_DATAFLOW: Final = replace(_CALM, dataflow=True, start_pause_s=10.0, unreliable=0.4)
 _NEIGHBOURS: Final = replace(_RACES, neighbours=True, start_pause_s=10.0)
 
 
@@ -162,6 +163,40 @@ MUTANTS: Final = (
         ("coordinator.workflows.triggers.partitions:_arrive", "complete.issuperset", "complete.intersection"),
         "too early or twice",
         _PIPELINES,
+    ),
+    Mutant(
+        "a rerun forgets the files of finished items",
+        (_RUN + "inputs:files_of", "dict(parts[earlier[-1]])", "{}"),
+        "a job gets wrong files",
+        _DATAFLOW,
+    ),
+    Mutant(
+        "a large list lacks the items from before a rerun",
+        (_CORE + "items:reference", "(*tally.earlier, body.id)", "(body.id,)"),
+        "a job gets wrong outputs",
+        _DATAFLOW,
+    ),
+    Mutant(
+        "a data interval follows the clock instead of the date",
+        (
+            _RUN + "starts:start",
+            "_interval_ms(transaction.state, version, date_ms)",
+            "_interval_ms(transaction.state, version, transaction.now_ms)",
+        ),
+        "a wrong data interval",
+        _DATAFLOW,
+    ),
+    Mutant(
+        "a rerun has no event",
+        (_RUN + "summaries:events", "in _EVENTS:", "in _EVENTS.keys() - {Type.RUN_RERUN}:"),
+        "has wrong events",
+        _DATAFLOW,
+    ),
+    Mutant(
+        "each change reports a wait again",
+        (_RUN + "summaries:_new_waits", "old.status is token.status", "False"),
+        "a wait is reported twice",
+        first=2,
     ),
     Mutant(
         "a namespace may take all live runs",

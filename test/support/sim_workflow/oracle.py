@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.state import EVENTS_MAX, State
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
@@ -23,6 +23,13 @@ from cloudless.workflow.engine.graph import Definition
 from cloudless.workflow.engine.history import HistoryRecord, Type
 
 LATE_MS: Final = 2000
+_RUN_EVENTS: Final[dict[str, str]] = {
+    Type.RUN_STARTED: "workflow.run_started",
+    Type.RUN_RERUN: "workflow.run_started",
+    Type.RUN_SUCCEEDED: "workflow.run_succeeded",
+    Type.RUN_FAILED: "workflow.run_failed",
+    Type.RUN_CANCELLED: "workflow.run_cancelled",
+}
 
 
 def check_timers(fabric: Fabric) -> None:
@@ -59,6 +66,7 @@ def check_runs(fabric: Fabric, users: Users, executors: Executors) -> None:
     _check_starts(fabric, users)
     _check_results(fabric, executors)
     _check_messages(fabric)
+    _check_run_events(fabric)
     assert not any(each.live_runs or each.retired for each in ledger.state.table(WorkflowVersion).values())
 
 
@@ -122,6 +130,20 @@ def _check_messages(fabric: Fabric) -> None:
     if not fabric.clock_jumped:
         own = (each for each in received if each[1].startswith("message/") and each[1] not in sent_by_runs)
         _once(own, "a message reaches a workflow twice")
+
+
+def _check_run_events(fabric: Fabric) -> None:
+    """Each start and end of a run is one event, in order. A wait is reported at most once for a step."""
+    ledger, events = fabric.ledger, list(fabric.ledger.state.events)
+    assert len(events) < EVENTS_MAX, "the seed has more events than the fabric keeps"
+    for run_id, history in ledger.history.items():
+        own = [each for each in events if each.metadata.get("run") == str(run_id)]
+        found = [each.type for each in own if each.type in _RUN_EVENTS.values()]
+        expected = [_RUN_EVENTS[each.type] for each in history if each.type in _RUN_EVENTS]
+        assert found == expected, f"run {run_id} has wrong events: {found}, not {expected}"
+        waits = [each.description for each in own if each.type == "workflow.run_waiting"]
+        _once(waits, "a wait is reported twice")
+        fabric.world.counts["waits reported"] += len(waits)
 
 
 async def check_members(fabric: Fabric) -> None:

@@ -39,6 +39,7 @@ class Profile:
     snapshot_entries: int = 100
     neighbours: bool = False  # other namespaces compete for a small pool of live runs
     pipelines: bool = False  # a pool, sensors and a dataset trigger
+    dataflow: bool = False  # files, large outputs and data intervals
 
 
 def draw(rng: random.Random) -> Profile:
@@ -57,4 +58,5 @@ def draw(rng: random.Random) -> Profile:
         fault_phase_s=rng.choice((40.0, 70.0)),  # a schedule is first due after a minute
         neighbours=rng.random() < 0.2,
         pipelines=rng.random() < 0.4,
+        dataflow=rng.random() < 0.3,
     )

@@ -84,6 +84,7 @@ async def _phases(fabric: Fabric) -> None:
             until_s, world.stalling = world.loop.time() + fabric.profile.fault_phase_s, True
             others = [neighbours.Neighbours(fabric).run(until_s)] if fabric.profile.neighbours else []
             others += [pipelines.run(fabric, until_s)] if fabric.profile.pipelines else []
+            others += [executors.dataflow.run(until_s)] if fabric.profile.dataflow else []
             await asyncio.gather(faults.run(until_s), users.run(until_s), *others)
             fabric.calm, world.stalling = True, False
             await users.deploy_all()  # without triggers

@@ -125,10 +125,10 @@ def _field(schema: dict[str, Any], path: list[str], *, required: bool) -> dict[s
 def _described(component: dict[str, Any], *, required: bool) -> dict[str, Any]:
     kind, choices = str(component.get("type")), [each.get("value") for each in _objects(component, "values")]
     found = {
-        "type": ["number", "string"] if component.get("serializeToString") else _TYPES.get(kind),
-        "enum": kind in ("radio", "select") and choices,
+        "type": _TYPES.get(kind),
+        "enum": [True] if kind == "checkbox" and required else kind in ("radio", "select") and choices,
         "items": kind in ("checklist", "taglist") and choices and {"enum": choices},
-        "const": kind == "checkbox" and required,
+        "uniqueItems": kind in ("checklist", "taglist") and bool(choices),
         "title": component.get("label"),
         "description": component.get("description"),
     }

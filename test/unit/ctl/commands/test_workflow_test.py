@@ -42,3 +42,9 @@ def test_the_drawings_of_a_directory_are_named_but_not_applied(ctl, tmp_path):
     (folder / "w.yaml").write_text((MANUAL.parents[1] / "config/examples/workflows/payment.yaml").read_text())
     beside = ctl("workflow", "validate", str(folder))
     assert (beside.code, "order.bpmn" in beside.err) == (0, True)
+
+
+def test_a_python_program_is_not_read_as_yaml(ctl, tmp_path):
+    (tmp_path / "flow.py").write_text("def main():\n    print({1: 2})\n")
+    refused = ctl("workflow", "validate", str(tmp_path / "flow.py"))
+    assert (refused.code, "is a Python program" in refused.err) == (2, True)
