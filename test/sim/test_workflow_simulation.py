@@ -13,6 +13,7 @@ from cloudless.testing.sim_workflow.mutants import MUTANTS, hunt
 from cloudless.testing.sim_workflow.profile import Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
 from cloudless.testing.workflow import bpmn
+from cloudless.testing.workflow.manifests import spec_of
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.variables import timestamp
 
@@ -112,6 +113,17 @@ def test_loops_without_end_delay_neither_another_run_nor_their_cancellation(name
         assert any(run.phase == "Running" or not run.expires_ms for run in fabric.ledger.runs.values())
 
     assert run_seed(0, profile=CALM, script=script).violation == ""
+
+
+def test_the_retries_of_a_wait_are_not_reported():
+    async def script(fabric):
+        await fabric.deploy("w", spec_of("a, wait: {message: m}, timeout: 1s, retry: {maxRetries: 2, delay: 1s}"))
+        await start(fabric, "w")
+        await asyncio.sleep(20)
+        found = [each.type for each in fabric.ledger.state.events if each.type.startswith("workflow.run_")]
+        assert found == ["workflow.run_started", "workflow.run_waiting", "workflow.run_failed"]
+
+    assert run_seed(0, profile=Profile(coordinators=1, faults=(), stalls=0.0), script=script).violation == ""
 
 
 def test_a_flood_of_timers_does_not_delay_those_of_another_namespace(monkeypatch):

@@ -77,7 +77,7 @@ def _new_waits(graph: Graph, before: Run | None, run: Run) -> Iterator[str]:
         node = graph.nodes[token.node]
         if sensors.is_waiting(node, token):
             yield f"a sensor at step {node.id}"
-        elif token.status is Status.WAITING:
+        elif token.status is Status.WAITING and not token.failures:  # a wait step counts no attempts
             what = "a user" if node.wait is None else "a timer" if node.wait.message is None else "a message"
             yield f"{what} at step {node.id}"
 

@@ -133,7 +133,7 @@ def _check_messages(fabric: Fabric) -> None:
 
 
 def _check_run_events(fabric: Fabric) -> None:
-    """Each start and end of a run is one event, in order. A wait is reported at most once for a step."""
+    """Each start and end of a run is one event, in order. Only an operator makes a step's wait show twice."""
     ledger, events = fabric.ledger, list(fabric.ledger.state.events)
     assert len(events) < EVENTS_MAX, "the seed has more events than the fabric keeps"
     for run_id, history in ledger.history.items():
@@ -142,7 +142,8 @@ def _check_run_events(fabric: Fabric) -> None:
         expected = [_RUN_EVENTS[each.type] for each in history if each.type in _RUN_EVENTS]
         assert found == expected, f"run {run_id} has wrong events: {found}, not {expected}"
         waits = [each.description for each in own if each.type == "workflow.run_waiting"]
-        _once(waits, "a wait is reported twice")
+        if not any(each.type in (Type.INCIDENT_RESOLVED, Type.RUN_MIGRATED) for each in history):
+            _once(waits, "a wait is reported twice")
         fabric.world.counts["waits reported"] += len(waits)
 
 
