@@ -99,7 +99,7 @@ soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests
 chaos: setup-dev ## Real processes and containers: kill -9, full disks, broken logs, devices without power, cable or a third of their packets
 	@CHAOS_ROUNDS=50 OFFLINE_S=120 $(PY) -m pytest test/chaos test/integration/test_overlay.py -q --timeout 1200
 
-bench: setup-dev ## Figures beside a peer or the raw limit, as ratios [ONLY="name ..."]; JSON under build/bench
+bench: setup-dev ## Figures beside a peer or the raw limit, as ratios [ONLY="name ..."] [ARGS=options]; JSON under build/bench
 	@scripts/bench $(ONLY)
 
 docs: setup-dev ## Regenerate what is derived from the code: CLI reference, settings, examples

@@ -78,7 +78,9 @@ def cpu_s(pid: int, *, children: bool = False) -> float:
     """The CPU seconds that a process has used so far; with `children`, including those of the children it has
     reaped."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
-    return sum(map(int, fields[11 : 15 if children else 13])) / _TICKS
+    # The clock that clock_getcpuclockid(3) names. An idle process uses only a few of /proc's 10 ms ticks.
+    own_s = time.clock_gettime(~pid << 3 | 2)
+    return own_s + (sum(map(int, fields[13:15])) / _TICKS if children else 0)
 
 
 def bind(pid: int, cores: Iterable[int]) -> None:

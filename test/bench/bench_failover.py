@@ -22,6 +22,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +34,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.etcd.api import rpc_pb2, rpc_pb2_grpc
 from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric
+from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.etcd import EtcdMember, running_etcd
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "failover.json"
@@ -83,9 +85,8 @@ def summary(gaps: list[float]) -> dict[str, float]:
 
 
 class Ours:
-    def __init__(self, directory: Path) -> None:
-        self.fabric = LocalFabric(directory, tag="clfail")
-        self.fabric.start_coordinators(3)
+    def __init__(self, fabric: LocalFabric) -> None:
+        self.fabric = fabric
         context = contexts.load(self.fabric.context_file).get()
         self.client = Client(
             context.coordinators,
@@ -153,7 +154,6 @@ class Ours:
     def close(self) -> None:
         self.pulse.stop()
         self.client.close()
-        self.fabric.stop_together([self.fabric.coordinator_process(name) for name in self.fabric.coordinators()])
 
 
 class Etcd:
@@ -181,7 +181,7 @@ class Etcd:
         for member in self.members:
             argv = ["etcdctl", f"--endpoints={member.endpoint}", "endpoint", "status", "-w", "json"]
             done = subprocess.run(
-                argv, env={"ETCDCTL_API": "3", "PATH": "/usr/bin:/bin"}, capture_output=True, check=False
+                argv, env={"ETCDCTL_API": "3", "PATH": os.environ["PATH"]}, capture_output=True, check=False
             )
             if done.returncode == 0:
                 (row,) = json.loads(done.stdout)
@@ -211,8 +211,12 @@ def main() -> None:
     stops: list[float] = []
     transfers: list[float] = []
     try:
-        ours = Ours(directory / "ours")
-        try:
+        with (
+            running_fabric(
+                directory / "ours", tag="clfail", agents=(), with_containerd=False, coordinators=3
+            ) as fabric,
+            closing(Ours(fabric)) as ours,
+        ):
             with running_etcd(directory / "etcd", members=3) as members:
                 etcd = Etcd(members)
                 for _ in range(options.rounds):
@@ -222,8 +226,6 @@ def main() -> None:
             for _ in range(max(3, options.rounds // 2)):
                 stops.append(ours.stopped())
                 transfers.append(ours.transferred())
-        finally:
-            ours.close()
     finally:
         shutil.rmtree(directory)
     result: dict[str, Any] = {

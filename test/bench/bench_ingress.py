@@ -28,6 +28,7 @@ from cloudless.agent.ingress import processes
 from cloudless.agent.runtime.process import memory
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.dev.peers import require
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing import last_release
 from cloudless.testing.addresses import free_port
@@ -178,6 +179,7 @@ async def _echoes(websocket: aiohttp.ClientWebSocketResponse) -> bool:
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as place:
         if os.environ.get("PEERS"):
+            require({"caddy": "caddy"})
             asyncio.run(choice(Path(place)))
         elif os.environ.get("RELEASE"):
             beside_release(Path(place))

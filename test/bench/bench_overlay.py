@@ -1,8 +1,8 @@
 """Measures TCP, UDP and round trips between two directly connected hosts (network namespaces). Needs root.
 
-It compares the bare link, vxlan, and this mesh with and without its fast path. It adds nebula, wireguard-go and tinc if
-they are installed (`apt install --no-install-recommends nebula wireguard-go wireguard-tools tinc`). All run at once and
-are measured in alternating rounds, so that other load affects each equally.
+It compares the bare link, vxlan, and this mesh with and without its fast path. It adds nebula, wireguard-go and tinc,
+from PATH or unpacked from Debian's packages. All run at once and are measured in alternating rounds, so that other load
+affects each equally.
 
 .venv/bin/python test/bench/bench_overlay.py [--rounds 3] [--seconds 2] [--mtu 1280]
 """
@@ -158,9 +158,9 @@ def measure(bench: Bench, way: Way, seconds: float) -> dict[str, Any]:
 
 def report(ways: list[Way], found: dict[str, list[dict[str, Any]]]) -> None:
     """Ratios are relative to nebula if it is installed, and otherwise to the bare link."""
-    table = Report("overlay", "Between two hosts on one cable; ratios are to nebula")
     base = "nebula" if "nebula" in found else ways[0].name
     judged = base == "nebula"
+    table = Report("overlay", f"Between two hosts on one cable; ratios are to {base if judged else 'the bare link'}")
 
     def rows(what: str, unit: str, value: Callable[[dict[str, Any]], float], bar: str = "", limit: float = 0) -> None:
         figures = {way.name: sample([value(each) for each in found[way.name]], unit) for way in ways}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -15,6 +14,7 @@ from pathlib import Path
 import httpx
 
 from cloudless.dev.bench import RESULTS
+from cloudless.dev.peers import conda_program
 from cloudless.testing.addresses import free_port
 from cloudless.testing.airflow import server
 
@@ -38,17 +38,6 @@ def environment_with(name: str, requirement: str) -> Path:
         subprocess.run([str(prefix / "bin" / "pip"), "install", "-q", requirement], check=True)
         (prefix / "installed").touch()
     return prefix / "bin"
-
-
-def _temporal_program() -> str:
-    prefix = RESULTS.parent / "temporal"
-    if found := shutil.which("temporal") or shutil.which("temporal", path=prefix / "bin"):
-        return found
-    if not shutil.which("micromamba"):
-        sys.exit("this benchmark needs Temporal's CLI on PATH, or micromamba to install it from conda-forge")
-    create = ["micromamba", "create", "-y", "-q", "-p", str(prefix), "-c", "conda-forge", "temporalio-cli"]
-    subprocess.run(create, check=True)
-    return str(prefix / "bin" / "temporal")
 
 
 @contextmanager
@@ -77,7 +66,7 @@ def _until(ready: Callable[[], bool], what: str, log: Path) -> None:
 def running_temporal(directory: Path) -> Iterator[tuple[str, int]]:
     """Its address and process id. It syncs each commit, as a coordinator does."""
     directory.mkdir()
-    program, port, log = _temporal_program(), free_port(), directory / "server.log"
+    program, port, log = conda_program("temporal", "temporalio-cli"), free_port(), directory / "server.log"
     argv = [
         *(program, "server", "start-dev", "--headless", "--ip", "127.0.0.1", "--port", str(port)),
         *("--db-filename", str(directory / "temporal.db")),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import struct
 import subprocess
 from pathlib import Path
@@ -34,5 +35,5 @@ def etcd_commits(directory: Path, in_flight: int, seconds: float, leader: str) -
 def etcd_leader(endpoints: list[str]) -> str:
     """The endpoint (host:port) of the leader."""
     argv = ["etcdctl", f"--endpoints={','.join(endpoints)}", "endpoint", "status", "-w", "json"]
-    rows = json.loads(subprocess.check_output(argv, env={"ETCDCTL_API": "3", "PATH": "/usr/bin:/bin"}))
+    rows = json.loads(subprocess.check_output(argv, env={"ETCDCTL_API": "3", "PATH": os.environ["PATH"]}))
     return str(next(r["Endpoint"] for r in rows if r["Status"]["header"]["member_id"] == r["Status"]["leader"]))

@@ -160,6 +160,7 @@ def storage_fabric(
     coordinators: int = 1,
     coordinator_settings: dict[str, str] | None = None,
     agent_settings: dict[str, str] | None = None,
+    programs: Path | None = None,
 ) -> Iterator[StorageFabric]:
     """Ready for S3 requests. `agent_settings` are flags, such as {"owner-object-disk": "64Mi"}."""
     plans = [
@@ -182,5 +183,6 @@ def storage_fabric(
         coordinators=coordinators,
         coordinator_settings=coordinator_settings,
         in_process_ctl=True,
+        programs=programs,
     ) as local:
         yield StorageFabric(local, plans)
