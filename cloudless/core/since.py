@@ -15,8 +15,10 @@ from functools import cache
 from typing import Any, Final, TypeVar
 
 from cloudless.core.quick import quick_frozen
+from cloudless.core.remembered import remembered
 from cloudless.core.type_hints import field_hints
 
+C = TypeVar("C", bound=type)
 E = TypeVar("E", bound=type[Enum])
 
 # Up to this schema, each command has a function that computes its schema, and released logs fix the results. Later
@@ -24,6 +26,7 @@ E = TypeVar("E", bound=type[Enum])
 LAST_BY_FUNCTION: Final = 16
 
 _MEMBERS: Final[dict[type, dict[Any, int]]] = {}
+_RECURRING: Final[set[type]] = set()
 
 
 @quick_frozen
@@ -39,6 +42,12 @@ def members_since(schema: int, *names: str) -> Callable[[E], E]:
         return cls
 
     return declare
+
+
+def recurring(cls: C) -> C:
+    """Declares a large class whose values recur as the same object, so that `schema_used` visits each only once."""
+    _RECURRING.add(cls)
+    return cls
 
 
 def member_schema(member: Enum) -> int:
@@ -80,33 +89,47 @@ def schema_used(value: Any, above: int = 0) -> int:
 
     It visits only the parts whose class can hold such a field, so the cost for most commands is one lookup.
     """
-    cls: Any = type(value)
-    if cls is tuple:
-        return max([schema_used(item, above) for item in value], default=0)
-    if cls in _MEMBERS:
-        schema = member_schema(value)
-        return schema if schema > above else 0
-    newest = 0
-    for name, since, default, nested in _route(cls, above):
-        part = getattr(value, name)
-        if since > newest and part != default:
-            newest = since
-        if nested and part is not None:
-            newest = max(newest, schema_used(part, above))
-    return newest
+    return _finders(above)[type(value)](value)
 
 
-@cache
-def _route(cls: type, above: int) -> tuple[tuple[str, int, Any, bool], ...]:
-    """The fields to visit: name, own schema, default, and whether newer fields may be inside."""
-    if not dataclasses.is_dataclass(cls):
-        return ()
-    route = []
-    for field in declared_fields(cls):
-        nested = any(newest_declared(each) > above for each in field.classes)
-        if nested or field.since > above:
-            route.append((field.name, field.since if field.since > above else 0, field.default, nested))
-    return tuple(route)
+class _Finders(dict[type, Callable[[Any], int]]):
+    """`schema_used` for each class, built at its first use. Every member calls it for every log entry."""
+
+    def __init__(self, above: int) -> None:
+        super().__init__({tuple: self._of_items})
+        self._above = above
+
+    def __missing__(self, cls: type) -> Callable[[Any], int]:
+        find = self._of_member if cls in _MEMBERS else self._of_fields(cls)
+        self[cls] = remembered(find) if cls in _RECURRING else find
+        return self[cls]
+
+    def _of_items(self, items: tuple[Any, ...]) -> int:
+        return max([self[type(item)](item) for item in items]) if items else 0
+
+    def _of_member(self, member: Any) -> int:
+        schema = member_schema(member)
+        return schema if schema > self._above else 0
+
+    def _of_fields(self, cls: type) -> Callable[[Any], int]:
+        fields = declared_fields(cls) if dataclasses.is_dataclass(cls) else ()
+        newer = [(field.name, field.since, field.default) for field in fields if field.since > self._above]
+        nested = [field.name for field in fields if any(newest_declared(each) > self._above for each in field.classes)]
+
+        def find(value: Any) -> int:
+            newest = 0
+            for name, since, default in newer:
+                if since > newest and getattr(value, name) != default:
+                    newest = since
+            for name in nested:
+                if (part := getattr(value, name)) is not None and (schema := self[type(part)](part)) > newest:
+                    newest = schema
+            return newest
+
+        return find
+
+
+_finders: Final = cache(_Finders)
 
 
 @cache

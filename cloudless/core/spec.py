@@ -15,7 +15,7 @@ from typing import Annotated
 
 from cloudless.core.fields import KEY, KIND, quantity
 from cloudless.core.quick import quick_frozen
-from cloudless.core.since import Since
+from cloudless.core.since import Since, recurring
 
 
 class WorkloadType(StrEnum):
@@ -716,6 +716,7 @@ class StepAttempt:
     redact: Annotated[tuple[str, ...], Since(17)] = ()
 
 
+@recurring
 @quick_frozen
 class WorkloadSpec:
     type: WorkloadType | None = None

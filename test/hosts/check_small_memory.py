@@ -20,6 +20,13 @@ from cloudless.testing.images.postgres_image import DATA
 ARCHIVE = "/results/postgres.tar"  # from scripts/test-hosts
 LOAD_S = 120
 OBJECT_BYTES = (64 << 20, 8 << 20, 8 << 20, 16 << 10)  # one client for each
+# A gateway needs an address to advertise.
+LINK = """link add eth0 type veth peer name cable
+address add 192.0.2.1/24 dev eth0
+link set cable up
+link set eth0 up
+route add default dev eth0
+"""
 DATABASE = {
     "name": "main",
     "image": "cloudless.local/postgres:test",
@@ -62,7 +69,8 @@ class Bucket:
         node.ctl("bucket", "create", "files")
         exports = node.wait_for(lambda: node.ctl("bucket", "credentials", "files", "-o", "env").stdout, "a gateway")
         self._variables = dict(word.split("=", 1) for word in shlex.split(exports, comments=True) if "=" in word)
-        node.wait_for(lambda: self._curl("first", "-T", __file__).returncode == 0, "a writable bucket")
+        first = self._curl("first", "-T", __file__, "--retry", "20", "--retry-delay", "3", "--retry-connrefused")
+        assert first.returncode == 0, first.stderr
 
     def _curl(self, key: str, *options: str | Path) -> subprocess.CompletedProcess[str]:
         signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-K", "-"]
@@ -105,6 +113,7 @@ def test_a_database_and_a_bucket_serve_a_load_without_an_oom_kill(
     assert memory_mib("MemTotal") <= 512
     assert memory_mib("SwapTotal") == 0
     node = GuestNode(tmp_path)
+    subprocess.run(["ip", "-batch", "-"], input=LINK, text=True, check=True)
     show("before the start")
     node.start()
     show("the node is ready")

@@ -108,11 +108,11 @@ class UpdateLoop(ReconcileLoop[State, Key]):
 
 def dirty_apps(changes: Iterable[Change], state: State) -> list[Key]:
     """Updates are few, so each one that runs is marked by any change that may concern it."""
-    running, found = _updating(state.table(App)), set[Key]()
+    running, found = _updating(state.table(App)), set()
     for change in changes:
         if change.kind == TABLE.kind:
             found.add((change.namespace, change.key))
-        elif change.kind in ("workload", "replica", "volume", "volumesnapshot", "node"):
+        elif running and change.kind in ("workload", "replica", "volume", "volumesnapshot", "node"):
             found.update(key for key in running if change.kind == "node" or change.namespace == key[0])
     return sorted(found)
 

@@ -66,10 +66,10 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
             reason="WorkloadDeleting",
             remedy="wait until its replicas have stopped, then create it again",
         )
-    restarts = rollouts.images_differ(image_digests.digests_of(before), given) or (
-        not same_spec and resources.template_of(before.spec) != resources.template_of(spec)
-    )
-    if given and not restarts:
+    restarts = not same_spec and resources.template_of(before.spec) != resources.template_of(spec)
+    if given and rollouts.images_differ(image_digests.digests_of(before), given):
+        restarts = True
+    elif given and not restarts:
         image_digests.set_digests(t, metadata.namespace, metadata.name, given)
         before = t.workload(metadata.namespace, metadata.name)
     if same_spec and not restarts and before.metadata == metadata:
@@ -216,7 +216,8 @@ def _check_replicas(replicas: int) -> None:
 
 def _expect(t: Transition, before: WorkloadRecord | None, metadata: Metadata, expected: int | None) -> None:
     if expected == EXISTS:
-        t.workload(metadata.namespace, metadata.name, even_if_deleting=True)
+        if before is None:
+            t.workload(metadata.namespace, metadata.name)  # raises NotFound
     elif expected is not None:
         expect_revision(before, expected, resource=f"workload {metadata.namespace}/{metadata.name}")
 

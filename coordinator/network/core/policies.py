@@ -116,12 +116,12 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
     """The nodes whose members may differ between two states with the same policies, besides `nodes_touched`."""
     touched: set[str] = set()
     for change in changes:
-        if not has_policies(after) and not _is_of_app(before, after, change):
+        if change.kind not in ("replica", "workload") or not (has_policies(after) or _is_of_app(before, after, change)):
             continue
         if change.kind == "replica":
             places = {_place(before, change.key), _place(after, change.key)}
             touched.update(node_id for node_id, *_ in (places if len(places) == 2 else ()))
-        elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
+        elif not same_for_nodes(before, after, (change.namespace, change.key)):
             touched.update(replica.node_id for replica in after.replicas_of(change.namespace, change.key))
     return frozenset(touched - {""})
 

@@ -63,7 +63,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
 
 async def refuse_erasure(backend: Backend, command: Any) -> None:
     """Raises FailedPrecondition (DataAtStake) if the command would erase protected data."""
-    if (refusal := at_stake.refusal(await stakes_of(backend, command))) is not None:
+    if (stakes := await stakes_of(backend, command)) and (refusal := at_stake.refusal(stakes)) is not None:
         raise refusal
 
 
