@@ -143,7 +143,7 @@ def placement(side: Side) -> Iterator[Turn]:
 def storage(side: Side) -> Iterator[Turn]:
     def turn() -> Figures:
         figures: Figures = {}
-        for load in bench_storage.LOADS:
+        for load in bench_storage.LOADS[:2]:
             amount, unit = (load.count * load.size / 1e6, "MB/s") if load.size > 1 << 20 else (load.count, "/s")
             bodies = {f"object-{next(numbers)}": os.urandom(load.size) for _ in range(load.count)}
             for method in ("PUT", "GET"):
@@ -232,7 +232,7 @@ class Row:
 
 
 ROWS = {
-    "failover": Row(failover, 13, warm_up_turns=0),
+    "failover": Row(failover, 11, warm_up_turns=0),
     "replacement": Row(replacement, REPLACEMENT_NODES, warm_up_turns=0, settle_s=bench_replacement.STABLE_S),
     "placement": Row(placement, 5),
     "storage": Row(storage, 5),

@@ -108,7 +108,8 @@ class UpdateLoop(ReconcileLoop[State, Key]):
 
 def dirty_apps(changes: Iterable[Change], state: State) -> list[Key]:
     """Updates are few, so each one that runs is marked by any change that may concern it."""
-    running, found = _updating(state.table(App)), set()
+    running = _updating(state.table(App))
+    found: set[Key] = set()
     for change in changes:
         if change.kind == TABLE.kind:
             found.add((change.namespace, change.key))

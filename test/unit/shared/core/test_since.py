@@ -57,3 +57,16 @@ def test_a_value_uses_the_newest_schema_of_the_fields_that_it_sets(value, schema
 )
 def test_schema_of_a_workload_spec(spec, schema):
     assert spec_schema_of(spec) == schema
+
+
+def test_a_recurring_value_is_visited_once_for_each_bound():
+    compared = []
+
+    class Counted(int):
+        def __ne__(self, other):
+            compared.append(other)
+            return True
+
+    spec = s.WorkloadSpec(containers=(s.Container(security_context=s.SecurityContext(fs_group=Counted())),))
+    assert [schema_used((spec,), above) for above in (0, 14, 0, 14)] == [14, 0, 14, 0]
+    assert len(compared) == 1
