@@ -69,6 +69,8 @@ class Bucket:
         node.ctl("bucket", "create", "files")
         exports = node.wait_for(lambda: node.ctl("bucket", "credentials", "files", "-o", "env").stdout, "a gateway")
         self._variables = dict(word.split("=", 1) for word in shlex.split(exports, comments=True) if "=" in word)
+
+    def wait_writable(self) -> None:
         first = self._curl("first", "-T", __file__, "--retry", "20", "--retry-delay", "3", "--retry-connrefused")
         assert first.returncode == 0, first.stderr
 
@@ -118,8 +120,10 @@ def test_a_database_and_a_bucket_serve_a_load_without_an_oom_kill(
     node.start()
     show("the node is ready")
     bucket = Bucket(node)
+    bucket.wait_writable()
     show("the bucket is ready")
     start_database(node)
+    bucket.wait_writable()  # an idle storage process may have exited meanwhile
     show("the database is ready")
     before, available = instances(node), []
     with ThreadPoolExecutor(len(OBJECT_BYTES) + 1) as pool:
