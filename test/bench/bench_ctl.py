@@ -83,7 +83,7 @@ def main() -> None:
         (fabric.directory / "one.yaml").write_text(MANIFEST)
         run_ms(fabric, fabric.programs, "apply -f one.yaml --wait")
         floor = timed_ms(lambda: subprocess.run([sys.executable, "-c", LIBRARIES], check=True), runs=rounds)
-        report.row("import of Typer, gRPC, PyYAML and the messages", floor)
+        report.row("only the libraries and the messages", floor)
         for command in COMMANDS:
             compare(report, fabric, release, command, rounds)
     report.write()
