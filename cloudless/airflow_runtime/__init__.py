@@ -4,6 +4,7 @@ imports only Airflow and Airflow's dependencies. No program of the fabric import
     describe   imports DAG files once, and writes their graphs as JSON for `cloudless.resources.workflow.airflow`
     task       runs one attempt of one task with Airflow's task runner
     supervisor answers the runner's requests: from the step's input, or for other runs from the API (`fabric`)
+    waiting    lets a sensor (`poking`) or a deferred task (`deferral`) wait without a container
     legacy     the names of Airflow 1 and 2 that have an equivalent
 
 The runner's requests are no stable interface, so the version of Airflow is fixed.

@@ -14,10 +14,11 @@ from airflow.sdk.execution_time import comms
 
 from . import VARIABLES
 from .names import step_name
+from .waiting import Wait
 
 # The runner also returns its outcome, and the rest is for Airflow's web UI.
 _UNANSWERED = frozenset(
-    ("TaskState", "RetryTask", "DeferTask", "MaskSecret", "SetRenderedFields", "SetRenderedMapIndex")
+    ("TaskState", "RetryTask", "DeferTask", "RescheduleTask", "MaskSecret", "SetRenderedFields", "SetRenderedMapIndex")
 )
 _VARIABLE, _CONNECTION = "AIRFLOW_VAR_", "AIRFLOW_CONN_"
 
@@ -65,10 +66,9 @@ class Supervisor(Settings):
         self.given, self.dag, self.run = given, dag, run
         self.task_id: str = given["task"]
         self.map_index: int = given.get("index", -1)
-        self.output: dict[str, Any] = {"xcom": {}}
-        self.has_state = False
-        self.delay_s = 0.0  # until a rescheduled task's next poke
-        self.first_poke = datetime.fromisoformat(given["since"]) if "since" in given else datetime.now(UTC)
+        self.wait = Wait(given.get("checkpoint"))
+        self.output: dict[str, Any] = {"xcom": self.wait.saved.get("xcom", {})}
+        self.has_state: bool = self.wait.saved.get("has_state", False)
 
     def _forward(self, name: str, request: Any) -> Any:
         from . import other_runs, state_stores  # most tasks need no gRPC
@@ -175,11 +175,10 @@ class Supervisor(Settings):
             return comms.TICount(count=self.given.get("count", 1))
         return self._forward("get_ti_count", request)
 
-    def reschedule_task(self, request: Any) -> None:
-        self.delay_s = max(0, (request.reschedule_date - datetime.now(UTC)).total_seconds())
-
     def get_task_reschedule_start_date(self, _: Any) -> Any:
-        return comms.TaskRescheduleStartDate(start_date=self.first_poke)
+        """In reschedule mode, a sensor's timeout spans its retries."""
+        first = self.given["since"] if self.given["failures"] else datetime.fromtimestamp(self.wait.started, UTC)
+        return comms.TaskRescheduleStartDate(start_date=first)
 
     def validate_inlets_and_outlets(self, _: Any) -> Any:
         return comms.InactiveAssetsResult(inactive_assets=[])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 import time
 import uuid
 from collections.abc import Sequence
@@ -18,11 +19,10 @@ from airflow.sdk.api.datamodels._generated import AssetEventDagRunReference, Tas
 from airflow.sdk.execution_time import comms, task_runner
 from airflow.sdk.log import configure_logging
 
-from . import children, dates, legacy, loading, partitions, questions
+from . import children, dates, deferral, legacy, loading, partitions, poking, questions
 from .names import step_name
 from .supervisor import Settings, Supervisor
 
-_PAST_POKE_S = 60
 _DETAILS_BYTES_MAX = 16_000  # the engine keeps 16 KiB
 _SKIPPED = {"error": {"code": "Skipped", "message": "the task was skipped"}}
 
@@ -43,15 +43,14 @@ def main(_: Sequence[str]) -> int:
         output = _call_back(own) if "callback" in given else _attempt(own)
     if output is not None:
         Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output), encoding="utf-8")
+    if output and "checkpoint" in output.get("error", ()):
+        sys.stdout.flush()
+        os._exit(1)  # a sleeping trigger must not be finalized
     return int(output is None or "error" in output)
 
 
 def _failed(code: str, message: str) -> dict[str, Any] | None:
     return {"error": {"code": code, "message": redact(message)[:2000]}}
-
-
-def _not_ready(delay_s: float) -> dict[str, Any]:
-    return {"error": {"code": "NotReady", "retryAfter": max(1, round(delay_s))}}
 
 
 def _run_of(given: dict[str, Any], dag: Any) -> Any:
@@ -73,7 +72,7 @@ def _instance(own: Supervisor) -> tuple[Any, Any]:
         dag_run=own.run,
         max_tries=retries,
         should_retry=attempt <= retries,
-        task_reschedule_count=int("since" in own.given),
+        task_reschedule_count=own.wait.saved.get("reschedules", int(attempt > 1)),
     )
     ti = task_runner.RuntimeTaskInstance.model_construct(
         id=uuid.uuid4(),
@@ -103,15 +102,18 @@ def _attempt(own: Supervisor) -> dict[str, Any] | None:
     if task.depends_on_past or (own.given.get("producers") and own.run.run_type == "asset_triggered"):
         from . import other_runs
 
-        if task.depends_on_past and not other_runs.past_allows(own):
-            log.info("depends_on_past: the task has not succeeded in the previous run")
-            return _not_ready(_PAST_POKE_S)
+        has_begun = own.wait.saved and "past" not in own.wait.saved
+        if task.depends_on_past and not has_begun and not other_runs.past_allows(own):
+            own.wait.leave(own.wait.next_look(0), past=True)
+            return own.wait.output("depends_on_past: the task has not succeeded in the previous run")
+        if not has_begun:
+            own.wait.started = time.time()
         own.run.consumed_asset_events = [
             AssetEventDagRunReference(**each) for each in other_runs.triggering_events(own)
         ]
     ti, context, state, error = _execute(own, log)
-    if state == "up_for_reschedule":
-        return _not_ready(own.delay_s)
+    if state in ("up_for_reschedule", "deferred"):
+        return own.wait.output(state.value, has_state=own.has_state)
     if state == "awaiting_input":
         return own.output
     context["exception"] = error
@@ -140,19 +142,31 @@ def _execute(own: Supervisor, log: Any) -> tuple[Any, Any, Any, BaseException | 
     children.listen(own)
     if "answer" in own.given:
         questions.resume(own, ti)
+    wait, xcom = own.wait, own.output["xcom"]
+    _prepare_waits(own)
+    deferred = wait.saved.get("deferred")
     while True:
+        if deferred and (ended := deferral.resume(deferred, ti, wait, xcom)):
+            return ti, context, TaskInstanceState(ended), None
         state, message, error = task_runner.run(ti, context, log)
-        if state == "deferred":
-            from . import deferral
-
-            if ended := deferral.resume(message, ti):
-                return ti, context, TaskInstanceState(ended), None
-        elif state == "up_for_reschedule" and "since" not in own.given:  # the step has no way to wait
-            time.sleep(own.delay_s)
-            context["task_reschedule_count"] += 1
-        else:
+        if state == "up_for_reschedule" and not wait.is_leaving:
+            wait.leave(message.reschedule_date.timestamp(), reschedules=context["task_reschedule_count"] + 1)
+        if state != "deferred":
             return ti, context, state, error
+        deferred = deferral.record(message)
         ti.task = task  # its templates are rendered again
+
+
+def _prepare_waits(own: Supervisor) -> None:
+    """A mapped task becomes an operator only inside the runner."""
+    execute = task_runner._execute_task
+
+    def prepared(context: Any, ti: Any, log: Any) -> Any:
+        if not ti._ti_context_from_server.next_method:
+            poking.prepare(ti.task, own.wait, own.output["xcom"])
+        return execute(context, ti, log)
+
+    task_runner._execute_task = prepared
 
 
 def _is_skipped(own: Supervisor, task: Any) -> bool:

@@ -175,7 +175,8 @@ def fail(draft: RunDraft, event: events.Fail) -> None:
     )
     draft.record(Type.ATTEMPT_FAILED, token, holder=_holder(token), info=event.info, error=error_json(failure))
     if failure.code == sensors.NOT_READY and (sensor := draft.node(token).sensor) is not None:
-        sensors.wait(draft, token, sensor, failure, event.delay_ms)
+        if sensors.keep_checkpoint(draft, token, event.payload):
+            sensors.wait(draft, token, sensor, failure, event.delay_ms)
         return
     token = draft.update(token, child=0, retries=token.retries if event.retries is None else event.retries)
     if event.incident and token.role is not Role.HOOK:

@@ -13,6 +13,7 @@ from cloudless.workflow.engine.graph import ANY_CODE, EXIT, Catch, Join, Node, O
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.hooks import error_json
 from cloudless.workflow.engine.run import (
+    CHECKPOINT,
     INPUT,
     OUTPUT,
     REFERENCE,
@@ -179,6 +180,7 @@ def fail_attempt(
     """Retries the token if it may, and otherwise gives up."""
     failure = _located(failure, token)
     token = stop_attempt(draft, token)
+    draft.put(token.id, CHECKPOINT, None)
     token = draft.update(token, failures=token.failures + 1, failure=failure, stage=Stage.ATTEMPT)
     if token.role is Role.BODY:  # its items have had their retries
         token = draft.update(token, stage=Stage.REPEAT, count=0)

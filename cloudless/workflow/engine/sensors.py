@@ -7,8 +7,8 @@ from typing import Final
 from cloudless.workflow.engine import outcomes
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Node, Sensor
-from cloudless.workflow.engine.run import Failure, Status, Token
-from cloudless.workflow.engine.values import large
+from cloudless.workflow.engine.run import CHECKPOINT, Failure, Status, Token
+from cloudless.workflow.engine.values import json_values, large
 from cloudless.workflow.engine.variables import Scope
 
 NOT_READY: Final = "NotReady"
@@ -25,6 +25,20 @@ def rejection(draft: RunDraft, token: Token, output: str) -> Failure | None:
     except Blocked as cause:
         return cause.failure
     return None if ready else Failure(NOT_READY, f"waiting until {sensor.until.text}")
+
+
+def keep_checkpoint(draft: RunDraft, token: Token, payload: str) -> bool:
+    """False: the run has no room for it, and the step has an incident."""
+    match json_values.decode(payload):
+        case {"error": {"checkpoint": checkpoint}}:
+            text = json_values.encode(checkpoint)
+            try:
+                draft.require_room([(token.id, CHECKPOINT, text)])
+            except Blocked as cause:
+                outcomes.blocked(draft, token, cause)
+                return False
+            draft.put(token.id, CHECKPOINT, text)
+    return True
 
 
 def wait(draft: RunDraft, token: Token, sensor: Sensor, failure: Failure, delay_ms: int | None) -> None:

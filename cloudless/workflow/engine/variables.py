@@ -12,6 +12,7 @@ from cloudless.workflow.engine import evaluation, limits
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Assignment, Node, Value
 from cloudless.workflow.engine.run import (
+    CHECKPOINT,
     INPUT,
     ITEMS,
     OUTPUT,
@@ -112,6 +113,7 @@ class Scope:
                 "attempt": token.attempt,
                 "failures": token.failures,
                 "since": timestamp(token.since_ms),
+                "checkpoint": self._decode(draft.values(token.id).get(CHECKPOINT)),
             }
         if name == "run":
             return run_facts(draft.origin) | _ending_facts(draft.header.ending)

@@ -175,9 +175,8 @@ class TaskCompiler:
                 "factor": f"{min(max(task.retry_factor, 1), 10):.3g}",
                 "maxDelay": duration(task.retry_delay_s_max or 86_400),
             }
-        if "BaseSensorOperator" in task.classes or task.depends_on_past:
-            step["sensor"] = {"timeout": "365d"}  # the operator has its own
-            given["since"] = _template("step.since")
+        step["sensor"] = {"timeout": "3660d"}  # any operator may defer itself, and has its own timeout
+        given |= {"since": _template("step.since"), "checkpoint": _template("step.checkpoint")}
         if task.pool not in ("", "default_pool"):
             step |= {"pool": task.pool, "poolSlots": task.pool_slots}
         if task.timeout_s:

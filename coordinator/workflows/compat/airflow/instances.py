@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.workflows.api.progress import Progress, Step
 from cloudless.resources.workflow.airflow import identity
+from cloudless.workflow.engine import sensors
 from cloudless.workflow.engine.graph import Executor, Graph, Node, Trigger
 from cloudless.workflow.engine.history import HistoryRecord, Type
 from cloudless.workflow.engine.run import Failure, Role, Run, Status
@@ -45,7 +46,7 @@ class Instance:
     node: Node
     map_index: int
     step: Step
-    tries: list[tuple[int, int]]  # token and attempt
+    tries: list[tuple[int, int]]  # token and attempt; of a sensor's pokes, the last one
     success: int  # the sequence number of the history record with its last output
     failure: int = 0  # the same for its last failed attempt
 
@@ -57,7 +58,7 @@ class Instance:
     @property
     def max_tries(self) -> int:
         """As in Airflow, the tries before the last clear count too."""
-        earlier = len(self.tries) - (self.tries[-1][1] if self.tries and self.step.started_ms else 0)
+        earlier = len(self.tries) - sum(token == self.tries[-1][0] for token, _ in self.tries if self.step.started_ms)
         return earlier + self.node.retry.max_retries
 
 
@@ -67,6 +68,7 @@ class Instances(Progress):
         self._items: dict[str, dict[int, Step]] = {}
         self._earlier: dict[str, dict[int, Step]] = {}  # the items before a rerun
         self._tries: dict[tuple[str, int], list[tuple[int, int]]] = {}
+        self._poking: set[int] = set()  # tokens whose last attempt was not ready
         self._successes: dict[tuple[str, int], int] = {}
         self._failures: dict[tuple[str, int], int] = {}
 
@@ -78,7 +80,11 @@ class Instances(Progress):
         mapped = detail.get("role") == Role.ITEM and self.graph.nodes[record.node].each is not None
         key = (record.node, record.index if mapped else UNMAPPED)
         if record.type == Type.ATTEMPT_STARTED:
-            self._tries.setdefault(key, []).append((record.token, record.attempt))
+            tries = self._tries.setdefault(key, [])
+            tries[len(tries) - (record.token in self._poking) :] = [(record.token, record.attempt)]
+            self._poking.discard(record.token)
+        elif record.type == Type.ATTEMPT_FAILED and detail.get("error", {}).get("code") == sensors.NOT_READY:
+            self._poking.add(record.token)
         elif record.type == Type.STEP_SUCCEEDED:
             self._successes[key] = record.sequence
         elif record.type == Type.STEP_STARTED and detail.get("role") == Role.BODY:
@@ -103,6 +109,8 @@ class Instances(Progress):
         for token in run.tokens.values():
             if token.role is Role.ITEM and (item := self._items.get(token.node, {}).get(token.index)) is not None:
                 item.state, item.holder = _LIVE.get(token.status, "running"), token.holder
+                if sensors.is_waiting(self.graph.nodes[token.node], token):
+                    item.state = "waiting"
         steps = {node.id: step for node, step in self.steps(run)}
         if identity.stated(self.graph.root, "dag"):
             _show_parts(self.graph, steps)

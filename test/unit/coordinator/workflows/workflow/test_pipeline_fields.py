@@ -28,6 +28,14 @@ def test_a_sensor_is_only_a_timer_between_attempts_and_uses_no_retry() -> None:
     assert run.sleep(1).fail("a").complete("a", {"there": True}).output == {"there": True}
 
 
+def test_a_sensors_checkpoint_reaches_its_next_attempts_but_not_a_retry() -> None:
+    run = drive(from_yaml(one_step("sensor: {every: 1s}, retry: {maxRetries: 1}, input: ['${{ step.checkpoint }}']")))
+    assert run.input("a") == [None]
+    run.fail("a", "NotReady", payload='{"error":{"checkpoint":{"job":7}}}').sleep(1000)
+    assert run.input("a") == run.fail("a", "NotReady").sleep(1000).input("a") == [{"job": 7}]
+    assert run.fail("a").input("a") == [None]
+
+
 def test_a_sensor_looks_once_more_at_its_timeout_and_is_then_not_retried() -> None:
     run = drive(from_yaml(one_step("sensor: {every: 1h, timeout: 5s}, retry: {maxRetries: 3}")))
     run.fail("a", "NotReady").sleep(5000).fail("a", "NotReady")
