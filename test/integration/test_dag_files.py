@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import zlib
 from pathlib import Path
 
 import pytest
@@ -27,6 +28,7 @@ def running(work):
     with dag_fabric(work, tag="tdags", subnet_prefix="10.217") as (fabric, api):
         secret = ("secret", "create", "generic", "airflow-connections", "--from-file", "shop=-")
         fabric.ctl(*secret, stdin="postgres://ann:heron-1234@db.shop/orders")
+        api.post("/connections", json={"connection_id": "beside", "conn_type": "http"}).raise_for_status()
         api.post("/variables", json={"key": "region", "value": "north"}).raise_for_status()
         fabric.ctl("apply", "-f", DAGS)
         body = {"dag_run_id": "first", "logical_date": "2026-03-01T00:00:00Z", "conf": {"factor": 10}}
@@ -87,9 +89,11 @@ def test_refusals_name_file_and_line_and_nothing_is_applied(running, tmp_path):
 
 
 def test_tags_statistics_and_params(running):
-    """airflowctl 0.1.5 cannot print these."""
+    """airflowctl 0.1.5 cannot print tags, or parse its options for dates."""
     ended(running, "audit")
     api = running[1]
+    assert api.get("/dags/audit/dagRuns?start_date=2020-01-01T00:00:00").json()["dag_runs"]
+    assert not api.get("/dags/audit/dagRuns?end_date=2020-01-01T00:00:00").json()["dag_runs"]
     assert api.get("/dagTags").json()["tags"] == ["sales"]
     assert {"state": "failed", "count": 1} in api.get("/dagStats?dag_ids=audit").json()["dags"][0]["stats"]
     assert api.get("/dags/Daily_Orders/details").json()["params"] == {"factor": {"schema": {"type": "integer"}}}
@@ -103,6 +107,9 @@ COMMANDS = {
     "dags list-version Daily_Orders": "version_number",
     "dags get-version Daily_Orders 1": "version_number",
     "dags list-import-errors": "",
+    "dags get-stats audit": "failed",
+    "dags next-execution Daily_Orders": "02-29",
+    "dags update Daily_Orders --is-paused": '"is_paused": "True"',
     "dags list-warning": "",
     "dags pause Daily_Orders": '"is_paused": "True"',
     "dags unpause Daily_Orders": '"is_paused": "False"',
@@ -116,15 +123,30 @@ COMMANDS = {
     "variables get colour": "blue",
     "variables delete colour": "",
     "variables list": "region",
+    "variables import variables.json": "sizes",
+    "variables import variables.json --action-on-existing-key skip": "[]",
+    "variables get sizes": "[1,2]",
+    "connections create --connection-id mail --conn-type smtp --port 25": "mail",
+    "connections update --connection-id mail --conn-type smtp --port 587": "mail",
+    "connections import connections.json": "lake",
+    "connections get lake": "lake",
+    "connections delete mail": "",
     "connections list": "shop",
+    f"assets get {zlib.crc32(b's3://lake/totals')}": "s3://lake/totals",
     "assets list": "s3://lake/totals",
     "pools create --name database --slots 3": "database",
     "pools get database": "open_slots",
     "pools list": "database",
+    "pools update --pool database --slots 41": "41",
+    "pools export pools.json": "",
     "pools delete database": "",
+    "pools import pools.json": "database",
     "backfill create --dag-id Daily_Orders --from-date 2024-02-01 --to-date 2024-03-01": "2024-02",
     "backfill list Daily_Orders": "2024-02",
+    f"backfill get {zlib.crc32(b'daily-orders')}000001": "2024-02",
+    f"backfill cancel {zlib.crc32(b'daily-orders')}000001": "2024-02",
     "dags trigger Daily_Orders --dag-run-id second": "second",
+    "dags delete audit": "audit",
 }
 # One process for all commands, because airflowctl takes a second to start.
 DRIVER = """
@@ -149,10 +171,20 @@ def test_the_everyday_commands_of_airflowctl(running, work):
     environment = {"HOME": str(work), "SSL_CERT_FILE": str(work / "ca.pem"), "COLUMNS": "5000"}
     environment["AIRFLOW_CLI_TOKEN"] = api.headers["Authorization"].split()[1]
     login = f"auth login --skip-keyring --api-url {str(api.base_url).removesuffix('/api/v2/')}"
+    (work / "variables.json").write_text('{"sizes": [1, 2]}')
+    (work / "connections.json").write_text('{"lake": {"conn_type": "aws", "password": "heron-5678"}}')
     for commands in ({login: ""}, COMMANDS):  # without a login, it would call its default address
-        done = subprocess.run([PYTHON, "-c", DRIVER, *commands], env=environment, capture_output=True, check=True)
+        done = subprocess.run(
+            [PYTHON, "-c", DRIVER, *commands], env=environment, cwd=work, capture_output=True, check=True
+        )
         outputs = json.loads(done.stdout.splitlines()[-1])
         failed = {
             name: outputs[name] for name, part in commands.items() if outputs[name][0] or part not in outputs[name][1]
         }
         assert not failed, json.dumps(failed, indent=1)
+    assert api.get("/dags/audit").status_code == 404
+    assert [each["connection_id"] for each in api.get("/connections").json()["connections"]] == [
+        "beside",
+        "lake",
+        "shop",
+    ]

@@ -186,11 +186,14 @@ async def test_nobody_gains_access_to_values_that_they_do_not_know(tmp_path):
         await api.put()
         assert await reason(api.token()) == "TokenWrongAudience"
         assert await reason(update(add_audiences=["billing"])) == "ValuesRequired"
+        assert await reason(update(add_audiences=["billing"], set_data={"host": b"mine"})) == "ValuesRequired"
+        assert await reason(update(data={"a": b"1"}, remove_keys=["b"])) == "InvalidSpec"
         assert await reason(api.put("*")) == "InvalidSpec"
         await update(add_audiences=["billing"], data={"password": b"dummy"})
         token = (await api.token()).token
         assert await api.read(token) == b"dummy"
         assert await reason(update(remove_audiences=["billing"])) == "ValuesRequired"
+        assert await reason(update(remove_audiences=["billing"], remove_keys=["host"])) == "ValuesRequired"
         restored = (await api.admin.RollbackSecret(pb.RollbackSecretRequest(name="db"))).secret
         assert (restored.version, restored.restored_version, list(restored.audiences)) == (3, 1, [])
         assert await reason(api.read(token)) == "TokenWrongAudience"

@@ -127,7 +127,7 @@ class CreateSecretResponse(_message.Message):
     def __init__(self, secret: _Optional[_Union[Secret, _Mapping]] = ...) -> None: ...
 
 class UpdateSecretRequest(_message.Message):
-    __slots__ = ("namespace", "name", "data", "set_labels", "remove_labels", "add_audiences", "remove_audiences", "immutable", "expires_at_ms", "expected_revision")
+    __slots__ = ("namespace", "name", "data", "set_labels", "remove_labels", "add_audiences", "remove_audiences", "immutable", "expires_at_ms", "expected_revision", "set_data", "remove_keys")
     class DataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -142,6 +142,13 @@ class UpdateSecretRequest(_message.Message):
         key: str
         value: str
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class SetDataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
@@ -152,6 +159,8 @@ class UpdateSecretRequest(_message.Message):
     IMMUTABLE_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    SET_DATA_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_KEYS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     data: _containers.ScalarMap[str, bytes]
@@ -162,7 +171,9 @@ class UpdateSecretRequest(_message.Message):
     immutable: bool
     expires_at_ms: int
     expected_revision: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., add_audiences: _Optional[_Iterable[str]] = ..., remove_audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    set_data: _containers.ScalarMap[str, bytes]
+    remove_keys: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., add_audiences: _Optional[_Iterable[str]] = ..., remove_audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., expected_revision: _Optional[int] = ..., set_data: _Optional[_Mapping[str, bytes]] = ..., remove_keys: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UpdateSecretResponse(_message.Message):
     __slots__ = ("secret", "changed")

@@ -87,9 +87,15 @@ class Secrets:
             before = self._find(request.namespace, name)
             expect_revision(before.secret, expected, resource=f"secret {before.secret.metadata.namespace}/{name}")
             wanted = _updated(before.secret, request)
-            refuse_violations(self._violations(wanted, data or None, before))
-            if data:
-                return replace(_put(state, envelope, wanted, data), based_on=before.secret.revision)
+            values = data or None
+            if request.set_data or request.remove_keys:
+                if data:
+                    refuse_violations((Violation("data", "it replaces all values", "omit setData and removeKeys"),))
+                kept = proposals.values_to_keep(envelope, before, wanted, now_ms=self._backend.clock.now_ms())
+                values = {key: kept[key] for key in kept.keys() - set(request.remove_keys)} | dict(request.set_data)
+            refuse_violations(self._violations(wanted, values, before))
+            if values is not None:
+                return replace(_put(state, envelope, wanted, values), based_on=before.secret.revision)
             return proposals.update_settings(before.secret, wanted, now_ms=self._backend.clock.now_ms())
 
         await self._backend.store.read_barrier()

@@ -82,6 +82,16 @@ def update_settings(before: Secret, wanted: Secret, *, now_ms: int) -> PutSecret
     return PutSecret(wanted, based_on=before.revision)
 
 
+def values_to_keep(envelope: Envelope, record: SecretRecord, wanted: Secret, *, now_ms: int) -> Mapping[str, bytes]:
+    """For a change of single values, by a caller that may not know the others. With audiences, a new host beside the
+    old password would get around them. Raises FailedPrecondition (ValuesRequired, SecretExpired)."""
+    if record.secret.audiences or wanted.audiences:
+        remedy = "write the secret again, with all its values"
+        raise FailedPrecondition("a secret with audiences changes as a whole", reason="ValuesRequired", remedy=remedy)
+    refuse_expired(record.secret, now_ms=now_ms)
+    return envelope.open(record)
+
+
 def roll_back(state: State, envelope: Envelope, record: SecretRecord, version: int, *, now_ms: int) -> PutSecret:
     """A new version with the values of an earlier one (0: the previous one). It gets that version's audiences and
     expiry too: with the current audiences, a writer could add one to dummy values and then read the earlier ones.

@@ -26,11 +26,13 @@ from cloudless.workflow.engine.values import json_values
 
 _TYPES: Final = ("backfill", "scheduled", "manual", "operator_triggered", "asset_triggered", "asset_materialization")
 _DATES: Final = ("run_after", "logical_date", "start_date", "end_date", "updated_at")
+_OF_AIRFLOWCTL: Final = (("start_date", "gte"), ("end_date", "lte"))
 RUNS: Final = Listing(
     equal("state", RUN_STATES)
     | equal("run_type", one_of(*_TYPES))
     | equal("dag_version", parameters.integer)
     | ranges(*_DATES)
+    | {name: parameters.Filter(name, end, parameters.instant) for name, end in _OF_AIRFLOWCTL}
     | ranges("duration", parse=parameters.seconds)
     | patterns("run_id", "dag_id", "triggering_user_name"),
     ("id", "state", "dag_id", "run_id", "dag_run_id", *_DATES, "duration"),

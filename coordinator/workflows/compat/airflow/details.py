@@ -71,7 +71,10 @@ async def list_tags(exchange: Exchange) -> Reply:
 
 
 async def get_stats(exchange: Exchange) -> Reply:
-    wanted = {name for each in exchange.query.getall("dag_ids", []) for name in each.split(",")}
+    given = exchange.query.getall("dag_ids", [])
+    if given and all(len(each) == 1 for each in given):  # airflowctl 0.1.5 sends each character as a value
+        given = [*given, "".join(given)]
+    wanted = {name for each in given for name in each.split(",")}
     names, found = [each.dag_id for each in await _all(exchange) if not wanted or each.dag_id in wanted], []
     if len(names) > LIMIT_MAX:
         raise unsupported("query", "dag_ids", f"name at most {LIMIT_MAX} DAGs")

@@ -209,7 +209,12 @@ async def body(
 ) -> dict[str, Any]:
     """The fields of `types` that are not null. `fixed` has the fields that Airflow knows and this API supports with
     only one value: clients send their defaults."""
-    given, fixed = await exchange.json(), fixed or {}
+    return fields_of(await exchange.json(), types, required=required, fixed=fixed or {})
+
+
+def fields_of(
+    given: Mapping[str, Any], types: Mapping[str, type], *, required: Collection[str], fixed: Mapping[str, Any]
+) -> dict[str, Any]:
     for name in required:
         if name not in given:
             raise invalid("body", name, "missing", "Field required")

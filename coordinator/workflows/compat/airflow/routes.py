@@ -10,6 +10,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignApi, ForeignRoute, Reply
 from cloudless.coordinator.workflows.compat.airflow import (
     clearing,
+    connections,
     dag_runs,
     dags,
     details,
@@ -78,6 +79,7 @@ API: Final = ForeignApi(
         ForeignRoute("GET", "/api/v2/dagStats", _READ, details.get_stats, ("dag_ids",)),
         ForeignRoute("GET", "/api/v2/importErrors", _READ, partial(details.list_findings, "import_errors"), _PAGE),
         ForeignRoute("GET", "/api/v2/dagWarnings", _READ, partial(details.list_findings, "dag_warnings"), _PAGE),
+        *connections.ROUTES,
         *settings.ROUTES,
         *scheduling.ROUTES,
         ForeignRoute("GET", _DAG + "/tasks", _READ, dags.list_tasks, ("order_by",)),

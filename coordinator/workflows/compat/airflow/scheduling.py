@@ -5,9 +5,9 @@ from __future__ import annotations
 import zlib
 from typing import Any, Final
 
-from cloudless.api.v1 import lineage_pb2, trigger_pb2
+from cloudless.api.v1 import airflow_pb2, lineage_pb2, trigger_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignRoute, Reply
-from cloudless.coordinator.workflows.compat.airflow import parameters, views
+from cloudless.coordinator.workflows.compat.airflow import bulk, parameters, views
 from cloudless.coordinator.workflows.compat.airflow.parameters import PAGING, page_of
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid
 from cloudless.resources.workflow.bpmn.names import workflow_name
@@ -15,6 +15,8 @@ from cloudless.workflow.engine.values import json_values
 
 _TRIGGERS: Final = "TriggerService/"
 _DATASETS: Final = "LineageService/ListDatasets"
+_POOL: Final = {"name": str, "slots": int, "description": str, "include_deferred": bool}
+_BACKFILLS_MAX: Final = 10**6  # ours are numbered within their workflow, so Airflow's id also has a hash of its name
 
 
 async def _call(exchange: Exchange, method: str, **fields: Any) -> Any:
@@ -30,7 +32,7 @@ def _backfill(dag_id: str, found: Any) -> views.Body:
         **dict.fromkeys(("dag_id", "dag_display_name"), dag_id),
         **dict.fromkeys(("created_at", "updated_at"), views.time(found.created_ms)),
         **dict.fromkeys(("dag_run_conf", "completed_at")),
-        "id": found.id,
+        "id": zlib.crc32(found.workflow.encode()) * _BACKFILLS_MAX + found.id,
         "from_date": views.time(found.from_ms),
         "to_date": views.time(found.to_ms),
         "is_paused": False,
@@ -66,6 +68,28 @@ async def list_backfills(exchange: Exchange) -> Reply:
     return Reply(page_of(exchange, "backfills", [_backfill(dag_id, each) for each in found]))
 
 
+async def _backfill_of(exchange: Exchange) -> tuple[str, Any]:
+    """With the id of its DAG."""
+    text = exchange.variables["id"][:20]
+    code, number = divmod(int(text) if text.isdecimal() else 0, _BACKFILLS_MAX)
+    listed = await exchange.call("AirflowService/ListDags", airflow_pb2.ListDagsRequest(namespace=exchange.namespace))
+    for dag in (each for each in listed.dags if zlib.crc32(each.name.encode()) == code):
+        for found in (await _call(exchange, "ListBackfills", workflow=dag.name)).backfills:
+            if found.id == number:
+                return dag.dag_id, found
+    raise Refusal(404, f"The Backfill with id: `{text}` was not found")
+
+
+async def get_backfill(exchange: Exchange) -> Reply:
+    return Reply(_backfill(*await _backfill_of(exchange)))
+
+
+async def cancel_backfill(exchange: Exchange) -> Reply:
+    dag_id, found = await _backfill_of(exchange)
+    answer = await _call(exchange, "CancelBackfill", workflow=found.workflow, id=found.id)
+    return Reply(_backfill(dag_id, answer.backfill))
+
+
 def _asset(dataset: Any) -> views.Body:
     times = dict.fromkeys(("created_at", "updated_at"), views.time(dataset.last_write.time_ms))
     tasks = {"producing_tasks": dataset.writers, "consuming_tasks": dataset.readers}
@@ -80,15 +104,26 @@ def _asset(dataset: Any) -> views.Body:
     }
 
 
-async def list_assets(exchange: Exchange) -> Reply:
+async def _datasets(exchange: Exchange) -> list[Any]:
     request, found = lineage_pb2.ListDatasetsRequest(namespace=exchange.namespace), []
     while True:
         page = await exchange.call(_DATASETS, request)
         found += page.datasets
         request.page_token = page.next_page_token
         if not request.page_token:
-            body = page_of(exchange, "assets", found)
-            return Reply(body | {"assets": list(map(_asset, body["assets"]))})
+            return found
+
+
+async def list_assets(exchange: Exchange) -> Reply:
+    body = page_of(exchange, "assets", await _datasets(exchange))
+    return Reply(body | {"assets": list(map(_asset, body["assets"]))})
+
+
+async def get_asset(exchange: Exchange) -> Reply:
+    for found in map(_asset, await _datasets(exchange)):
+        if str(found["id"]) == exchange.variables["id"]:
+            return Reply(found)
+    raise Refusal(404, f"The Asset with ID: `{exchange.variables['id'][:20]}` was not found")
 
 
 async def _pools(exchange: Exchange) -> dict[str, views.Body]:
@@ -98,7 +133,7 @@ async def _pools(exchange: Exchange) -> dict[str, views.Body]:
             "slots": each.slots if each.HasField("slots") else -1,
             "open_slots": max(each.slots - each.used_slots, 0) if each.HasField("slots") else -1,
             "scheduled_slots": each.waiting_tasks,
-            "include_deferred": True,
+            "include_deferred": False,
             **dict.fromkeys(("occupied_slots", "running_slots"), each.used_slots),
             **dict.fromkeys(("queued_slots", "deferred_slots"), 0),
             **dict.fromkeys(("description", "team_name")),
@@ -119,10 +154,29 @@ async def get_pool(exchange: Exchange, name: str = "") -> Reply:
 
 
 async def put_pool(exchange: Exchange) -> Reply:
-    types = {"name": str, "slots": int, "description": str, "include_deferred": bool}
-    given = await parameters.body(exchange, types, required=("name", "slots"), fixed={"team_name": None})
+    given = await parameters.body(exchange, _POOL, required=("name", "slots"), fixed={"team_name": None})
     await _call(exchange, "PutPool", name=given["name"], slots=given["slots"])
     return Reply((await get_pool(exchange, given["name"])).body, 201)
+
+
+async def patch_pool(exchange: Exchange) -> Reply:
+    given = await parameters.body(exchange, _POOL | {"pool": str}, required=("slots",), fixed={"team_name": None})
+    name = (await get_pool(exchange)).body["name"]
+    if given.get("pool", name) != name:
+        raise Refusal(400, "The name in the body differs from the one in the path")
+    await _call(exchange, "PutPool", name=name, slots=given["slots"])
+    return await get_pool(exchange)
+
+
+async def import_pools(exchange: Exchange) -> Reply:
+    limited = [name for name, each in (await _pools(exchange)).items() if each["slots"] >= 0]
+    found, reply = await bulk.to_create(exchange, limited, _POOL, ("name", "slots"))
+    for name, each in found.items():
+        if each["slots"] != -1:
+            await _call(exchange, "PutPool", name=name, slots=each["slots"])
+        elif name in limited:  # a pool that is not defined has no limit
+            await _call(exchange, "DeletePool", name=name)
+    return reply
 
 
 async def delete_pool(exchange: Exchange) -> Reply:
@@ -134,8 +188,15 @@ ROUTES: Final = (
     ForeignRoute("GET", "/api/v2/pools", _TRIGGERS + "ListPools", list_pools, PAGING),
     ForeignRoute("POST", "/api/v2/pools", _TRIGGERS + "PutPool", put_pool),
     ForeignRoute("GET", "/api/v2/pools/{name}", _TRIGGERS + "ListPools", get_pool),
+    ForeignRoute("PATCH", "/api/v2/pools", _TRIGGERS + "PutPool", import_pools),
+    ForeignRoute("PATCH", "/api/v2/pools/{name}", _TRIGGERS + "PutPool", patch_pool),
     ForeignRoute("DELETE", "/api/v2/pools/{name}", _TRIGGERS + "DeletePool", delete_pool),
     ForeignRoute("GET", "/api/v2/backfills", _TRIGGERS + "ListBackfills", list_backfills, (*PAGING, "dag_id")),
     ForeignRoute("POST", "/api/v2/backfills", _TRIGGERS + "CreateBackfill", create_backfill),
+    ForeignRoute("GET", "/api/v2/backfills/{id}", _TRIGGERS + "ListBackfills", get_backfill),
+    # The API has PUT, and airflowctl sends POST.
+    ForeignRoute("PUT", "/api/v2/backfills/{id}/cancel", _TRIGGERS + "CancelBackfill", cancel_backfill),
+    ForeignRoute("POST", "/api/v2/backfills/{id}/cancel", _TRIGGERS + "CancelBackfill", cancel_backfill),
+    ForeignRoute("GET", "/api/v2/assets/{id}", _DATASETS, get_asset),
     ForeignRoute("GET", "/api/v2/assets", _DATASETS, list_assets, PAGING),
 )

@@ -1,13 +1,13 @@
-"""The routes of variables and connections, which are the keys of a config map and of a secret."""
+"""The routes of variables, which are the keys of a config map."""
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.airflow_runtime import CONNECTIONS, VARIABLES
-from cloudless.api.v1 import configmap_pb2, secret_pb2
+from cloudless.airflow_runtime import VARIABLES
+from cloudless.api.v1 import configmap_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignRoute, Reply
-from cloudless.coordinator.workflows.compat.airflow import parameters
+from cloudless.coordinator.workflows.compat.airflow import bulk, parameters
 from cloudless.coordinator.workflows.compat.airflow.dags import call
 from cloudless.coordinator.workflows.compat.airflow.parameters import PAGING, page_of
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal
@@ -16,7 +16,7 @@ from cloudless.workflow.engine.values import json_values
 
 _GET: Final = "ConfigMapService/GetConfigMap"
 _PUT: Final = "ConfigMapService/PutConfigMap"
-_LIST_KEYS: Final = "SecretService/GetSecret"
+_TYPES: Final = {"key": str, "value": object, "description": str}
 
 
 async def _stored(exchange: Exchange) -> Any:
@@ -49,8 +49,7 @@ async def get_variable(exchange: Exchange) -> Reply:
 
 
 async def put_variable(exchange: Exchange) -> Reply:
-    types = {"key": str, "value": object, "description": str}
-    given = await parameters.body(exchange, types, required=("key", "value"), fixed={"team_name": None})
+    given = await parameters.body(exchange, _TYPES, required=("key", "value"), fixed={"team_name": None})
     found, key, value, is_new = (
         await _stored(exchange),
         given["key"],
@@ -61,7 +60,7 @@ async def put_variable(exchange: Exchange) -> Reply:
         raise Refusal(409, f"The Variable with key: `{key}` already exists")
     if exchange.variables.get("key", key) != key:
         raise Refusal(400, "The key in the body differs from the one in the path")
-    found.spec.data[key] = value if isinstance(value, str) else json_values.checked(value, "value")
+    found.spec.data[key] = _text(value)
     await _store(exchange, found)
     return Reply(_variable(found, key), 201 if is_new else 200)
 
@@ -73,15 +72,17 @@ async def delete_variable(exchange: Exchange) -> Reply:
     return Reply(status=204)
 
 
-async def list_connections(exchange: Exchange) -> Reply:
-    """Only their ids: the rest is a secret's value."""
-    try:
-        entries = (await call(exchange, _LIST_KEYS, secret_pb2.GetSecretRequest(name=CONNECTIONS))).secret.entries
-    except NotFound:
-        entries = []
-    hidden = dict.fromkeys(("description", "host", "login", "schema", "port", "password", "extra", "team_name"))
-    listed = [{"connection_id": each.key, "conn_type": "secret", **hidden} for each in entries]
-    return Reply(page_of(exchange, "connections", listed))
+async def import_variables(exchange: Exchange) -> Reply:
+    found = await _stored(exchange)
+    new, reply = await bulk.to_create(exchange, found.spec.data, _TYPES, ("key", "value"))
+    if new:
+        found.spec.data.update({key: _text(each.get("value")) for key, each in new.items()})
+        await _store(exchange, found)
+    return reply
+
+
+def _text(value: Any) -> str:
+    return value if isinstance(value, str) else json_values.checked(value, "value")
 
 
 ROUTES: Final = (
@@ -90,5 +91,5 @@ ROUTES: Final = (
     ForeignRoute("GET", "/api/v2/variables/{key}", _GET, get_variable),
     ForeignRoute("PATCH", "/api/v2/variables/{key}", _PUT, put_variable),
     ForeignRoute("DELETE", "/api/v2/variables/{key}", _PUT, delete_variable),
-    ForeignRoute("GET", "/api/v2/connections", _LIST_KEYS, list_connections, PAGING),
+    ForeignRoute("PATCH", "/api/v2/variables", _PUT, import_variables),
 )
