@@ -6,7 +6,7 @@ import contextlib
 import itertools
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2, trigger_pb2, workflow_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.status import away, replica_status
 from cloudless.ctl.resources.run import calls, status
@@ -28,6 +28,17 @@ def of(app: App, run: Any) -> list[str]:
             found += (f"in run/{id}, {each}" for each in (*status.hints(app, child), *_of_jobs(app, child)))
             called += _called(child)
     return found[:_SHOWN]
+
+
+def is_behind_others(app: App, run: Any) -> bool:
+    """Under `maxActiveRuns`, each run is queued for a moment, also below the limit."""
+    with contextlib.suppress(CloudlessError):
+        workflow = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
+        limit = app.client.call("Workflow", "GetWorkflow", workflow).workflow.spec.max_active_runs
+        triggers = trigger_pb2.GetTriggersRequest(namespace=run.namespace, workflow=run.workflow)
+        found = app.client.call("Trigger", "GetTriggers", triggers).triggers
+        return bool(found.active_runs + found.queued_runs > limit)
+    return False
 
 
 def _called(run: Any) -> list[int]:

@@ -71,9 +71,9 @@ class LineView(ProgressView):
 
     def _draw(self, hints: list[str]) -> None:
         run = self._run
-        if run.phase == "Queued" and not self._queued:
+        if run.phase == "Queued" and not self._queued and obstacles.is_behind_others(self._app, run):
+            self._queued = True
             self._app.note(f"run/{run.id} is queued: {run.workflow} limits its active runs")
-        self._queued = run.phase == "Queued"
         tokens, changed = status.tokens_by_step(run), []
         scopes = {step.scope for step in run.steps}  # each ends after its steps, though in the same millisecond
         for step in run.steps:
