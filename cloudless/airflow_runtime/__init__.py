@@ -11,6 +11,7 @@ The runner's requests are no stable interface, so the version of Airflow is fixe
 """
 
 AIRFLOW_VERSION = "3.3.2"
+PYTHON_MAX = (3, 14)  # of that version
 PACKAGE = "cloudless_airflow"
 DESCRIPTORS = "api.binpb"  # a FileDescriptorSet beside this file: generated code would depend on protobuf's version
 VARIABLES = "airflow-variables"  # a config map and a secret

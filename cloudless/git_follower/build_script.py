@@ -6,11 +6,10 @@ import hashlib
 import os
 import shlex
 from collections.abc import Iterator, Mapping
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Final
 
 from cloudless.errors import FailedPrecondition
-from cloudless.git_follower.checkout import Checkout
 from cloudless.manifest.local_work import ImageBuild
 
 LOG: Final = "build.log"
@@ -32,6 +31,8 @@ _END: Final = 'rm -rf "$own" commit\nexit 0\n'  # the finished job stays for its
 
 def input_hash(build: ImageBuild, root: Path, builder_image: str) -> str:
     """Equal for two commits if their builds read the same files and settings. Raises FailedPrecondition."""
+    from cloudless.git_follower.checkout import Checkout  # cloudlessctl uses `script`, also without dulwich
+
     if not build.context.startswith("/") or any(each.startswith("--ssh") for each in build.options):
         what = "only a directory of the repository can be built, and without `ssh`"
         raise FailedPrecondition(f"{build.at}: {what}", remedy="push the image to a registry, and name it in `image:`")
@@ -59,7 +60,7 @@ def _entries(path: Path) -> Iterator[Path]:
         waiting += sorted(entry.iterdir()) if entry.is_dir() and not entry.is_symlink() else ()
 
 
-def script(builds: Mapping[str, ImageBuild], work: Path) -> str:
+def script(builds: Mapping[str, ImageBuild], work: PurePath) -> str:
     """Writes HASH.tar for each build, their output to LOG, and at last DONE. It succeeds even if a build fails, so that
     the next container can report that."""
     steps = []

@@ -36,6 +36,7 @@ class DagImage:
     base: str  # an archive, or the name of an image
     once: tuple[str, ...] = ()  # the workflows that get one run when they are created
     paused: tuple[str, ...] = ()  # those that are created paused
+    is_complete: bool = False  # all DAG files of the directory were read
 
 
 class Holds(StrEnum):

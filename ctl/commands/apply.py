@@ -20,6 +20,7 @@ from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import deploying
+from cloudless.ctl.commands.dag_image import dag_image
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.errors import naming
 from cloudless.ctl.resources import manifests
@@ -102,7 +103,13 @@ def apply(
     timeout_ms = duration_ms(timeout, "--timeout")
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
     read = manifests.read_all(
-        app, files, recursive=recursive, compose=compose, consequence=_NOTHING, offline=dry_run == "client"
+        app,
+        files,
+        recursive=recursive,
+        compose=compose,
+        build=dag_image,
+        consequence=_NOTHING,
+        offline=dry_run == "client",
     )
     namespaces.note_no_action(app, read.namespaces)
     suffix = f" ({dry_run} dry run)" if dry_run != "none" else ""
@@ -124,7 +131,9 @@ def apply(
     deployed = DeployedResources(app)
     if dag_images := read.dags:
         from cloudless.ctl.commands.workflow.building import dags
+        from cloudless.ctl.resources.dags import removed
 
+        removed_dags = removed.find(app, read)
         read = dags.with_images(app, read, build=not server)
     whole = deploying.prepare(app, read, wanted)
     deployed.note_orphans(whole)
@@ -164,6 +173,8 @@ def apply(
     if dag_images and not server:
         created = {each.name for each in (*before, *after) if (each.kind, each.changed) == ("Workflow", "created")}
         dags.begin(app, dag_images, created)
+    if dag_images and not failure:
+        removed.pause(app, removed_dags, dry_run=server)
     if format == "table" and not server:
         from cloudless.ctl.resources.workload import pinned_tags
 

@@ -15,6 +15,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import Command, command, with_examples
 from cloudless.ctl.client.client import gather
+from cloudless.ctl.commands.dag_image import dag_image
 from cloudless.ctl.output.errors import naming
 from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
@@ -97,7 +98,9 @@ def run(
     superseded: list[tuple[str, str]] = []
     if files:
         compose = ComposeSettings(profiles, env_files, project_name, project_directory)
-        found = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
+        found = manifests.read_all(
+            app, files, recursive=recursive, compose=compose, build=dag_image, consequence=_NOTHING
+        )
         deployed = DeployedResources(app)
         deployed.check_owners(found, consequence=_NOTHING, deleting=True)
         kubernetes_kinds.check_kinds(deployed, found.manifests, consequence=_NOTHING)

@@ -11,6 +11,7 @@ from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.dag_image import dag_image
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
@@ -45,7 +46,7 @@ def diff(
     from cloudless.manifest import encode
 
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
-    read = manifests.read_all(app, files, recursive=recursive, compose=compose)
+    read = manifests.read_all(app, files, recursive=recursive, compose=compose, build=dag_image)
     if read.dags:
         from cloudless.ctl.commands.workflow.building import dags
 

@@ -22,6 +22,7 @@ from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.ctl.resources.dags.files import Bundle
+    from cloudless.ctl.resources.dags.reading import Build
     from cloudless.manifest import Parsed, Problem, Source
     from cloudless.manifest.workstation import Workstation
 
@@ -40,6 +41,7 @@ def read_all(
     consequence: str = "",
     compose: ComposeSettings | None = None,
     offline: bool = False,
+    build: Build | None = None,
 ) -> Parsed:
     """Parses all files. If there are problems, prints them and raises InvalidArgument with `consequence` appended.
     With `compose`, a project that is an app gets the names of that app, unless the fabric must not be asked."""
@@ -56,7 +58,7 @@ def read_all(
 
         local = replace(local, app_names=DeployedResources(app).app_names, volume_content=volume_content(app))
     offline = offline or compose is None
-    return read_sources(app, sources, local, consequence=consequence, bundles=bundles, offline=offline)
+    return read_sources(app, sources, local, consequence=consequence, bundles=bundles, offline=offline, build=build)
 
 
 def _dag_bundles(files: Sequence[str], *, recursive: bool) -> tuple[Sequence[Bundle], Sequence[str]]:
@@ -97,6 +99,7 @@ def read_sources(
     consequence: str = "",
     bundles: Sequence[Bundle] = (),
     offline: bool = True,
+    build: Build | None = None,
 ) -> Parsed:
     """Like `read_all`, for files that have been read."""
     from cloudless.manifest import parse
@@ -107,7 +110,7 @@ def read_sources(
     for bundle in bundles:
         from cloudless.ctl.resources.dags.reading import with_dags
 
-        parsed = with_dags(app, parsed, bundle, namespace, offline=offline)
+        parsed = with_dags(app, parsed, bundle, namespace, offline=offline, build=None if offline else build)
     problems = list(parsed.problems)
     wanted = app.explicit_namespace
     if wanted and not problems:

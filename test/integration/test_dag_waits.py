@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.testing.airflow.fabric import dag_fabric, result
 
-pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.xdist_group("waits"), pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.xdist_group("dagops"), pytest.mark.timeout(1200)]
 
 # State, return value, and whether the task gives up its container.
 EXPECTED = {

@@ -33,6 +33,7 @@ class Bundle:
     root: Path  # it becomes dags/
     whole: bool = False  # all of the directory belongs to them
     dag_files: list[Path] = field(default_factory=list)
+    is_complete: bool = False  # `dag_files` has all of the directory's
 
     def name_of(self, path: Path) -> str:
         return f"{DAGS}/{path.relative_to(self.root).as_posix()}"
@@ -99,6 +100,7 @@ def divide(arguments: Sequence[str], *, recursive: bool) -> tuple[list[Bundle], 
         root = next((each for each in (directory, *directory.parents) if each.name == DAGS), directory)
         bundle = bundles.setdefault(root, Bundle(root))
         bundle.whole |= path.is_dir() or root.name == DAGS
+        bundle.is_complete |= path == root
         bundle.dag_files += [each for each in found if each not in bundle.dag_files]
     return list(bundles.values()), others
 

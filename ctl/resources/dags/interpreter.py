@@ -1,9 +1,10 @@
-"""Runs Airflow on this machine, in a virtual environment of its own, to import DAG files."""
+"""Has Airflow import DAG files: in a virtual environment on this machine, or in a job."""
 
 from __future__ import annotations
 
 import errno
 import hashlib
+import io
 import os
 import shutil
 import subprocess
@@ -13,18 +14,28 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+import filelock
 import msgspec
 from google.protobuf import descriptor_pb2
 
 from cloudless import airflow_runtime
 from cloudless.api.v1 import airflow_pb2, configmap_pb2
 from cloudless.ctl.app import App
+from cloudless.ctl.resources.dags import jobs
 from cloudless.errors import FailedPrecondition
+from cloudless.manifest.built_images import PinnedImage
 from cloudless.resources.workflow.airflow.description import Description
 
 PYTHON_VARIABLE: Final = "CLOUDLESS_AIRFLOW_PYTHON"
 _ENVIRONMENTS_KEPT: Final = 3
 _FREE_BYTES_MIN: Final = 32 * 2**20
+# Connections hold passwords, so they are neither in the job's spec nor in a command.
+_LAUNCHER: Final = """\
+import json, os, subprocess, sys
+words, variables = json.load(sys.stdin.buffer)
+done = subprocess.run([sys.executable, *words], env=os.environ | variables, capture_output=True)
+sys.exit(done.returncode and (done.stderr[-2000:].decode(errors="replace") or done.returncode))
+"""
 
 
 def stage(code: Mapping[str, Path], target: Path) -> None:
@@ -61,33 +72,60 @@ def describe(python: str, staged: Path, files: Sequence[str], environment: Mappi
         command = [python, "-m", airflow_runtime.PACKAGE, "describe", str(output), *files]
         remedy = f"{python} needs Airflow {airflow_runtime.AIRFLOW_VERSION}, and no file may end its process"
         _run(command, "import the DAG files", remedy, cwd=staged, env=kept | {"AIRFLOW_HOME": home})
-        try:
-            return msgspec.json.decode(output.read_bytes(), type=Description)
-        except (OSError, msgspec.DecodeError) as error:
-            raise FailedPrecondition(f"cannot describe the DAGs: {error}", reason="AirflowFailed") from None
+        return _decoded(output.read_bytes() if output.exists() else b"")
+
+
+def describe_in_job(app: App, image: PinnedImage, files: Sequence[str], environment: Mapping[str, str]) -> Description:
+    """Raises CloudlessError."""
+    kept = {name: each for name, each in environment.items() if name.startswith(("AIRFLOW_VAR_", "AIRFLOW_CONN_"))}
+    resources = {"requests": {"cpu": "100m", "memory": "192Mi"}, "limits": {"cpu": "2", "memory": "2Gi"}}
+    container = {"name": "import", "image": image.reference, "resources": resources}
+    path, output = f"{jobs.WORK}/description.json", io.BytesIO()
+    with jobs.running(app, "import the DAG files", container, image.architecture) as job:
+        given = [["-m", airflow_runtime.PACKAGE, "describe", path, *files], kept]
+        job.run(["python3", "-c", _LAUNCHER], [msgspec.json.encode(given)])
+        job.run(["cat", path], output=output)
+    return _decoded(output.getvalue())
+
+
+def _decoded(data: bytes) -> Description:
+    try:
+        return msgspec.json.decode(data, type=Description)
+    except msgspec.DecodeError as error:
+        raise FailedPrecondition(f"cannot describe the DAGs: {error}", reason="AirflowFailed") from None
 
 
 def python_with(app: App, requirements: Sequence[str]) -> str:
     """An interpreter that has the requirements. Raises FailedPrecondition (AirflowFailed)."""
-    if os.name != "posix":
-        raise FailedPrecondition("Airflow does not run on Windows", reason="AirflowFailed", remedy="use WSL")
     if chosen := app.environment.get(PYTHON_VARIABLE):
         return os.path.abspath(shutil.which(chosen) or chosen)
     cache = Path(app.environment.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "cloudless/airflow"
     prefix = cache / hashlib.sha256("\n".join((sys.version, *requirements)).encode()).hexdigest()[:16]
     if not prefix.exists():
-        app.note(f"installing {requirements[0]} and the DAGs' requirements into {prefix}, once")
         try:
             cache.mkdir(parents=True, exist_ok=True)
-            for old in sorted(cache.glob("[!.]*"), key=os.path.getmtime)[:-_ENVIRONMENTS_KEPT]:
-                shutil.rmtree(old, ignore_errors=True)
-            _install(prefix, requirements)
+            with _locked(app, cache):
+                if not prefix.exists():
+                    app.note(f"installing {requirements[0]} and the DAGs' requirements into {prefix}, once")
+                    unused = sorted(cache.glob("[!.]*"), key=os.path.getmtime)[:-_ENVIRONMENTS_KEPT]
+                    for old in (*unused, *cache.glob(".*")):  # a killed command leaves a hidden one
+                        shutil.rmtree(old, ignore_errors=True)
+                    _install(prefix, requirements)
         except OSError as error:
             message = f"cannot install Airflow into {cache}: {error}"
             remedy = "set XDG_CACHE_HOME to a writable directory with free space"
             raise FailedPrecondition(message, reason="AirflowFailed", remedy=remedy) from None
     prefix.touch()
     return str(prefix / "bin/python")
+
+
+def _locked(app: App, cache: Path) -> filelock.AcquireReturnProxy:
+    lock = filelock.FileLock(cache.with_suffix(".lock"))
+    try:
+        return lock.acquire(blocking=False)
+    except filelock.Timeout:
+        app.note("waiting for another command, which installs Airflow")
+        return lock.acquire()
 
 
 def _install(prefix: Path, requirements: Sequence[str]) -> None:
@@ -105,8 +143,7 @@ def _install(prefix: Path, requirements: Sequence[str]) -> None:
                 raise
             remedy = f"a disk is full: free space in {prefix.parent} (XDG_CACHE_HOME) or the temporary directory"
             raise FailedPrecondition(error.message, reason="AirflowFailed", remedy=remedy) from None
-        if not prefix.exists():  # another command may have been faster
-            partial.rename(prefix)
+        partial.rename(prefix)
 
 
 def _run(command: Sequence[str], purpose: str, remedy: str, **options: Any) -> None:

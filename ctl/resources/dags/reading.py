@@ -13,14 +13,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.airflow_runtime import VARIABLES
+from cloudless.airflow_runtime import PYTHON_MAX, VARIABLES
 from cloudless.api.v1 import configmap_pb2
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
-from cloudless.ctl.resources.dags import interpreter
+from cloudless.ctl.resources.dags import interpreter, jobs
 from cloudless.ctl.resources.dags.files import Bundle
-from cloudless.errors import InvalidArgument, NotFound
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.manifest import Parsed, Problem, Source, parse
+from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
 from cloudless.resources.document import Document
 from cloudless.resources.workflow.airflow.dags import compile_dags
@@ -28,14 +29,19 @@ from cloudless.resources.workflow.airflow.description import Dag, Description, F
 from cloudless.resources.workflow.airflow.schedules import ONCE
 
 BASE_VARIABLE: Final = "CLOUDLESS_AIRFLOW_BASE"
+_BASE: Final = "docker.io/library/python:{}.{}-slim".format(*min(sys.version_info[:2], PYTHON_MAX))
 _TEXT: Final = (".py", ".sql", ".sh", ".bash", ".j2", ".jinja", ".html")
 
+Build = Callable[[App, DagImage], PinnedImage]  # puts the image on the nodes
 
-def with_dags(app: App, parsed: Parsed, bundle: Bundle, namespace: str, *, offline: bool) -> Parsed:
+
+def with_dags(
+    app: App, parsed: Parsed, bundle: Bundle, namespace: str, *, offline: bool, build: Build | None
+) -> Parsed:
     """`parsed` with the bundle's workflows, problems and warnings. Runs the files. Raises CloudlessError."""
     findings = Findings()
     try:
-        image, description = _describe(app, bundle, offline=offline)
+        image, description = _describe(app, bundle, offline=offline, build=build)
         compiled = compile_dags(description, findings, image=image.reference, code_of=_texts(image.code))
     except OSError as error:
         raise InvalidArgument(f"cannot read the DAG files: {error}", reason="BadFile") from None
@@ -58,18 +64,38 @@ def with_dags(app: App, parsed: Parsed, bundle: Bundle, namespace: str, *, offli
     )
 
 
-def _describe(app: App, bundle: Bundle, *, offline: bool) -> tuple[DagImage, Description]:
+def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -> tuple[DagImage, Description]:
     code, requirements = bundle.code(), tuple(bundle.requirements())
-    base = app.environment.get(BASE_VARIABLE) or "docker.io/library/python:{}.{}-slim".format(*sys.version_info)
+    base = app.environment.get(BASE_VARIABLE) or _BASE
     if not os.path.isfile(base) and (not is_image_reference(base) or ".tar" in base):
         raise InvalidArgument(f"{BASE_VARIABLE}: {base[:200]!r} is neither a file nor the name of an image")
-    python, names = interpreter.python_with(app, requirements), list(map(bundle.name_of, bundle.dag_files))
+    python, names = _local_python(app, requirements, offline=not build), list(map(bundle.name_of, bundle.dag_files))
     with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
         staged = Path(work).resolve()
         interpreter.stage(code, staged)
         reference = f"{BUILT_REGISTRY}/dags:{_digest(staged, requirements, base)}"
+        image = DagImage(reference, code, requirements, base, is_complete=bundle.is_complete)
         environment = {**({} if offline else _variables(app)), **app.environment}
-        return DagImage(reference, code, requirements, base), interpreter.describe(python, staged, names, environment)
+        if python:
+            return image, interpreter.describe(python, staged, names, environment)
+    assert build is not None
+    return image, interpreter.describe_in_job(app, build(app, image), names, environment)
+
+
+def _local_python(app: App, requirements: tuple[str, ...], *, offline: bool) -> str | None:
+    """None: a job must import the files."""
+    if jobs.is_wanted(app):
+        if offline:
+            what = f"on Windows and with {jobs.VARIABLE}, a job reads DAG files, and this command starts none"
+            raise FailedPrecondition(what, reason="AirflowFailed", remedy="use `cloudlessctl apply --dry-run=server`")
+        return None
+    try:
+        return interpreter.python_with(app, requirements)
+    except FailedPrecondition as error:
+        if offline:
+            raise
+        app.note(f"note: {error.message}\nnote: trying on a node; {jobs.VARIABLE}=1 goes there at once")
+        return None
 
 
 def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:

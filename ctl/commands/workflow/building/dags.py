@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
+import platform
 import subprocess
 import sys
 import tarfile
@@ -19,10 +20,9 @@ from cloudless.core.quick import replace
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.image import builder as builders
 from cloudless.ctl.commands.image import compose_builds, source, transfer
-from cloudless.ctl.commands.workflow.building import archive, layer
+from cloudless.ctl.commands.workflow.building import archive, in_job, layer
 from cloudless.ctl.commands.workflow.building.base import BaseImage, python_of, read_base
-from cloudless.ctl.resources.dags import interpreter
-from cloudless.ctl.resources.dags.reading import BASE_VARIABLE
+from cloudless.ctl.resources.dags import interpreter, jobs
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.manifest import Parsed, Source, parse
@@ -39,7 +39,7 @@ FROM {base}
 COPY requirements.txt /app/
 RUN python3 -m pip install --no-cache-dir --disable-pip-version-check -r /app/requirements.txt && \
 (python3 -m compileall -qq -j0 "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" || true)
-COPY app /app
+{code}
 WORKDIR /app
 ENV PYTHONPATH=/app${{PYTHONPATH:+:$PYTHONPATH}} PYTHONUNBUFFERED=1
 """
@@ -50,7 +50,7 @@ def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
     has keeps its tag. Raises CloudlessError."""
     pinned = {}
     for image in parsed.dags:
-        if found := _on_nodes(app, image) or (build and _built(app, image)):
+        if found := provided(app, image) if build else _on_nodes(app, image):
             pinned[image.reference] = found
     tags = {image.reference for image in parsed.dags}
     jobs = (step.job for each in parsed.of(WorkflowManifest) for step in (*each.spec.steps, *each.spec.on_exit))
@@ -65,6 +65,11 @@ def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
     bucket = _bucket(app)
     rest = [_using(each, pinned, bucket) if isinstance(each, WorkflowManifest) else each for each in parsed.rest]
     return dataclasses.replace(parsed, rest=(*parse(accounts, namespace=app.namespace).rest, *rest))
+
+
+def provided(app: App, image: DagImage) -> PinnedImage:
+    """Builds the image unless a node has it. Raises CloudlessError."""
+    return _on_nodes(app, image) or _built(app, image)
 
 
 def begin(app: App, images: Iterable[DagImage], created: Collection[str]) -> None:
@@ -114,10 +119,10 @@ def _built(app: App, image: DagImage) -> PinnedImage:
             work = Path(name).resolve()
             interpreter.stage(image.code, work / "context/app")
             (work / "context/requirements.txt").write_text("\n".join(image.requirements), encoding="utf-8")
-            architecture = _on_archive(image, work) if os.path.isfile(image.base) else _with_builder(app, image, work)
+            architecture = _build(app, image, work)
             nodes = transfer.ready_nodes(app, architecture=architecture)
             with source.opened(str(work / "image")) as built:
-                outcomes: list[Any] = transfer.send(app, built, nodes)
+                outcomes: list[Any] = transfer.send(app, built, nodes, image.reference)
     except OSError as error:
         remedy = "check that TMPDIR has free space for three times the image"
         raise InvalidArgument(f"cannot build: {error}", reason="BuildFailed", remedy=remedy) from None
@@ -128,21 +133,32 @@ def _built(app: App, image: DagImage) -> PinnedImage:
     return _pinned(image, imported[0][0].digest, architecture)
 
 
-def _with_builder(app: App, image: DagImage, work: Path) -> str:
-    try:
-        builder = builders.find(app.environment)
-    except FailedPrecondition as error:
-        save = f"skopeo copy docker://{image.base} oci-archive:base.tar"
-        remedy = f"install docker, podman or buildah; or run `{save}` and set {BASE_VARIABLE}=base.tar"
-        raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
+def _build(app: App, image: DagImage, work: Path) -> str:
+    """Writes `work`/image, and returns its architecture."""
     kinds = [exact_node(app, node).node.device.arch for node in transfer.ready_nodes(app)]
+    architecture: str = max(sorted(kinds), key=kinds.count)
+    if not jobs.is_wanted(app):
+        if os.path.isfile(image.base):
+            return _on_archive(image, work)
+        try:
+            return _with_builder(builders.find(app.environment), image, work, architecture)
+        except FailedPrecondition as error:
+            # For another architecture, a builder needs an emulator. Any other failure would only be repeated.
+            if error.reason != "NoBuilder" and platform.machine() in (architecture, layer.MACHINES.get(architecture)):
+                raise
+            app.note(f"note: {error.message}; building on a node")
+    in_job.build(app, work, dockerfile=_DOCKERFILE, base=image.base, architecture=architecture)
+    return architecture
+
+
+def _with_builder(builder: builders.Builder, image: DagImage, work: Path, architecture: str) -> str:
     wanted = ImageBuild(
         "requirements.txt",
         "the DAG files",
         "cloudless-dags",
         str(work / "context"),
-        dockerfile_inline=_DOCKERFILE.format(base=image.base),
-        options=(f"--platform=linux/{max(sorted(kinds), key=kinds.count)}",),
+        dockerfile_inline=_DOCKERFILE.format(base=image.base, code="COPY app /app"),
+        options=(f"--platform=linux/{architecture}",),
     )
     built = builder.build(wanted, work)
     builder.save(built, image.reference, work / "image")

@@ -17,7 +17,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 
 CODE: Final = "/app"
 PACKAGES: Final = "/app-packages"
-_MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64", "arm": "armv7l", "386": "i686"}
+MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64", "arm": "armv7l", "386": "i686"}
 _GLIBC_MINOR: Final = 28  # Debian 10, Ubuntu 20.04 and RHEL 8 have at least this one
 _STDERR: Final = 2
 
@@ -32,7 +32,7 @@ def install(requirements: Path, target: Path, python: Interpreter, architecture:
         kinds = [*(f"manylinux_2_{minor}" for minor in range(_GLIBC_MINOR, 4, -1)), "manylinux2014"]
     command = [sys.executable, "-I", "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
     command += ["--root-user-action=ignore", "--no-warn-conflicts", "--only-binary=:all:", "--implementation=cp"]
-    command += [f"--platform={kind}_{_MACHINES.get(architecture, architecture)}" for kind in kinds]
+    command += [f"--platform={kind}_{MACHINES.get(architecture, architecture)}" for kind in kinds]
     command += [f"--python-version={python.version}", f"--target={target}", f"--requirement={requirements.absolute()}"]
     target.mkdir()
     done = subprocess.run(command, cwd=requirements.parent, stdin=subprocess.DEVNULL, stdout=_STDERR, check=False)

@@ -1,14 +1,17 @@
-"""What a failed installation of Airflow tells the user."""
+"""The installation of Airflow, and what a failed one tells the user."""
 
 import errno
 import shutil
 import subprocess
 import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
+from cloudless.ctl.resources.dags import interpreter
 from cloudless.ctl.resources.dags.interpreter import python_with
 from cloudless.errors import FailedPrecondition
 
@@ -39,3 +42,13 @@ def test_a_cache_that_cannot_be_written_is_named(tmp_path, monkeypatch):
     error = failure(tmp_path)
     assert str(tmp_path) in str(error)
     assert "XDG_CACHE_HOME" in error.remedy
+
+
+def test_two_commands_install_once(tmp_path, monkeypatch):
+    both = threading.Barrier(2)  # one notes that it installs, and the other that it waits
+    app = Mock(environment={"XDG_CACHE_HOME": str(tmp_path)}, note=lambda _: both.wait(60))
+    install = Mock(side_effect=lambda prefix, _: prefix.mkdir(exist_ok=True))
+    monkeypatch.setattr(interpreter, "_install", install)
+    with ThreadPoolExecutor(2) as pool:
+        assert len(set(pool.map(lambda _: python_with(app, ["apache-airflow"]), range(2)))) == 1
+    assert install.call_count == 1

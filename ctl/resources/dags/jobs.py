@@ -1,0 +1,123 @@
+"""A job that runs programs for one command, where this machine cannot."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import sys
+import threading
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import IO, Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.client._manifests import workload_batches
+from cloudless.ctl.app import App
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.manifest import Source, parse
+
+VARIABLE: Final = "CLOUDLESS_AIRFLOW_IN_JOB"
+WORK: Final = "/work"
+_LIFE_S: Final = 7200  # it also ends, and is removed, if the command is killed
+_STUCK_MS: Final = 60_000
+_FRAME_BYTES: Final = 64 * 2**10
+
+
+def is_wanted(app: App) -> bool:
+    """Airflow does not run on Windows, and pip would choose the dependencies of Windows there."""
+    return os.name != "posix" or app.environment.get(VARIABLE, "") not in ("", "0", "false")
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    app: App
+    replica_id: str
+    purpose: str
+
+    def run(self, command: Sequence[str], given: Iterable[bytes] = (), output: IO[bytes] | None = None) -> None:
+        """What does not go to `output` goes to standard error. Raises CloudlessError."""
+        start = control_pb2.ExecStart(
+            namespace=self.app.namespace, replica_id=self.replica_id, command=command, stdin=True
+        )
+        ended, status = threading.Event(), None
+
+        def requests() -> Iterator[Any]:
+            yield control_pb2.ExecRequest(start=start)
+            for data in given:
+                for at in range(0, len(data), _FRAME_BYTES):
+                    yield control_pb2.ExecRequest(stdin=data[at : at + _FRAME_BYTES])
+            yield control_pb2.ExecRequest(stdin_closed=True)
+            ended.wait()
+
+        messages, cancel = self.app.client.stream("Workload", "Exec", requests())
+        try:
+            for message in messages:
+                (output or sys.stderr.buffer).write(message.stdout)
+                sys.stderr.buffer.write(message.stderr)
+                sys.stderr.buffer.flush()
+                if message.HasField("exit_code"):
+                    status = message.exit_code
+                    break
+        finally:
+            ended.set()
+            cancel()
+        if status != 0:
+            cause = "it has stopped" if status is None else f"exit status {status}"
+            raise _failed(self.purpose, cause, "see its output above; nothing was applied")
+
+    def put(self, name: str, chunks: Iterable[bytes]) -> None:
+        self.run(["sh", "-c", 'cat >"$0"', f"{WORK}/{name}"], chunks)
+
+
+@contextmanager
+def running(app: App, purpose: str, container: Mapping[str, Any], architecture: str, **spec: Any) -> Iterator[Job]:
+    """`container` and `spec` are fields of a manifest. The job has no credential. Raises CloudlessError."""
+    name = f"dags-{container['name']}-{secrets.token_hex(4)}"
+    usual = {"command": ["sleep", str(_LIFE_S)], "volumeMounts": [{"name": "work", "mountPath": WORK}]}
+    spec |= {
+        "type": "Job",
+        "containers": [{**usual, **container}],
+        "volumes": [{"name": "work", "ephemeral": {}}],
+        "placement": {"nodeSelector": {"arch": architecture}},
+        "completion": {"activeDeadline": f"{_LIFE_S}s", "ttlAfterFinished": "1m"},
+        "termination": {"gracePeriod": "1s"},
+    }
+    manifest = {"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": name}, "spec": spec}
+    parsed = parse([Source(name, json.dumps(manifest))], namespace=app.namespace)
+    for problem in parsed.problems:
+        raise _failed(purpose, f"{problem.path}: {problem.message}", problem.remedy)
+    app.note(f"starting workload/{name} to {purpose}")
+    try:
+        request = next(workload_batches(parsed.manifests, dry_run=False))
+        (outcome,) = app.client.call("Workload", "ApplyWorkloads", request, write=True).outcomes
+        if outcome.error_code:
+            raise _failed(purpose, outcome.error_message, outcome.error_remedy)
+        yield Job(app, _started(app, name, purpose), purpose)
+    finally:
+        with suppress(CloudlessError):
+            removal = control_pb2.DeleteWorkloadRequest(namespace=app.namespace, name=name)
+            app.client.call("Workload", "DeleteWorkload", removal, write=True)
+
+
+def _started(app: App, name: str, purpose: str) -> str:
+    """A slow pull may take as long as the job lives."""
+    workload = control_pb2.GetWorkloadRequest(namespace=app.namespace, name=name)
+    request = control_pb2.ListReplicasRequest(options={"namespace": app.namespace}, workload=name)
+    patient_ms = app.clock.monotonic_ms() + _STUCK_MS
+    while True:
+        status = app.client.call("Workload", "GetWorkload", workload).workload.status
+        for replica in app.client.call("Workload", "ListReplicas", request).replicas:
+            if any(each.state == "running" for each in replica.status.containers):
+                return str(replica.id)
+            cause = status.reason and (replica.status.message or status.message or status.reason)
+            cause = cause if replica.node_id else replica.placement.summary
+            if status.failed or (cause and app.clock.monotonic_ms() > patient_ms):
+                raise _failed(purpose, cause or status.message, "a node must have its image and capacity for it")
+        time.sleep(0.5)
+
+
+def _failed(purpose: str, cause: str, remedy: str) -> FailedPrecondition:
+    return FailedPrecondition(f"a job cannot {purpose}: {cause}", reason="JobFailed", remedy=remedy)
