@@ -80,7 +80,7 @@ class _Watch:
         left_s = max(self._deadline - time.time(), HOLD_S * self._has_slept)
         task = self._loop.create_task(asyncio.wait_for(self._first_event(), None if left_s == math.inf else left_s))
         task.add_done_callback(lambda _: self._loop.stop())
-        asyncio.sleep = self._sleep  # type: ignore[assignment]
+        asyncio.sleep = self._sleep
         try:
             self._loop.run_forever()
         finally:

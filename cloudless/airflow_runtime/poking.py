@@ -5,11 +5,13 @@ from __future__ import annotations
 import contextlib
 import math
 import sys
+import time
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, timedelta
+from types import SimpleNamespace
 from typing import Any
 
-from airflow.sdk.bases.sensor import BaseSensorOperator
+from airflow.sdk.bases import sensor
 from airflow.sdk.exceptions import AirflowRescheduleException
 
 from .waiting import HOLD_S, Wait
@@ -21,7 +23,7 @@ def prepare(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
     """`task` is unmapped and rendered, and about to be executed."""
     if _may_defer_instead(task):
         task.deferrable = True
-    elif isinstance(task, BaseSensorOperator) and not task.reschedule and _may_restart(task):
+    elif isinstance(task, sensor.BaseSensorOperator) and not task.reschedule and _may_restart(task):
         _leave_between_pokes(task, wait, xcom)
 
 
@@ -48,9 +50,10 @@ def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
     limit_s = task.execution_timeout.total_seconds() if task.execution_timeout else math.inf
     if pokes := wait.saved.get("pokes", 0):
         task.on_execute_callback = []
-        task.timeout -= wait.waited_s
+        start = iter([time.monotonic() - wait.waited_s])  # `execute` counts its timeout from its first reading
+        sensor.time = SimpleNamespace(sleep=time.sleep, monotonic=lambda: next(start, time.monotonic()))
         task.execution_timeout = task.execution_timeout and timedelta(seconds=limit_s - wait.waited_s)
-    timeout = wait.started + wait.waited_s + task.timeout
+    timeout = wait.started + task.timeout
     interval_of, arguments = task._get_next_poke_interval, dict(getattr(task, "op_kwargs", None) or {})
     before = _plain([arguments, *_memory(task)])
 
@@ -59,7 +62,7 @@ def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
         if wait.is_short(interval_s) or _plain([arguments, *_memory(task)]) != before:
             return interval_s
         # A longer interval must not cost the sensor its last poke.
-        last = max(min(timeout, wait.started + limit_s - HOLD_S), wait.started + wait.waited_s + interval_s)
+        last = max(min(timeout, wait.started + limit_s - HOLD_S), time.time() + interval_s)
         due = min(wait.next_look(interval_s), last, wait.started + limit_s)
         if wait.leave(due, pokes=pokes + count, xcom=xcom):
             raise AirflowRescheduleException(datetime.fromtimestamp(due, UTC))

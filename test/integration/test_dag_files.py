@@ -141,10 +141,9 @@ COMMANDS = {
     "pools export pools.json": "",
     "pools delete database": "",
     "pools import pools.json": "database",
-    "backfill create --dag-id Daily_Orders --from-date 2024-02-01 --to-date 2024-03-01": "2024-02",
-    "backfill list Daily_Orders": "2024-02",
-    f"backfill get {zlib.crc32(b'daily-orders')}000001": "2024-02",
-    f"backfill cancel {zlib.crc32(b'daily-orders')}000001": "2024-02",
+    "backfill create --dag-id Daily_Orders --from-date 1972-02-01 --to-date 2024-03-01 --max-active-runs 1": "1972-02",
+    "backfill list Daily_Orders": "1972-02",
+    f"backfill get {zlib.crc32(b'daily-orders')}000001": "1972-02",
     "dags trigger Daily_Orders --dag-run-id second": "second",
     "dags delete audit": "audit",
 }
@@ -188,3 +187,5 @@ def test_the_everyday_commands_of_airflowctl(running, work):
         "lake",
         "shop",
     ]
+    cancelled = api.post(f"/backfills/{zlib.crc32(b'daily-orders')}000001/cancel")  # airflowctl cannot print the answer
+    assert cancelled.json()["dag_id"] == "Daily_Orders"

@@ -78,7 +78,7 @@ def running(app: App, purpose: str, container: Mapping[str, Any], architecture: 
     name = f"dags-{container['name']}-{secrets.token_hex(4)}"
     usual = {"command": ["sleep", str(_LIFE_S)], "volumeMounts": [{"name": "work", "mountPath": WORK}]}
     spec |= {
-        "type": "Job",
+        "type": "job",
         "containers": [{**usual, **container}],
         "volumes": [{"name": "work", "ephemeral": {}}],
         "placement": {"nodeSelector": {"arch": architecture}},
