@@ -141,11 +141,11 @@ COMMANDS = {
     "pools export pools.json": "",
     "pools delete database": "",
     "pools import pools.json": "database",
+    "dags delete audit": "audit",
     "backfill create --dag-id Daily_Orders --from-date 1972-02-01 --to-date 2024-03-01 --max-active-runs 1": "1972-02",
     "backfill list Daily_Orders": "1972-02",
     f"backfill get {zlib.crc32(b'daily-orders')}000001": "1972-02",
     "dags trigger Daily_Orders --dag-run-id second": "second",
-    "dags delete audit": "audit",
 }
 # One process for all commands, because airflowctl takes a second to start.
 DRIVER = """

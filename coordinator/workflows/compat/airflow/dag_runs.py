@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.api.v1 import airflow_pb2, run_pb2
+from cloudless.api.v1 import airflow_pb2, run_pb2, workflow_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.airflow import parameters, search, views
 from cloudless.coordinator.workflows.compat.airflow.dags import RUN_STATES, call, name_of
@@ -133,4 +133,20 @@ async def patch_run(exchange: Exchange) -> Reply:
 async def delete_run(exchange: Exchange) -> Reply:
     request = run_pb2.DeleteWorkflowRunRequest(id=(await one(exchange)).run.id)
     await call(exchange, "WorkflowRunService/DeleteWorkflowRun", request)
+    return Reply(status=204)
+
+
+async def delete_dag(exchange: Exchange) -> Reply:
+    """A DAG from a file loses its runs as in Airflow, or they would return with the file. They go first, so that an
+    interrupted request can be repeated."""
+    (dag,) = (await call(exchange, "AirflowService/ListDags", airflow_pb2.ListDagsRequest(name=name_of(exchange)))).dags
+    if dag.file and (await find(exchange, [Condition("state", "eq", ["queued", "running"])], limit=1)).total:
+        raise Refusal(409, f"The DAG `{dag.dag_id}` has unfinished runs; wait for them, or mark them as failed")
+    ended = [Condition("state", "eq", list(_PHASES))]
+    while dag.file and (runs := (await find(exchange, ended, limit=search.LIMIT_MAX)).runs):
+        for each in runs:
+            await call(
+                exchange, "WorkflowRunService/DeleteWorkflowRun", run_pb2.DeleteWorkflowRunRequest(id=each.run.id)
+            )
+    await call(exchange, "WorkflowService/DeleteWorkflow", workflow_pb2.DeleteWorkflowRequest(name=dag.name))
     return Reply(status=204)

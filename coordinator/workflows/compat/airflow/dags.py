@@ -86,11 +86,6 @@ async def patch_dag(exchange: Exchange) -> Reply:
     return await get_dag(exchange)
 
 
-async def delete_dag(exchange: Exchange) -> Reply:
-    await call(exchange, "WorkflowService/DeleteWorkflow", workflow_pb2.DeleteWorkflowRequest(name=name_of(exchange)))
-    return Reply(status=204)
-
-
 async def graph_of(exchange: Exchange, version: int = 0) -> tuple[Graph, str]:
     """With the version's author."""
     request = workflow_pb2.GetWorkflowVersionRequest(name=name_of(exchange), version=version)

@@ -71,7 +71,7 @@ API: Final = ForeignApi(
         ),
         ForeignRoute("GET", _DAG, _READ, dags.get_dag),
         ForeignRoute("PATCH", _DAG, "TriggerService/PauseWorkflow", dags.patch_dag, ("update_mask",)),
-        ForeignRoute("DELETE", _DAG, "WorkflowService/DeleteWorkflow", dags.delete_dag),
+        ForeignRoute("DELETE", _DAG, "WorkflowService/DeleteWorkflow", dag_runs.delete_dag),
         ForeignRoute("GET", _DAG + "/details", _READ, details.get_details),
         ForeignRoute("GET", _DAG + "/dagVersions", _READ, details.list_versions, _PAGE),
         ForeignRoute("GET", _DAG + "/dagVersions/{number}", _READ, details.get_version),

@@ -37,7 +37,7 @@ _BUCKET: Final = "airflow"
 _DOCKERFILE: Final = """\
 FROM {base}
 COPY requirements.txt /app/
-RUN python3 -m pip install --no-cache-dir --disable-pip-version-check -r /app/requirements.txt && \
+RUN python3 -m pip install -q --no-cache-dir --disable-pip-version-check -r /app/requirements.txt && \
 (python3 -m compileall -qq -j0 "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" || true)
 {code}
 WORKDIR /app
