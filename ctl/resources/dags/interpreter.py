@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Final
 
@@ -119,7 +120,7 @@ def python_with(app: App, requirements: Sequence[str]) -> str:
     return str(prefix / "bin/python")
 
 
-def _locked(app: App, cache: Path) -> filelock.AcquireReturnProxy:
+def _locked(app: App, cache: Path) -> AbstractContextManager[Any]:
     lock = filelock.FileLock(cache.with_suffix(".lock"))
     try:
         return lock.acquire(blocking=False)
