@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -105,6 +106,7 @@ class OnDemand:
 
         assert stopped.handover is not None
         self.child, self._metrics = None, continued(self._metrics, stopped.metrics)
+        gc.collect()  # the previous standby is a reference cycle, which holds TLS contexts and a gRPC connection
         standby = self._standby = Standby(self._setup, self._orders, stopped.handover)
         log.info("storage.process_idle", pid=stopped.pid)
         if self._calls:

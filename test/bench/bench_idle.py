@@ -25,7 +25,7 @@ from cloudless.testing.fabric import running_fabric
 
 ROOT = Path(__file__).parents[2]
 RELEASE = "669225ce"
-SETTLE_S = 12.0  # an agent releases its startup memory after 10 s
+SETTLE_S = 22.0  # an agent releases its startup memory after 10 quiet seconds
 MEASURE_S = 20.0
 BOX = "cloudless.local/box:bench"
 MANIFEST = f"""\
@@ -87,7 +87,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--release", default=RELEASE)
     release = parser.parse_args().release
-    os.environ.pop("CONTAINERD_SERIES", None)  # the release does not run on containerd 2
+    os.environ.pop("CONTAINERD_SERIES", None)  # the first release does not run on containerd 2
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
     tree, old = built(release), AgentPlan(name="old", index=2)

@@ -3,7 +3,7 @@
 Each version has a fabric with default settings: a plain node with one replica, a node that only holds chunks, and a
 node with all roles (chunks, S3 gateway, ingress, built-in worker). Both get the same use: an upload and a download with
 the transfer manager of `aws s3 sync`, requests through the ingress, and a workflow. Memory is read before that burst,
-30 s after it, at rest, and once more after another workflow has started the worker again. The figure at rest is the
+30 s and 2 min after it, at rest, and after another workflow has started the worker again. The figure at rest is the
 highest of a period that is longer than the intervals of probes and polls.
 
 RSS counts a shared library once for each process. PSS divides it among all processes of this machine, and so is lower
@@ -28,13 +28,14 @@ from pathlib import Path
 from typing import Any
 
 import psutil
+from bench_idle import status_mib
 from s3transfer.manager import TransferManager
 
 from cloudless.agent.ingress import processes as proxies
 from cloudless.agent.runtime.process import memory
 from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, sample
+from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image
 from cloudless.resources.ingress.model import INGRESS_LABEL
@@ -45,6 +46,7 @@ from cloudless.testing.storage.storage_fabric import StorageFabric
 
 SIZES = [32 * 2**20] * 6 + [100_000] * 200
 SETTLE_S = 30
+POOLED_S = 120  # the connections between nodes close after 90 s
 IDLE_S = 315  # the storage process and the worker stop after 5 min
 REST_S = 70
 NODES = {"all roles": "n1", "chunks only": "n2", "plain": "n3"}
@@ -88,7 +90,10 @@ class Side:
     def run_workflow(self) -> None:
         self.local.ctl("run", "workflow/web", "--wait")
 
-    def burst(self) -> None:
+    def burst(self) -> dict[tuple[str, str], float]:
+        """Returns what it cost the storage processes, by name and unit."""
+        pids = {"gateway": self.store.storage_pid("n1"), "holder": self.store.storage_pid("n2")}
+        before_s = sum(map(cpu_s, pids.values()))
         client, rng = self.store.client(https=True), random.Random(0)
         client.create_bucket(Bucket="files")
         with TransferManager(client) as files:
@@ -96,8 +101,11 @@ class Side:
                 done.result()
             for done in [files.download("files", str(n), BytesIO()) for n in range(len(SIZES))]:
                 done.result()
+        costs = {(f"burst: peak of the {name}", "MiB"): status_mib(pid, "VmHWM") for name, pid in pids.items()}
+        costs["burst: CPU of both", "s"] = sum(map(cpu_s, pids.values())) - before_s
         assert all(self.page() for _ in range(200))
         self.run_workflow()
+        return costs
 
     def write_ms(self) -> float:
         client, began_s = self.store.client(https=True), time.perf_counter()
@@ -195,30 +203,29 @@ def at_rest(sides: Sequence[Side]) -> list[Figures]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--no-rest", action="store_true", help="end after the burst")
-    options = parser.parse_args()
+    argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
     released = last_release.compiled_programs()
     with contextlib.chdir("/"), side(1, released) as old, side(2, None) as new:  # the release must not import this tree
         time.sleep(SETTLE_S)
         compare("before the burst", old.measure(), new.measure())
-        old.burst()
-        new.burst()
+        report, base = Report("roles", "The storage processes; ratios are to the release"), old.burst()
+        for (what, unit), cost in new.burst().items():
+            report.row(what, sample([cost], unit), base=sample([base[what, unit]], unit))
         gc.collect()  # closes the connections of the S3 clients
         time.sleep(SETTLE_S)
         compare("after the burst", old.measure(), new.measure())
-        if options.no_rest:
-            return
-        time.sleep(IDLE_S - SETTLE_S)
+        time.sleep(POOLED_S - SETTLE_S)
+        compare("two minutes later", old.measure(), new.measure())
+        time.sleep(IDLE_S - POOLED_S)
         compare("at rest", *at_rest([old, new]))
         old.run_workflow()
         new.run_workflow()
         compare("with the worker", old.measure(), new.measure())
-        report = Report("roles", "Writes of 100 kB after the rest")
-        for what in ("first", "second"):
+        for what in ("first write after the rest", "second write"):
             report.row(what, sample([new.write_ms()]), base=sample([old.write_ms()]))
+        report.row("CPU of the gateway's start and these writes", sample([1000 * cpu_s(new.store.storage_pid("n1"))]))
         report.write()
 
 

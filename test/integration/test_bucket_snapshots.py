@@ -159,3 +159,18 @@ def workers(fabric):
     """The processes that the gateway's storage process has started."""
     tasks = Path(f"/proc/{fabric.storage_pid('n1')}/task")
     return [int(pid) for each in tasks.glob("*/children") for pid in each.read_text().split()]
+
+
+@pytest.mark.soak
+def test_a_snapshot_starts_an_idle_storage_process(tmp_path):
+    with (
+        external_s3(tmp_path / "s3") as external,
+        storage_fabric(tmp_path / "idle", tag="bsi", holders=1, agent_settings={"storage-idle-timeout": "1s"}) as idle,
+    ):
+        external.create_bucket("backups")
+        ctl = idle.local.ctl
+        ctl("bucket", "create", "photos")
+        create_secret(ctl, tmp_path)
+        idle.local.wait_for(lambda: not idle.metrics("n1")["cloudless_storage_process_running"], what="the stop")
+        configure(ctl, external)
+        idle.local.wait_for(lambda: "; 1 kept" in ctl("describe", "bucket", "photos").stdout, what="the schedule")
