@@ -1,8 +1,6 @@
 """Idle cost of a coordinator and of agents that each run a replica: resident memory and share of one core.
 
 An agent of the last release runs in the same fabric, on the same Python and libraries, as the base for memory.
-
-    .venv/bin/python test/bench/bench_idle.py [--release COMMIT]
 """
 
 from __future__ import annotations
@@ -13,7 +11,6 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
 from pathlib import Path
 from unittest import mock
 
@@ -21,10 +18,10 @@ from cloudless.dev import containerd
 from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.testing import last_release
 from cloudless.testing.fabric import running_fabric
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "669225ce"
 SETTLE_S = 22.0  # an agent releases its startup memory after 10 quiet seconds
 MEASURE_S = 20.0
 BOX = "cloudless.local/box:bench"
@@ -68,38 +65,25 @@ def compile_tree(top: Path) -> None:
     subprocess.run([sys.executable, "-m", "compileall", "-q", *packages], check=True)
 
 
-def start_released(fabric: LocalFabric, plan: AgentPlan, tree: Path) -> None:
-    """Starts the released agent with the fabric's flags that it supports."""
-    environment, spawn = {"PYTHONPATH": str(tree)}, fabric.spawn
-
-    def released(name: str, argv: Sequence[str]) -> int:
-        known = subprocess.check_output([argv[0], "--help"], env=os.environ | environment, text=True)
-        flags = [flag for flag in argv[1:] if flag.partition("=")[0] in known]
-        return spawn(name, [argv[0], *flags], environment=environment)
-
-    with mock.patch.object(fabric, "spawn", released):
+def start_released(fabric: LocalFabric, plan: AgentPlan, programs: Path) -> None:
+    with mock.patch.object(fabric, "programs", programs):
         fabric.start_agent(plan)
     fabric.wait_for(lambda: plan.name in fabric.ready_nodes(), what="the release's node", process=f"agent-{plan.name}")
-    assert str(tree) in Path(f"/proc/{fabric.pid(f'agent-{plan.name}')}/maps").read_text()
+    assert last_release.COMMIT in Path(f"/proc/{fabric.pid(f'agent-{plan.name}')}/maps").read_text()
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--release", default=RELEASE)
-    release = parser.parse_args().release
-    os.environ.pop("CONTAINERD_SERIES", None)  # the first release does not run on containerd 2
+    argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
-    tree, old = built(release), AgentPlan(name="old", index=2)
-    for top in (tree, ROOT):
-        compile_tree(top)
+    release, programs, old = last_release.COMMIT, last_release.compiled_programs(), AgentPlan(name="old", index=2)
     report = Report("idle", "Idle cost, one coordinator and agents with one running replica each")
     with (
         tempfile.TemporaryDirectory() as scratch,
         running_fabric(Path(scratch), tag="clidle", agents=[AgentPlan("n1", 1)], subnet_prefix="10.203") as fabric,
     ):
         try:
-            start_released(fabric, old, tree)
+            start_released(fabric, old, programs)
             archive = Path(scratch) / "box.tar"
             build_image(archive, BOX, cmd=["/bin/sh"])
             fabric.ctl("image", "import", str(archive))

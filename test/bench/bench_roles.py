@@ -1,4 +1,4 @@
-"""Memory of all our processes on a node, by role, beside the last release. Needs root and HAProxy; takes 8 minutes.
+"""Memory of all our processes on a node, by role, beside the last release. Needs root and HAProxy; takes 9 minutes.
 
 Each version has a fabric with default settings: a plain node with one replica, a node that only holds chunks, and a
 node with all roles (chunks, S3 gateway, ingress, built-in worker). Both get the same use: an upload and a download with
