@@ -111,6 +111,7 @@ def start_coordinator(
     deadline = time.monotonic() + _START_S
     while not (data / "listen.json").exists():
         if process.poll() is not None or time.monotonic() > deadline:
+            process.kill()
             raise SystemExit((directory / "coordinator.log").read_text())
         time.sleep(0.02)
     return process, data

@@ -267,7 +267,7 @@ class StatusRecorder:
             own_subnets=self._maps.own_subnets,
             seen=self._address,
         )
-        if subnets.placed(state, node, command) != node.network:
+        if node.network is None or subnets.placed(state, node, command) != node.network:
             await self._store.propose(command, actor=f"node/{self._node_id}")
 
     async def _record_journal(self) -> None:

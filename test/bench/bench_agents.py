@@ -50,6 +50,7 @@ OUT = Path(__file__).parents[2] / "build" / "bench" / "agents.json"
 AT_ONCE = 64
 ENROL_AT_ONCE = 8  # the enrolment listener admits few concurrent calls
 RSS_MIB_MAX = 2048  # half of a small server with 4 GiB
+SPARE_FILES = 500  # beside one connection for each agent
 WRITES_PER_S = 100
 REPLICAS = "10.128.0.0/10"  # the default network has subnets for 8,192 nodes
 Row = dict[str, Any]
@@ -492,6 +493,8 @@ def main() -> None:
     sizes = sorted({size for size in (100, 1000) if size < options.agents} | {options.agents})
     if options.sizes:
         sizes = sorted(int(size) for size in options.sizes.split(","))
+    if hard < (needed := sizes[-1] + SPARE_FILES):
+        raise SystemExit(f"{sizes[-1]:,} agents need {needed:,} open files, but `ulimit -Hn` is {hard:,}")
     if options.join:
         compare_joins(options.directory, sizes)
         return

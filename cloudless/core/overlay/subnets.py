@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_address
+from itertools import filterfalse
 from typing import Final
 
 BLOCK_PREFIX: Final = 24
@@ -57,10 +58,8 @@ def first_free(replicas: str, taken: Container[int]) -> str:
     except ValueError:
         return ""
     first, last = int(network.network_address) >> _BITS, int(network.broadcast_address) >> _BITS
-    for block in range(first, last + 1):
-        if block not in taken:
-            return str(IPv4Network((block << _BITS, BLOCK_PREFIX)))
-    return ""
+    block = next(filterfalse(taken.__contains__, range(first, last + 1)), None)  # each join scans all earlier nodes
+    return "" if block is None else str(IPv4Network((block << _BITS, BLOCK_PREFIX)))
 
 
 def merged(subnets: Iterable[IPv4Network]) -> tuple[IPv4Network, ...]:
