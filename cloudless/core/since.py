@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import typing
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 from functools import cache
 from typing import Any, Final, TypeVar
@@ -89,7 +89,7 @@ def schema_used(value: Any, above: int = 0) -> int:
 
     It visits only the parts whose class can hold such a field, so the cost for most commands is one lookup.
     """
-    return _finders(above)[type(value)](value)
+    return finders(above)[type(value)](value)
 
 
 class _Finders(dict[type, Callable[[Any], int]]):
@@ -129,7 +129,10 @@ class _Finders(dict[type, Callable[[Any], int]]):
         return find
 
 
-_finders: Final = cache(_Finders)
+@cache
+def finders(above: int) -> Mapping[type, Callable[[Any], int]]:
+    """`schema_used` by the value's class, for callers on the write path."""
+    return _Finders(above)
 
 
 @cache

@@ -118,9 +118,8 @@ def of_admission(command: PutWorkload | ScaleWorkload | RestartWorkload | Contro
 
 def of_workload(command: PutWorkload) -> int:
     schema = _schema_of_workload(command.spec)
-    if command.admission:
-        schema = max(schema, 4)
-    return max(schema, EXISTS_SCHEMA) if command.expected_revision == EXISTS else schema
+    least = EXISTS_SCHEMA if command.expected_revision == EXISTS else 4 if command.admission else 0
+    return schema if schema > least else least
 
 
 def of_token(command: CreateToken) -> int:

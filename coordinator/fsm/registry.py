@@ -28,7 +28,7 @@ from cloudless.coordinator.fsm.apply import (
     workloads,
 )
 from cloudless.core.quick import quick_frozen
-from cloudless.core.since import LAST_BY_FUNCTION, schema_used
+from cloudless.core.since import LAST_BY_FUNCTION, finders
 from cloudless.errors import InvalidArgument
 
 _BUILT_IN: Final = (
@@ -97,11 +97,14 @@ TABLES: Final[tuple[Table[Any], ...]] = (
 DISK_TABLES: Final[tuple[DiskTable, ...]] = tuple(
     table for module in _MODULES for table in getattr(module, "DISK_TABLES", ())
 )
+_SCHEMA_USED: Final = finders(LAST_BY_FUNCTION)
 
 
 def schema_of(command: Command) -> int:
     """The oldest log schema that can represent the whole command."""
     declared = COMMANDS[type(command)]
     since, needs = declared.since, declared.needs
-    schema = max(schema_used(command, LAST_BY_FUNCTION), 0 if needs is None else needs(command))
+    schema = _SCHEMA_USED[type(command)](command)
+    if needs is not None and (needed := needs(command)) > schema:
+        schema = needed
     return schema if schema > since else since

@@ -371,7 +371,7 @@ def _change(pending: PendingRun) -> RunChange:
         history=tuple(pending.history),
         summary=summary if pending.before is None or summary != summaries.summary(graph, pending.before) else None,
         archive=run.done,
-        migrated=any(each.type == Type.RUN_MIGRATED for each in pending.history),
+        migrated=Type.RUN_MIGRATED in {each.type for each in pending.history},
         restored=version if pending.restored else None,
         events=summaries.events(run, pending.history) + summaries.waiting_events(graph, pending.before, run),
     )
