@@ -184,13 +184,15 @@ def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> It
         if path.is_dir():
             entries = sorted(path.rglob("*") if recursive else path.glob("*"))
             projects, every = compose_directories.divide(app, path, entries)
-            _note_unread(app, entries, outside_projects=every)
             for project, members in projects.items():
                 yield from (Source(str(p), _bytes(p), str(project)) for p in members)
             for made in every:
                 if made.name in KUSTOMIZATIONS:
                     raise _kustomized(command, made.parent)
-            found = [p for p in every if p.suffix in SUFFIXES] + _models(app, every)
+            found = [p for p in every if p.suffix in SUFFIXES]
+            _note_unread(app, entries, has_manifests=bool(found or projects))
+            if not projects:
+                found = found or _models(app, every)
             if not found and not projects:
                 deeper = "" if recursive else ", or use -R to search its subdirectories"
                 raise InvalidArgument(
@@ -222,10 +224,11 @@ def _note_skipped(app: App, why: str, names: Sequence[str]) -> None:
         app.note(f"note: {why}: {', '.join(names[:_NAMED_MAX])}{' and more' if names[_NAMED_MAX:] else ''}")
 
 
-def _note_unread(app: App, entries: Sequence[Path], *, outside_projects: Sequence[Path]) -> None:
-    """The processes of a Compose project may be for an engine that it runs."""
-    inside = sorted(str(each) for each in set(entries).difference(outside_projects) if each.suffix == ".bpmn")
-    _note_skipped(app, "beside a Compose project, BPMN files are read only if -f names them", inside)
+def _note_unread(app: App, entries: Sequence[Path], *, has_manifests: bool) -> None:
+    """Processes beside manifests or a Compose project may be for an engine that those run."""
+    if has_manifests:
+        processes = [str(each) for each in entries if each.suffix == ".bpmn"]
+        _note_skipped(app, "beside YAML or JSON files, BPMN files are read only if -f names them", processes)
     for directory in (each for each in entries if each.name == "dags" and any(each.glob("*.py"))):
         app.note(f"note: DAG files are read only if -f names them or their directory: {directory}")
 

@@ -417,6 +417,13 @@ async def test_a_signal_reaches_every_run_that_waits_for_it(ctl: Ctl, client: As
     assert [(await client.runs.wait(run.id, timeout_s=60)).output for run in runs] == [{"by": "signal"}] * 2
 
 
+async def test_a_workflow_that_would_lose_only_logs_starts_without_its_bucket(ctl: Ctl, client: AsyncClient) -> None:
+    steps = "  steps: [{name: a, job: {containers: [{name: main, image: etl}]}}]\n"
+    assert "bucket create data" in (await ctl("apply -f -", stdin=f"{HEAD}{steps}  bucket: data")).err
+    await ctl("run workflow/w")
+    assert len(await client.runs.list()) == 1
+
+
 async def test_no_job_runs_without_the_bucket_for_its_files(ctl: Ctl, client: AsyncClient) -> None:
     job = "job: {containers: [{name: main, image: etl, args: [$CLOUDLESS_FILES/x]}]}"
     alone = f"  steps:\n    - {{name: a, {job}, retry: {{maxRetries: 2, delay: 1h}}}}\n"

@@ -10,7 +10,6 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.bucket.model import Bucket
-from cloudless.workflow.engine.graph import Executor
 
 MISSING: Final = "BucketMissing"
 
@@ -26,9 +25,9 @@ def absence(state: State, namespace: str, bucket: str) -> FailedPrecondition | N
 
 
 def require(state: State, version: WorkflowVersion) -> None:
-    """Raises FailedPrecondition (BucketMissing)."""
-    has_jobs = any(node.work and node.work.executor is Executor.JOB for node in graph_of(version).definition.nodes)
-    if has_jobs and (
+    """Raises FailedPrecondition (BucketMissing). A workflow that would lose only its logs may run."""
+    uses_files = b"CLOUDLESS_FILES" in version.spec or any(node.files for node in graph_of(version).definition.nodes)
+    if uses_files and (
         error := absence(state, version.namespace, workflow_pb2.WorkflowSpec.FromString(version.spec).bucket)
     ):
         raise error

@@ -39,6 +39,7 @@ def test_the_drawings_of_a_directory_are_named_but_not_applied(ctl, tmp_path):
     (folder / "order.bpmn").write_text('<definitions xmlns="http://www.omg.org/spec/BPMN/20100524/MODEL"/>')
     alone = ctl("workflow", "validate", str(folder))
     assert (alone.code, "order.bpmn" in alone.err) == (2, True)
+    (folder / "order.bpmn").write_text("not read beside a manifest")
     (folder / "w.yaml").write_text((MANUAL.parents[1] / "config/examples/workflows/payment.yaml").read_text())
     beside = ctl("workflow", "validate", str(folder))
     assert (beside.code, "order.bpmn" in beside.err) == (0, True)
