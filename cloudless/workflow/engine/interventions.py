@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.workflow.engine import event_subprocesses, events, items, limits, moves, outcomes
+from cloudless.workflow.engine import branches, event_subprocesses, events, items, limits, moves, outcomes
+from cloudless.workflow.engine.branches import Branch
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ROOT, Node, OnError
 from cloudless.workflow.engine.handlers import token_of
@@ -183,10 +184,12 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
         raise FailedPrecondition(
             "the run has not ended", reason="RunNotFinished", remedy="cancel it, or move its token"
         )
-    nodes = nodes or _unsuccessful(draft)
+    stopped = branches.take_stopped(draft)
+    starts = [Branch(node.id) for node in nodes] or _unsuccessful(draft, stopped)
+    nodes = [draft.graph.nodes[each] for each in dict.fromkeys(start.node for start in starts)]
     if not nodes and not _exit_failed(draft) and not (migrated and root.dag and draft.header.failure):
         raise FailedPrecondition(
-            "no step of the run failed", reason="NothingToRerun", remedy="name a step to start from"
+            "no step of the run failed", reason="NothingToRerun", remedy="name a step to start from, with --from"
         )
     if root.dag and event.downstream:
         nodes = _with_downstream(draft, nodes)
@@ -204,8 +207,8 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
         outcomes.start_triggered(draft, token, draft.graph.members[ROOT])
         outcomes.close_if_empty(draft, draft.update(token, failure=remaining_failure(draft, token)))
     else:
-        for node in nodes:
-            draft.spawn(node.id, ROOT_TOKEN)
+        for start in starts:
+            draft.spawn(start.node, ROOT_TOKEN, stage=Stage.JOIN if start.via else Stage.ENTER, via=start.via)
         event_subprocesses.arm(draft, token)
         outcomes.close_if_empty(draft, token)
 
@@ -216,18 +219,34 @@ def _exit_failed(draft: RunDraft) -> bool:
     return failed is not None and draft.graph.is_exit(failed)
 
 
-def _unsuccessful(draft: RunDraft) -> list[Node]:
+def _unsuccessful(draft: RunDraft, stopped: Sequence[Branch]) -> list[Branch]:
     graph, failure = draft.graph, draft.header.failure
     if graph.root.dag:
         settled = (StepState.SUCCEEDED, StepState.SKIPPED, StepState.RUNNING)
         states = {node.id: draft.values(ROOT_TOKEN).get(STEP_STATE + node.id) for node in graph.members.get(ROOT, ())}
         pending = () if draft.header.phase.finished else (None,)
-        return [graph.nodes[each] for each, state in states.items() if state not in (*settled, *pending)]
-    if failure is None or not failure.node or failure.node not in graph.nodes or _exit_failed(draft):
+        return [Branch(each) for each, state in states.items() if state not in (*settled, *pending)]
+    if failure is None or _exit_failed(draft):
         return []
-    failed = graph.nodes[failure.node]
-    failed = graph.nodes[failed.host] if failed.host else failed
-    return [next(node for node in (failed, *graph.scopes_of(failed)) if node.scope == ROOT)]
+    found = [_resumed(draft, each) for each in stopped]
+    if failure.node and (failed := _resumed(draft, Branch(failure.node))) not in found:
+        found.insert(0, failed)
+    return found
+
+
+def _resumed(draft: RunDraft, branch: Branch) -> Branch:
+    """The top-level place at which a branch goes on, also in a new version."""
+    graph = draft.graph
+    node = graph.nodes.get(branch.node)
+    if node is None or (branch.via and (node.scope != ROOT or branch.via not in graph.incoming.get(node.id, ()))):
+        change = "joins other branches in" if node else "is gone from"
+        raise FailedPrecondition(
+            f"the run stopped at step {branch.node}, which {change} the new version",
+            reason="NothingToRerun",
+            remedy="name the steps to start from, with --from",
+        )
+    node = graph.nodes[node.host] if node.host else node
+    return Branch(next(each.id for each in (node, *graph.scopes_of(node)) if each.scope == ROOT), branch.via)
 
 
 def _with_downstream(draft: RunDraft, nodes: Sequence[Node]) -> list[Node]:

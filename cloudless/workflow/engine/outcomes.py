@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from cloudless.workflow.engine import event_subprocesses, hooks, items, joins, limits
+from cloudless.workflow.engine import branches, event_subprocesses, hooks, items, joins, limits
 from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ANY_CODE, EXIT, Catch, Join, Node, OnError, Retry, catch_key
 from cloudless.workflow.engine.history import Type
@@ -49,6 +49,8 @@ _RECORDED_AS = {
 
 def stop_attempt(draft: RunDraft, token: Token) -> Token:
     """Ends what the current attempt has started. Boundary events stay armed."""
+    if token.id == ROOT_TOKEN:
+        branches.note_stopped(draft)
     for child in draft.children(token.id):
         if child.role is not Role.WATCH or not draft.node(child).host:
             discard(draft, child, StepState.CANCELLED)
@@ -144,6 +146,8 @@ def start_triggered(draft: RunDraft, scope: Token, nodes: Iterable[Node]) -> Non
 def end_run(draft: RunDraft, phase: Phase, failure: Failure | None = None) -> None:
     """With exit steps, the first call starts them and the second ends the run. They cannot undo a failure."""
     root, ending = draft.tokens[ROOT_TOKEN], draft.header.ending
+    if phase is not Phase.SUCCEEDED and draft.steps_in(ROOT_TOKEN):  # else `stop_attempt` has noted them
+        branches.note_stopped(draft)
     for child in draft.children(ROOT_TOKEN):
         discard(draft, child, StepState.CANCELLED)
     if ending is None and EXIT in draft.graph.nodes and root.visit and not draft.hidden_entry:

@@ -40,6 +40,7 @@ REFERENCE: Final = "ref:"  # stands in for a list of outputs that is too large o
 TALLY: Final = "tally"  # this and the next two belong to `items`
 KEPT_ITEMS: Final = "kept:"
 RESUMES: Final = "resumes:"
+STOPPED: Final = "stopped"  # belongs to `branches`
 
 
 class Phase(StrEnum):
