@@ -46,6 +46,8 @@ def find(word: str) -> Resource:
     remedy = f"did you mean {close[0]!r}?" if close else f"the types are {known}"
     if lower in ("task", "tasks"):
         remedy = "use `cloudlessctl task list` for forms and approvals, or `cloudlessctl get replicas` for containers"
+    elif lower in ("pool", "pools"):
+        remedy = "use `cloudlessctl workflow pool`"
     raise usage(f"unknown resource type {word!r}", remedy)
 
 

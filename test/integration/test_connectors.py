@@ -20,6 +20,7 @@ from cloudless.core.model import Role
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import in_thread
 from cloudless.testing.network.web_server import Reply, web_server
 from cloudless.testing.workflow.bpmn import compiled, definitions, element, rest
 from cloudless.testing.workflow.workflow_api import without_certificate
@@ -181,6 +182,24 @@ async def test_a_webhook_starts_a_run_only_with_its_credential(c, client, settin
     request = (await output_of(client, answer["processInstanceKey"]))["got"]["request"]
     assert (status, request["body"]["order"], request["params"]) == (200, 7, {"via": "mail"})
     assert value not in str(request)
+
+
+async def test_a_refused_caller_is_told_about_the_credential_of_the_webhook(c):
+    async with c.http(tls=without_certificate(c)) as stranger:
+        for headers in ({}, {"Authorization": BASIC}):
+            status, answer = await post(stranger, headers)
+            assert (status, "no webhook at this path accepts" in answer["error"]["message"]) == (401, True)
+
+
+@pytest.mark.parametrize(("settings", "clash"), [({}, True), ({"activationCondition": "=false"}, False)])
+async def test_a_second_process_on_the_same_webhook_is_reported(c, tmp_path, settings, clash):
+    for name in ("old", "old", "new"):
+        start = element("startEvent", "start", inbound(**settings))
+        (tmp_path / "p.bpmn").write_text(definitions(start, process_id=name))
+        said = (await in_thread(c.admin_context, "apply", "-f", str(tmp_path), "--request-timeout=60s")).err
+        assert ("workflow old has the webhook hook too" in said) == (clash and name == "new")
+    async with c.http() as admin:
+        assert ("of new, old" in (await post(admin))[1]["error"]["message"]) == clash
 
 
 @pytest.mark.parametrize("settings", [{}, {**SIGNED, "auth.type": "JWT"}], ids=["none", "unsupported"])

@@ -385,7 +385,52 @@ async def test_a_directory_gives_its_processes_with_their_forms_which_check_answ
     assert "not valid JSON" in (await ctl(f"apply -f {models}", code=2)).err
 
 
+async def test_an_answer_has_what_its_camunda_form_would_submit(ctl: Ctl, tmp_path: Path) -> None:
+    components = [
+        {"type": "checkbox", "key": "urgent"},
+        {"type": "checkbox", "key": "checked"},
+        {"type": "number", "key": "days", "defaultValue": 3, "validate": {"required": True}},
+        {"type": "textfield", "key": "to.city", "defaultValue": "Oslo"},
+        {"type": "textfield", "key": "to.land", "defaultValue": "NO"},
+    ]
+    (tmp_path / "p.bpmn").write_text(PROCESS)
+    (tmp_path / "p.form").write_text(json.dumps({"id": "details", "components": components}))
+    await ctl(f"apply -f {tmp_path}")
+    await ctl("run workflow/p --set to.city=Bergen --set to.floor=2")
+    assert "did you mean 'checked'?" in (await ctl("task complete 1 --set cheked=true", code=2)).err
+    assert "task show run/1 ask" in (await ctl("task complete 1 --set days=many", code=2)).err
+    await ctl("task complete 1 --set checked=yes --set note=1")
+    output = json.loads((await ctl("wait run/1 -o jsonpath={.output}")).out)
+    to = {"city": "Bergen", "floor": 2, "land": "NO"}
+    assert output == {"urgent": False, "checked": True, "days": 3, "note": 1, "to": to}
+
+
+async def test_a_process_that_is_applied_alone_keeps_its_decision(ctl: Ctl, tmp_path: Path) -> None:
+    (tmp_path / "q.bpmn").write_text(dmn.process("q"))
+    (tmp_path / "d.dmn").write_text(dmn.file(dmn.decision("d", dmn.literal("7"))))
+    await ctl(f"apply -f {tmp_path}")
+    alone = await ctl(f"apply -f {tmp_path}/q.bpmn")
+    assert ("unchanged" in alone.out, "keeps the decision d" in alone.err) == (True, True)
+    (tmp_path / "q.bpmn").write_text(dmn.process("q") + "<!-- edited -->")
+    await ctl(f"apply -f {tmp_path}/q.bpmn")
+    assert '"r": 7' in (await ctl("run workflow/q --wait --timeout 60s")).out
+    (tmp_path / "d.dmn").write_text(dmn.file(dmn.decision("d", dmn.literal("8"))))
+    assert "keeps" not in (await ctl(f"apply -f {tmp_path}")).err
+    assert '"r": 8' in (await ctl("run workflow/q --wait")).out
+
+
+async def test_a_rerun_reports_a_fix_that_it_does_not_use(ctl: Ctl) -> None:
+    await ctl("apply -f -", stdin=HEAD + "  steps: [{name: a, fail: {code: Bad}}]")
+    assert "--latest" in (await ctl("run workflow/w --wait", code=1)).err
+    assert not (await ctl("workflow rerun 1")).err
+    await ctl("apply -f -", stdin=HEAD + "  steps: [{name: a, set: {x: 1}}]")
+    assert "stays on version 1; version 2 needs --latest" in (await ctl("workflow rerun 1")).err
+    await ctl("wait run/1", code=1)
+    await ctl("workflow rerun 1 --latest --wait")
+
+
 async def test_mistaken_names_get_the_right_hint(ctl: Ctl) -> None:
+    assert "hint: use `cloudlessctl workflow pool`" in (await ctl("get pools", code=2)).err
     for flags in ("", "--date 2026-01-31"):
         assert "get workflows" in (await ctl(f"run workflow/missing {flags}", code=3)).err
     assert "hint: use `cloudlessctl task list`" in (await ctl("get tasks", code=2)).err

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from cloudless.api.v1 import convert, workflow_pb2
@@ -123,18 +123,18 @@ async def _act(
         token = choice.of(graph := transaction.graph(run), run, person)
         event = decide(graph, token)
         if checks_form and isinstance(event, events.Complete):
-            _check_form(transaction, run, token, event.output)
+            event = replace(event, output=_through_form(transaction, run, token, event.output))
         transaction.send(target.namespace, run.id, event)
         return f"{token.id} {token.node}"
 
     return await operations.change(engine, target, act)
 
 
-def _check_form(transaction: Transaction, run: Run, token: Token, output: str) -> None:
-    """For a BPMN user task, whose form is in the spec. The engine checks the schemas that are in the graph."""
+def _through_form(transaction: Transaction, run: Run, token: Token, output: str) -> str:
+    """Completes and checks the answer to a BPMN user task. The engine checks the schemas that are in the graph."""
     origin, work = run.header.origin, transaction.graph(run).nodes[token.node].work
     if token.task_type != "user" or work is None or not work.headers:
-        return
+        return output
     from cloudless.resources.workflow.bpmn import files, forms
 
     version = find_version(transaction.state, origin.namespace, origin.workflow, origin.version)
@@ -142,10 +142,12 @@ def _check_form(transaction: Transaction, run: Run, token: Token, output: str) -
     allowance.spend(len(version.spec) + len(output) + len(given := task_input(run, token)))
     spec = convert.from_proto(workflow_pb2.WorkflowSpec.FromString(version.spec), WorkflowSpec)
     form, answer = files.form_of(spec, work.headers), json_values.decode(output) or {}
-    if form and isinstance(answer, dict):
-        why = forms.violation(form, answer=answer, variables=json_values.decode(given) or {}, now_ms=transaction.now_ms)
-        if why:
-            raise InvalidArgument(f"the answer does not match the form: {why}", reason="InvalidOutput")
+    if not form or not isinstance(answer, dict):
+        return output
+    variables, now_ms = json_values.decode(given) or {}, transaction.now_ms
+    if why := forms.violation(form, answer=answer, variables=variables, now_ms=now_ms):
+        raise InvalidArgument(f"the answer does not match the form: {why}", reason="InvalidOutput")
+    return json_values.checked(forms.submitted(form, answer=answer, variables=variables, now_ms=now_ms), "the answer")
 
 
 async def claim(

@@ -68,10 +68,11 @@ async def _shown(graph: Graph, run: Run, token: Token) -> pb.HumanTask:
     return task
 
 
-def _camunda_schema(spec: bytes, headers: dict[str, str]) -> str:
+def _camunda_schema(spec: bytes, headers: dict[str, str], input_json: str) -> str:
     from cloudless.resources.workflow.bpmn.forms import schema_text
 
-    return schema_text(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers)
+    variables = json_values.decode(input_json or json_values.NULL)
+    return schema_text(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers, variables)
 
 
 def _camunda_form(spec: bytes, headers: dict[str, str]) -> str:
@@ -133,7 +134,9 @@ class HumanTaskService:
         graph = graph_of(version)
         task = await _shown(graph, run, _choice(request).of(graph, run, person_in(version.namespace)))
         if task.type == "user" and task.headers:  # an embedded form needs the whole file parsed
-            task.schema_json = await work_pool.run(version.namespace, _camunda_schema, version.spec, dict(task.headers))
+            task.schema_json = await work_pool.run(
+                version.namespace, _camunda_schema, version.spec, dict(task.headers), task.input_json
+            )
         if request.with_process:
             task.process.CopyFrom(_process(version))
             task.process.form = await work_pool.run(version.namespace, _camunda_form, version.spec, dict(task.headers))

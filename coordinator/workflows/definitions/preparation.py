@@ -43,19 +43,19 @@ class WorkflowAdmission:
 
     async def command(self, request: Any) -> tuple[PutWorkflow, list[str]]:
         """The command, and warnings for the author. Raises InvalidArgument and PermissionDenied."""
-        if (size := request.spec.ByteSize()) > limits.DEFINITION_BYTES_MAX:
-            raise InvalidArgument(
-                f"the workflow has {size:,} bytes; the limit is {limits.DEFINITION_BYTES_MAX // 2**20} MiB",
-                reason="DefinitionTooLarge",
-                remedy="split it into workflows that call each other",
-            )
+        _refuse_size(size := request.spec.ByteSize())
         namespace = namespace_or_default(request.metadata.namespace)
-        put, spec, definition, warnings = await work_pool.run(namespace, _compiled, request, size_bytes=size)
+        stored = self._backend.state.table(StoredWorkflow).get((namespace, request.metadata.name))
+        before = stored.spec if stored is not None and request.spec.HasField("bpmn") else b""
+        put, spec, definition, warnings = await work_pool.run(
+            namespace, _compiled, request, before, size_bytes=size + len(before)
+        )
         _refuse_other_process(self._backend.state, put.metadata, spec)
         _refuse_newer_fields(self._backend.state, spec)
         if spec.bpmn is not None:
             processes.refuse_newer_elements(self._backend.state, definition)
             warnings += tuple(processes.missing_secrets(self._backend, namespace, definition))
+            warnings += tuple(await processes.shared_webhooks(self._backend, put.metadata, definition))
         await self._admit(put.metadata, spec)
         put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))
         return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
@@ -74,20 +74,32 @@ class WorkflowAdmission:
                 await asyncio.sleep(0)
 
 
-def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, graph.Definition, tuple[str, ...]]:
+def _refuse_size(size: int) -> None:
+    if size > limits.DEFINITION_BYTES_MAX:
+        raise InvalidArgument(
+            f"the workflow has {size:,} bytes; the limit is {limits.DEFINITION_BYTES_MAX // 2**20} MiB",
+            reason="DefinitionTooLarge",
+            remedy="split it into workflows that call each other",
+        )
+
+
+def _compiled(request: Any, before: bytes) -> tuple[PutWorkflow, WorkflowSpec, graph.Definition, tuple[str, ...]]:
+    """`before`: the stored spec, if the request has a process."""
     from cloudless.resources.workflow.compiler import compile_workflow  # a fabric without workflows never loads it
 
     check_parts(request)
     metadata = defaults.metadata_of(convert.from_proto(request.metadata, Metadata))
     spec = convert.from_proto(request.spec, WorkflowSpec)
+    spec, kept = processes.with_stored_links(spec, before) if before else (spec, [])
+    encoded = convert.encode(spec, workflow_pb2.WorkflowSpec)
+    if kept:
+        _refuse_size(len(encoded))
     compiled = compile_workflow(metadata, spec)
     refuse_violations(compiled.violations)
     assert compiled.definition is not None
     expected = expected_revision(request)
-    put = PutWorkflow(
-        metadata, convert.encode(spec, workflow_pb2.WorkflowSpec), expected, graph.encode(compiled.definition)
-    )
-    return put, spec, compiled.definition, compiled.warnings
+    put = PutWorkflow(metadata, encoded, expected, graph.encode(compiled.definition))
+    return put, spec, compiled.definition, (*kept, *compiled.warnings)
 
 
 def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) -> None:

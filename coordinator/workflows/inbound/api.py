@@ -89,7 +89,9 @@ class Webhooks:
             return min(replies, key=lambda each: each.status)
         if len(activated) > 1:
             remedy = "give each its own id or activation condition"
-            raise FailedPrecondition("the request fits several webhooks", reason="WebhookAmbiguous", remedy=remedy)
+            names = ", ".join(sorted({each[0].name for each in activated.values()})[:10])
+            message = f"the request fits several webhooks, of {names}"
+            raise FailedPrecondition(message, reason="WebhookAmbiguous", remedy=remedy)
         ((version, hook, activation),) = activated.values()
         correlation = await self._activate(version, hook, activation, actor) | {"tenantId": "<default>"}
         return await work_pool.compute(namespace, requests.reply, hook, activation, correlation, now_ms)

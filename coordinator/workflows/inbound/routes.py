@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.api.v1 import webhook_pb2 as pb
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignApi, ForeignRoute, Reply
 from cloudless.coordinator.workflows.inbound.api import BODY_BYTES_MAX
+from cloudless.errors import CloudlessError
 from cloudless.workflow.engine.values import json_values
 
 # The console has the same origin, so a reply must never be a page. An anonymous connection's bytes are limited in sum.
@@ -40,8 +41,21 @@ def _texts(given: Mapping[str, str]) -> dict[str, str]:
     return {k.encode(errors="replace").decode(): v.encode(errors="replace").decode() for k, v in given.items()}
 
 
+def _refusal(error: CloudlessError, status: int, path: str) -> Reply:
+    """A caller without a valid credential does not learn whether the webhook exists."""
+    message = str(error)
+    if error.reason in ("CertificateMissing", "TokenMalformed"):
+        message = (
+            "no webhook at this path accepts the request (send the signature, API key or password that the webhook"
+            " asks for, or an operator's token)"
+        )
+    elif error.reason == "RouteUnknown":
+        message += " (a webhook is at /inbound/NAMESPACE/ID)"
+    return Reply({"error": {"reason": error.reason, "message": message}}, status)
+
+
 API: Final = ForeignApi(
     "/inbound/{namespace}",
     tuple(ForeignRoute(verb, "/{id}", None, partial(_call, verb), ("*",)) for verb in ("GET", "POST", "PUT", "DELETE")),
-    lambda error, status, path: Reply({"error": {"reason": error.reason, "message": str(error)}}, status),
+    _refusal,
 )

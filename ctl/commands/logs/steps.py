@@ -15,7 +15,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import calls
 from cloudless.ctl.terminal import terminal
-from cloudless.errors import CloudlessError, NotFound
+from cloudless.errors import CloudlessError, NotFound, PermissionDenied
 
 _AT_ONCE: Final = 32  # logs that are followed
 _NOTE_DELAY_S: Final = 3.0
@@ -131,8 +131,9 @@ class StepLogs:
         try:
             self._copy(source)
         except CloudlessError as error:
+            if not (self._errors and isinstance(error, PermissionDenied)):  # a missing role fails every item
+                self._app.note(safe(f"error: logs of {source.step}: {error.message}"))
             self._errors.append(error)
-            self._app.note(safe(f"error: logs of {source.step}: {error.message}"))
 
     def _copy(self, source: Source) -> None:
         prefix, rest = f"[{safe(source.label)}] ".encode() if source.label else b"", b""

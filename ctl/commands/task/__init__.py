@@ -18,6 +18,7 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources.describe import block, pair, rows
 from cloudless.ctl.resources.run import calls, status, values
+from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.values import json_values
 
 task = group(
@@ -195,6 +196,9 @@ def complete(
     schema = _schema(found)
     if sets or file:
         answer = values.build("the answer", file=file, sets=sets, schema=lambda: schema)
+        if found.type == "user":
+            form.refuse_typos(schema, sets)
+            form.add_defaults(schema, answer)
     elif found.type == "approval":
         raise usage(f"{found.step} is an approval", "use `task approve` or `task reject`")
     elif not (fields := form.fields(schema)):
@@ -208,7 +212,15 @@ def complete(
         raise usage("cannot prompt for the form's fields without a terminal", f"use --set or -f; it has: {names}")
     text = json_values.checked(answer, "the answer")
     # Use the task's key: while the user typed, a loop may have opened another task at the same step.
-    done = _call(app, "CompleteHumanTask", run, "", found.token, key=found.key, output_json=text, comment=comment)
+    try:
+        done = _call(app, "CompleteHumanTask", run, "", found.token, key=found.key, output_json=text, comment=comment)
+    except InvalidArgument as error:
+        if error.reason != "InvalidOutput" or error.remedy or not form.fields(schema):
+            raise
+        chosen = (found.step, *(("--token", token) if token else ()))
+        listing = calls.command(app, found.namespace, "task", "show", f"run/{found.run_id}", *chosen)
+        remedy = f"the task stays open; `{listing}` lists its fields"
+        raise InvalidArgument(error.message, reason=error.reason, remedy=remedy) from None
     _report(app, run, done, "completed", format)
 
 

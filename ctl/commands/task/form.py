@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import difflib
 import json
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import values
 from cloudless.errors import CloudlessError
 from cloudless.workflow.engine.values import json_values
-
-_YES: Final = {"y": True, "yes": True, "true": True, "n": False, "no": False, "false": False}
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +39,27 @@ def fields(schema: Any, path: tuple[str, ...] = (), *, required: bool = True) ->
         nested = fields(own, (*path, name), required=wanted)
         found += nested or [Field((*path, name), own if isinstance(own, dict) else {}, wanted)]
     return found
+
+
+def refuse_typos(schema: Any, sets: Sequence[str]) -> None:
+    """An answer may have other names than the form's, so only one that resembles an unanswered field is refused."""
+    given, known = {each.partition("=")[0].strip() for each in sets}, {field.name for field in fields(schema)}
+    for name in sorted(given - known):
+        nested = any(name.startswith(f"{each}.") or each.startswith(f"{name}.") for each in known)
+        if not nested and (close := difflib.get_close_matches(name, known - given, n=1, cutoff=0.8)):
+            remedy = f"did you mean {close[0]!r}? To set another variable, give the answer with -f"
+            raise usage(safe(f"the form has no field {name!r}"), safe(remedy))
+
+
+def add_defaults(schema: Any, answer: Any) -> None:
+    """A checkbox is left to the coordinator, which knows whether the form hides it."""
+    for field in fields(schema):
+        if field.schema.get("type") != "boolean" and "default" in field.schema:
+            target = answer
+            for name in field.path[:-1]:
+                target = target.setdefault(name, {}) if isinstance(target, dict) else None
+            if isinstance(target, dict):
+                target.setdefault(field.path[-1], field.schema["default"])
 
 
 def cells(field: Field) -> list[str]:
@@ -88,7 +110,7 @@ def _answer(app: App, field: Field) -> list[Any]:
                 return default
             app.note("  it is required")
             continue
-        value = _YES.get(text.lower(), text) if type == "boolean" else values.typed(text, field.schema)
+        value = values.typed(text, field.schema)
         if (why := _violation(field, value)) is None:
             return [value]
         app.note(safe(f"  {field.name}{why[1:]}" if why.startswith("$") else f"  {why}"))

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated, Any, Literal
 
 import typer
 
+from cloudless.api.v1 import workflow_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.resources.run import calls, values
 from cloudless.ctl.resources.run import wait as waiting
+from cloudless.errors import CloudlessError
 from cloudless.workflow.engine.values import json_values
 
 
@@ -61,7 +64,17 @@ def rerun(
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
     response = calls.call(app, "RerunWorkflowRun", calls.id_of(run), write=True, steps=steps, only=only, latest=latest)
     said = f"runs again on version {response.run.generation}" if latest else "runs again"
+    if not latest:
+        _note_newer_version(app, response.run)
     waiting.report(app, response.run, said, format, wait=wait, timeout_ms=timeout_ms)
+
+
+def _note_newer_version(app: App, run: Any) -> None:
+    with suppress(CloudlessError):  # the rerun has begun, so the command must not fail
+        request = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
+        current = app.client.call("Workflow", "GetWorkflow", request).workflow.generation
+        if current > run.generation:
+            app.note(f"note: run/{run.id} stays on version {run.generation}; version {current} needs --latest")
 
 
 @command("migrate")

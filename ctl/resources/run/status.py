@@ -151,10 +151,11 @@ def _hints(app: App, run: Any) -> Iterator[str]:
 
 def after_failure(app: App, run: Any) -> str:
     name = f"run/{run.id}"
+    rerun = calls.command(app, run.namespace, "workflow", "rerun", name)
     if run.error.code == "ExpressionFailed":  # a rerun has the same input and version
         context = calls.command(app, run.namespace, "workflow", "context", name)
-        return f"`{context}` shows the values; correct the workflow or the input, and start a new run"
+        return f"`{context}` shows the values; start a new run, or apply a fix and use `{rerun} --latest`"
     is_job = any(step.id == run.error.step and step.type == "job" for step in run.steps)
     look = ("logs", name, run.error.step) if is_job else ("describe", name)
-    rerun = calls.command(app, run.namespace, "workflow", "rerun", name)
-    return f"`{calls.command(app, run.namespace, *look)}` shows more; `{rerun}` runs the failed steps again"
+    more = calls.command(app, run.namespace, *look)
+    return f"`{more}` shows more; `{rerun}` runs the failed steps again, and with --latest uses a fix"

@@ -12,6 +12,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
 
 FILE_BYTES_MAX: Final = 16 * VALUE_BYTES_MAX  # room for indentation, comments and UTF-16
+_YES: Final = {"y": True, "yes": True, "true": True, "n": False, "no": False, "false": False}
 
 
 def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = (), schema: Callable[[], Any]) -> Any:
@@ -36,6 +37,8 @@ def typed(text: str, schema: Any) -> Any:
             return text
         if isinstance(types, list) and set(types) == {"string", "null"} and text != "null":
             return text
+        if types == "boolean" and text.lower() in _YES:
+            return _YES[text.lower()]
     try:
         return _json(text)
     except (ValueError, RecursionError):

@@ -26,13 +26,24 @@ _DEPTH_MAX: Final = 16
 _DIGITS_MAX: Final = 15
 
 
-def schema_text(spec: WorkflowSpec, headers: Mapping[str, str]) -> str:
+def schema_text(spec: WorkflowSpec, headers: Mapping[str, str], variables: Any) -> str:
     """JSON, with the fields in the form's order. Empty if the task has no readable form."""
     text = form_of(spec, headers)
     try:
-        return json.dumps(schema_of(json.loads(text)), allow_nan=False) if text else ""
+        return (
+            json.dumps(_without_set_defaults(schema_of(json.loads(text)), variables), allow_nan=False) if text else ""
+        )
     except (ValueError, RecursionError):  # nothing has checked an embedded form
         return ""
+
+
+def _without_set_defaults(schema: dict[str, Any], value: Any) -> dict[str, Any]:
+    """A form shows a field's default only if no variable fills the field."""
+    if value is not None:
+        schema.pop("default", None)
+    for name, field in schema.get("properties", {}).items() if isinstance(value, dict) else ():
+        _without_set_defaults(field, value.get(name))
+    return schema
 
 
 def schema_of(form: Any, context: Context | None = None) -> dict[str, Any]:
@@ -51,6 +62,32 @@ def violation(form: str, *, answer: dict[str, Any], variables: dict[str, Any], n
     except (ValueError, RecursionError, OverBudget):  # an unusable form must not keep its task open
         return None
     return schemas.violation(text, json_values.encode(_filled(answer)))
+
+
+def submitted(form: str, *, answer: dict[str, Any], variables: dict[str, Any], now_ms: int) -> dict[str, Any]:
+    """The answer, with the values that a form has for untouched checkboxes and lists.
+
+    Other defaults are left to the client, because only it knows whether the user has cleared the field.
+    """
+    try:
+        return _completed(schema_of(json.loads(form), Detached(now_ms, variables | answer)), answer, variables)
+    except (ValueError, RecursionError):
+        return answer
+
+
+def _completed(schema: dict[str, Any], answer: dict[str, Any], variables: dict[str, Any]) -> dict[str, Any]:
+    result = dict(answer)
+    for name, field in schema.get("properties", {}).items():
+        given, known = answer.get(name), variables.get(name)
+        if "properties" in field:
+            if isinstance(given, dict | None) and isinstance(known, dict | None):
+                inner = _completed(field, given or {}, known or {})
+                result |= {name: (known or {}) | inner} if inner else {}  # it replaces the whole variable
+        elif isinstance(given, list) and "properties" in field.get("items", ()):
+            result[name] = [_completed(field["items"], row, {}) if isinstance(row, dict) else row for row in given]
+        elif name not in answer and known is None and field.get("type") in ("boolean", "array"):
+            result[name] = [] if field["type"] == "array" else field.get("default") is True
+    return result
 
 
 def _filled(value: Any) -> Any:
@@ -82,6 +119,8 @@ class _Reader:
                 required = editable and bool(_part(each, "validate").get("required"))
                 field = _field(schema, own, required=required)
                 field.update(_described(each, required=required) | self._rules(each))
+                if editable or each.get("type") == "checkbox":  # clients would submit the default of a hidden field
+                    field.update(_default(each))
                 if each.get("type") == "dynamiclist":
                     context, self._context = self._context, None  # the expressions of a row read that row
                     self.add_components(field.setdefault("items", {}), each, [], depth + 1, shown=editable)
@@ -133,6 +172,12 @@ def _described(component: dict[str, Any], *, required: bool) -> dict[str, Any]:
         "description": component.get("description"),
     }
     return {name: value for name, value in found.items() if value}
+
+
+def _default(component: dict[str, Any]) -> dict[str, Any]:
+    given = component.get("defaultValue")
+    default = _number(given) if component.get("type") == "number" else given
+    return {"default": default} if isinstance(default, str | int | float) and default != "" else {}
 
 
 def _number(value: Any) -> Any:

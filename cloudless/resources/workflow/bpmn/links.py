@@ -71,6 +71,19 @@ def links_of(spec: WorkflowSpec, *, pinned: bool = True) -> set[Link]:
     return {each for each in found - left_out if each.id}
 
 
+def inherited(spec: WorkflowSpec, current: WorkflowSpec) -> dict[Link, Resource]:
+    """What `spec` links to and lacks, from the `current` version of its workflow. Raises Unreadable."""
+    own = _resources(spec)
+    others = {link: each for link, each in _resources(current).items() if link not in own}
+    return {link: others[link] for link in sorted(links_of(spec) & others.keys())} if others else {}
+
+
+def _resources(spec: WorkflowSpec) -> dict[Link, Resource]:
+    assert spec.bpmn is not None
+    forms = {Link("form", name): Resource("", text) for name, text in spec.bpmn.forms.items()}
+    return forms | {Link("decision", name): Resource("", text) for name, text in spec.bpmn.decisions.items()}
+
+
 def attach(spec: WorkflowSpec, resources: Mapping[Link, Resource], links: set[Link]) -> WorkflowSpec:
     """The spec with the resources for its `links`. They replace those that it has."""
     assert spec.bpmn is not None

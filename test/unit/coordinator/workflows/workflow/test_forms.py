@@ -51,3 +51,29 @@ def test_a_field_is_required_only_while_it_is_visible_and_has_no_value():
     assert violation(group, {"simple": True}) is None
     assert violation(group, {"simple": False}, x=1) is None
     assert "required" not in forms.schema_of({"components": [group]})
+
+
+@pytest.mark.parametrize(
+    ("component", "answer", "variables", "submitted"),
+    [
+        ({"type": "checkbox"}, {}, {}, {"x": False}),
+        ({"type": "checkbox", "defaultValue": True}, {}, {}, {"x": True}),
+        ({"type": "checkbox", "defaultValue": True}, {"x": False}, {}, {"x": False}),
+        ({"type": "checkbox"}, {}, {"x": True}, {}),
+        ({"type": "checkbox", "conditional": {"hide": "=simple"}}, {}, {"simple": True}, {}),
+        ({"type": "taglist"}, {}, {}, {"x": []}),
+        ({"type": "number", "defaultValue": 3}, {}, {}, {}),  # the user has cleared it
+        ({"type": "checkbox", "key": "x.a"}, {}, {"x": {"b": 1}}, {"x": {"a": False, "b": 1}}),
+        ({"type": "textfield", "key": "x.a"}, {"x": {"a": "new"}}, {"x": {"b": 1}}, {"x": {"a": "new", "b": 1}}),
+        ({"type": "checkbox", "key": "x.a"}, {}, {"x": 1}, {}),
+        (
+            {"type": "dynamiclist", "components": [{"type": "checkbox", "key": "a"}]},
+            {"x": [{}]},
+            {},
+            {"x": [{"a": False}]},
+        ),
+    ],
+)
+def test_an_answer_is_completed_as_by_the_form(component, answer, variables, submitted):
+    form = json.dumps({"components": [{"key": "x", **component}]})
+    assert forms.submitted(form, answer=answer, variables=variables, now_ms=0) == submitted
