@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from cloudless.agent.logs.compose_passwords import passwords_in
 from cloudless.core.model import Assignment
 from cloudless.observe import redaction
 from cloudless.workflow.engine.redaction import redact
@@ -15,8 +16,8 @@ def patterns_of(assignment: Assignment | None) -> tuple[str, ...]:
 
 
 def masker(assignment: Assignment, *, keep_lines: bool = False) -> Callable[[str], str]:
-    """For stored copies: it masks the replica's secrets, and then its patterns."""
-    without_secrets = redaction.masker(assignment.replica_id, keep_lines=keep_lines)
+    """For stored copies: it masks the replica's secrets and passwords, and then its patterns."""
+    without_secrets = redaction.masker(assignment.replica_id, more=passwords_in(assignment.spec), keep_lines=keep_lines)
     return lambda text: redact(without_secrets(text), patterns_of(assignment))
 
 

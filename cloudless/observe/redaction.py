@@ -131,11 +131,11 @@ def redact(text: str, secrets: list[SecretValues]) -> str:
     return "".join(parts) + text[shown_from:]
 
 
-def masker(replica: str, *, keep_lines: bool = False) -> Callable[[str], str]:
+def masker(replica: str, *, more: Iterable[bytes] = (), keep_lines: bool = False) -> Callable[[str], str]:
     """Returns a function that replaces the replica's own secrets in data of any length. Unlike `redact`, it takes only
     whole values, their long lines and their base64 form: a fragment would also match, and destroy, ordinary data.
-    With `keep_lines`, the newlines of a value remain."""
-    values = {value for each in known(replica=replica) if each.replica == replica for value in each.values}
+    It treats `more` like secrets. With `keep_lines`, the newlines of a value remain."""
+    values = {*more, *(value for each in known(replica=replica) if each.replica == replica for value in each.values)}
     values = {form for value in values for form in (value, value.strip()) if len(form) >= VALUE_BYTES_MIN}
     forms = values | {base64.b64encode(value).rstrip(b"=") for value in values if len(value) <= BASE64_BYTES_MAX}
     forms |= {line for value in values for line in _SEPARATORS.split(value) if len(line.strip()) >= _LINE_BYTES_MIN}
