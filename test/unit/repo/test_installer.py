@@ -1,5 +1,6 @@
 """deployments/install rejects invalid arguments before it changes anything."""
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -37,3 +38,40 @@ def test_wrong_usage(arguments, words):
 
 def test_help():
     assert subprocess.run([INSTALL, "--help"], capture_output=True, text=True, check=True).stdout.startswith("usage:")
+
+
+def uninstall(tmp_path, *arguments, answer=None, role="coordinator"):
+    """Runs `remove` up to its first change, with the state in `tmp_path`. With `answer`, on a terminal."""
+    (tmp_path / role / "ca").mkdir(parents=True)
+    functions, found, _ = INSTALL.read_text().partition('\nread_arguments "$@"\n')
+    assert found
+    script = f"""{functions}
+        programs={tmp_path} settings={tmp_path} state={tmp_path} units={tmp_path} links={tmp_path} private={tmp_path}
+        remove_units() {{ say "removal began" && exit 0; }}
+        read_arguments "$@"
+        remove"""
+    keyboard, terminal = os.openpty()
+    try:
+        os.write(keyboard, (answer or "").encode())
+        stdin = subprocess.DEVNULL if answer is None else terminal
+        command = ["sh", "-c", script, INSTALL, "--uninstall", *arguments]
+        return subprocess.run(command, stdin=stdin, capture_output=True, text=True, check=False, timeout=30)
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+
+
+@pytest.mark.parametrize(
+    ("flags", "answer", "removes"),
+    [((), None, True), (("--yes",), "", True), ((), "yes\n", True), ((), "\n", False), ((), "\x04", False)],
+)
+def test_purging_a_coordinator_says_what_is_lost_and_asks_on_a_terminal(tmp_path, flags, answer, removes):
+    done = uninstall(tmp_path, "--purge", *flags, answer=answer)
+    assert "only coordinator, the fabric is destroyed" in done.stderr
+    assert (done.returncode, "removal began" in done.stdout) == (0 if removes else 1, removes)
+
+
+@pytest.mark.parametrize(("role", "flags"), [("agent", ("--purge",)), ("coordinator", ())])
+def test_other_removals_do_not_ask(tmp_path, role, flags):
+    done = uninstall(tmp_path, *flags, answer="", role=role)
+    assert (done.stdout, done.stderr) == ("removal began\n", "")
