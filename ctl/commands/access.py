@@ -19,8 +19,9 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.join import qr_code
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age, instant
+from cloudless.ctl.resources.namespace.typos import warn_of_unknown
 from cloudless.ctl.terminal import terminal
-from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.access import configuration, keys
 from cloudless.resources.access.model import ALL_NAMESPACES, GATEWAY_LABEL
 
@@ -64,7 +65,11 @@ def add(
     public_key = public_key or keys.public_of(private_key)
     # `-n` must not be ignored: the device would get more than the user meant.
     namespaces = only or tuple(filter(None, [app.explicit_namespace]))
-    added = _add(app, ttl, name=name, public_key=public_key, namespaces=namespaces, gateway=gateway)
+    try:
+        added = _add(app, ttl, name=name, public_key=public_key, namespaces=namespaces, gateway=gateway)
+    except (FailedPrecondition, PermissionDenied):  # nobody has a role in a misspelled namespace
+        warn_of_unknown(app, namespaces)
+        raise
     endpoint = configuration.endpoint_of(added, endpoint)
     text = configuration.render(added, private_key=private_key, endpoint=endpoint)
     _print_configuration(app, format, formats.plain(added), text, name=name)
@@ -73,6 +78,7 @@ def add(
     app.note(f"# {_summary(added.device)}{'; its private key is shown only now' if private_key else ''}")
     if warning := configuration.warning(endpoint):
         app.note(f"# {warning}")
+    warn_of_unknown(app, namespaces)  # last, so that the QR code does not push it off the screen
 
 
 @command("renew")

@@ -58,6 +58,19 @@ async def ctl(coordinator: RunningCoordinator, *arguments: str, code: int = 0) -
     return done
 
 
+async def test_a_namespace_without_resources_gets_a_warning(
+    coordinator: RunningCoordinator, servers: Receivers
+) -> None:
+    await coordinator.put_workload("web", namespace="shop")
+    added = await ctl(coordinator, "notify", "add", "phone", servers.url("ntfy"), "--only", "shpo")
+    assert "warning: found nothing in namespace shpo; did you mean shop?" in added.stderr
+    assert "namespace billing\n" in (await ctl(coordinator, "notify", "set", "phone", "--workflows", "billing")).stderr
+    known = ("--only", "shop", "--only", "/fabric", "--only", "default", "--workflows", "*")
+    assert not (await ctl(coordinator, "notify", "set", "phone", *known)).stderr
+    refused = await ctl(coordinator, "access", "add", "guest", "--only", "shpo", code=1)  # there is no gateway
+    assert "did you mean shop?" in refused.stderr
+
+
 async def test_a_channel_is_added_tested_changed_and_removed(
     coordinator: RunningCoordinator, servers: Receivers
 ) -> None:

@@ -16,6 +16,7 @@ from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
+from cloudless.ctl.resources.namespace.typos import warn_of_unknown
 from cloudless.errors import FailedPrecondition, NotFound
 
 _SERVICE: Final = "NotificationChannel"
@@ -80,6 +81,7 @@ def add(
     """
     spec = _changed(pb.NotificationChannelSpec(), severity, only, workflows, heartbeat)
     _put(app, format, pb.PutNotificationChannelRequest(name=name, url=_read(url), spec=spec, expected_revision=0))
+    warn_of_unknown(app, {*only, *workflows} - {_FABRIC})
 
 
 @command("set", may_be_empty=("workflows",))
@@ -113,6 +115,7 @@ def set_(
     _put(
         app, format, pb.PutNotificationChannelRequest(name=name, url=url, spec=spec, expected_revision=channel.revision)
     )
+    warn_of_unknown(app, {*only, *workflows} - {_FABRIC})
 
 
 @command("test")
