@@ -108,6 +108,8 @@ def test_a_bucket_comes_back_on_a_new_fabric(tmp_path, monkeypatch):
             assert contents(s3, "photos") == expected
             assert new.local.get("bucket", "photos")[0]["spec"]["quota"] == "1Gi"
             assert "is not empty" in backup("restore", "bucket/photos", check=False).stderr
+            ctl("bucket", "create", "existing")
+            assert 'quota: "1Gi"' in backup("restore", "bucket/photos", "--as", "existing").stderr
 
 
 @pytest.mark.soak

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -12,17 +13,20 @@ from urllib.parse import quote, urlencode
 from google.protobuf import json_format
 
 from cloudless.api.v1 import bucket_pb2
+from cloudless.api.v1.convert import from_proto
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.bucket import s3_client
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.manifest.encode import encode
 from cloudless.repository import object_list
 from cloudless.repository.catalog import Stored
 from cloudless.repository.manifest import damaged
 from cloudless.repository.object_list import Listed, Version
-from cloudless.resources.bucket.model import ENABLED
+from cloudless.resources.bucket.model import ENABLED, BucketSpec
+from cloudless.resources.bucket.public import is_open
 
 RESTORING: Final = "cloudless.dev/restoring"  # a label, whose value is the snapshot's id
 PART_BYTES: Final = 16 * 2**20
@@ -62,8 +66,28 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
     STUB.put_metadata(app, bucket, bucket.metadata)
     if not bucket.spec.HasField("snapshots"):
         app.note(f"note: bucket {name} has no snapshots of its own until you set its spec.snapshots")
+    for line in omissions(saved, bucket):
+        app.note(line)
     refuse_incomplete(app, listed, "restored")
     return len(listed)
+
+
+def omissions(saved: Any, bucket: Any) -> Iterator[str]:
+    """Warnings about what the restored bucket lacks. The settings of an existing bucket are not overwritten: the saved
+    ones could make it public, or expire its objects."""
+    name, namespace = bucket.metadata.name, bucket.metadata.namespace
+    wanted, present = (encode(from_proto(each, BucketSpec)) for each in (saved, bucket.spec))
+    if other := {key: value for key, value in wanted.items() if key != "snapshots" and present.get(key) != value}:
+        yield f"warning: bucket {name} existed, and keeps its own settings. These saved ones were not restored:"
+        yield from (f"  {key}: {json.dumps(value)}" for key, value in other.items())
+        yield f"hint: add them to its spec with `cloudlessctl edit bucket {name} -n {namespace}`"
+    if is_open(saved.public_access):
+        yield "warning: a snapshot has no bucket policy and no ACLs, so what they made public is private now"
+        yield (
+            f"hint: with a key from `cloudlessctl bucket credentials --all-buckets -n {namespace}`, run "
+            f"`aws s3api put-bucket-policy --bucket {name} --policy file://policy.json`, "
+            "or `put-bucket-acl` and `put-object-acl` with `--acl public-read`"
+        )
 
 
 def refuse_incomplete(app: App, listed: Sequence[Listed], verb: str) -> None:
