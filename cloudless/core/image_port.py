@@ -9,6 +9,7 @@ from cloudless.core.model import ReplicaStatus
 from cloudless.core.spec import WorkloadSpec
 
 IMAGE_PORT: Final = "image-port"  # its name in services and network policies
+IMAGE_PORT_NUMBER: Final = 65535  # of a Compose service, on the virtual IP, where it hides that port of the replicas
 _TCP: Final = re.compile(r"([0-9]{1,5})(/tcp)?")
 
 

@@ -55,14 +55,25 @@ def name(service: Any) -> str:
     return f"{service.metadata.name}.{service.metadata.namespace}.{DOMAIN}"
 
 
-def port(port: Any, node_port: int) -> str:
+def port(service: Any, port: Any, node_port: int) -> str:
     """`80/TCP`; `80:8080/TCP` with a node port; `80:127.0.0.1:8080/TCP` with a node port on one address."""
     outer = f":{host_port(port.node_address, node_port) if port.node_address else node_port}" if node_port else ""
-    return f"{port.port}{outer}/{field_word(port, 'protocol').upper()}"
+    return f"{_number(service, port)}{outer}/{field_word(port, 'protocol').upper()}"
+
+
+def _number(service: Any, port: Any) -> str:
+    """A Compose service stores its image's port under a placeholder number. Only its endpoints have the real one."""
+    from cloudless.core.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
+
+    if (port.name, port.port) != (IMAGE_PORT, IMAGE_PORT_NUMBER):
+        return str(port.port)
+    index = list(service.spec.ports).index(port)
+    numbers = {each.ports[index] for each in service.endpoints} - {0}
+    return str(*numbers) if len(numbers) == 1 else "image"
 
 
 def _ports(service: Any) -> str:
-    listed = [port(*pair) for pair in ports_of(service)]
+    listed = [port(service, *pair) for pair in ports_of(service)]
     if len(listed) > _PORTS_SHOWN:
         listed[_PORTS_SHOWN:] = [f"+{len(listed) - _PORTS_SHOWN} more"]
     return ",".join([*listed, "all"] if service.spec.all_ports else listed)
@@ -110,7 +121,8 @@ def _describe(app: App, service: Any) -> Iterator[str]:
     yield pair("Allowed from", ", ".join([service.metadata.namespace, *service.spec.allow_from]))
     yield pair("Revision", f"{service.revision}, changed {age(service.updated_at_ms, app.clock.now_ms())} ago")
     cells = [
-        (p.name, port(p, number), p.target_port + " (node port only)" * p.node_only) for p, number in ports_of(service)
+        (p.name, port(service, p, number), p.target_port + " (node port only)" * p.node_only)
+        for p, number in ports_of(service)
     ]
     yield from block("Ports", rows(("NAME", "PORT", "TARGET"), cells))
     places = [

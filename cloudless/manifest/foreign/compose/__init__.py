@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from graphlib import TopologicalSorter
 from typing import Final
 
-from cloudless.core.image_port import IMAGE_PORT
+from cloudless.core.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
 from cloudless.manifest.foreign.compose import app_names, fields, sharing, sleeping, static_addresses, traefik_defaults
@@ -55,7 +55,6 @@ from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
 from cloudless.yamlfile.loader import Mapping, Node
 
 ROUTED_PORT: Final = "route-"  # name prefix of a port that only a proxy's label declares
-_IMAGE_PORT_NUMBER: Final = 65535  # on the virtual IP, where it hides that port of the replicas
 _SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
 _DNS_NAME: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 _CREDENTIALS: Final = re.compile(  # viewers can read annotations
@@ -291,7 +290,7 @@ def _service(project: Project, service: _Service, networks: Networks, reserved: 
     (target.node,) = service_of(service.source, service.label, service.ports, at, project.workloads[service.name])
     for port, place in service.routed.items():
         if port == FROM_IMAGE:
-            row = {"name": IMAGE_PORT, "port": _IMAGE_PORT_NUMBER, "targetPort": IMAGE_PORT}
+            row = {"name": IMAGE_PORT, "port": IMAGE_PORT_NUMBER, "targetPort": IMAGE_PORT}
             append(target, "spec.ports", row, place)
         elif (str(port), "TCP") not in service.ports.places:
             append(target, "spec.ports", {"name": f"{ROUTED_PORT}{port}", "port": port}, place)

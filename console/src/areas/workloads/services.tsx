@@ -59,10 +59,17 @@ function addressOf({ spec, virtualIp }: Service): string {
   return spec?.externalName || virtualIp || "Headless";
 }
 
-function portsOf({ spec, nodePorts }: Service): string {
-  const listed = spec?.ports.map(({ port, protocol, nodePort }, index) => {
+/** A Compose service stores its image's port under a placeholder number. Only its endpoints have the real one. */
+function imagePortOf(endpoints: Service["endpoints"], index: number): string {
+  const numbers = new Set(endpoints.map(({ ports }) => ports[index]).filter(Boolean));
+  return numbers.size === 1 ? [...numbers].join() : "image";
+}
+
+function portsOf({ spec, nodePorts, endpoints }: Service): string {
+  const listed = spec?.ports.map(({ name, port, protocol, nodePort }, index) => {
     const onNodes = nodePorts[index] || nodePort;
-    return `${port}/${protocolOf(protocol)}${onNodes ? ` (node port ${onNodes})` : ""}`;
+    const number = name === "image-port" && port === 65535 ? imagePortOf(endpoints, index) : port;
+    return `${number}/${protocolOf(protocol)}${onNodes ? ` (node port ${onNodes})` : ""}`;
   });
   return listed?.join(", ") || (spec?.allPorts ? "All" : "");
 }
