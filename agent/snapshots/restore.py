@@ -26,7 +26,7 @@ from cloudless.agent.volumes import reserve
 from cloudless.host import linux
 from cloudless.repository.manifest import Entry, Parents, Piece, damaged
 from cloudless.repository.progress import Progress
-from cloudless.repository.repository import Reference, Repository
+from cloudless.repository.repository import OtherKey, Reference, Repository
 
 _SPARE: Final = b"restore.spare"  # a directory beside the data, for files that the snapshot has under another name
 _TICK_S: Final = 0.02
@@ -35,7 +35,11 @@ _TICK_S: Final = 0.02
 def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference, progress: Progress) -> None:
     """`top` and `work` as for `capture`. Everything is synced when it returns. Blocks. Raises CloudlessError,
     OSError."""
-    root = repository.root(snapshot)
+    try:
+        root = repository.root(snapshot)
+    except OtherKey as error:
+        error.reason = "WrongPassword"
+        raise
     entries = repository.entries(root)
     notes.check(root.notes)
     progress.files = len(entries) - 1

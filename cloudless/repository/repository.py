@@ -79,6 +79,10 @@ class Root:
     about: About | None = None  # None: written by an older agent
 
 
+class OtherKey(Corrupt):
+    """A snapshot's root has its recorded digest, so it is intact, but the key does not decrypt it."""
+
+
 class Repository:
     """Every method blocks, and raises Corrupt (SnapshotCorrupt) and the errors of `objects`."""
 
@@ -212,7 +216,14 @@ class Repository:
         while at < len(stored):
             size, stored_size = _FRAME.unpack_from(stored, at)
             at += _FRAME.size + stored_size
-            plain += self._decrypt(stored[at - stored_size : at], size, "its root")
+            try:
+                plain += self.cipher.decrypt(stored[at - stored_size : at], size)
+            except Corrupt:
+                raise OtherKey(
+                    "the snapshot was written with another password or key",
+                    reason="SnapshotCorrupt",  # for checks and schedules, it is as unusable as a damaged one
+                    remedy="put the earlier PASSWORD back into the destination's secret, or use a newer snapshot",
+                ) from None
             if len(plain) > _ROOT_BYTES_MAX:
                 raise ValueError
         return plain

@@ -37,6 +37,9 @@ PART_BYTES: Final = 8 * 2**20
 ANSWER_BYTES_MAX: Final = 8 * 2**20  # of anything but an object; a page of 1,000 encoded keys needs less than half
 _READ_BYTES: Final = 2**20
 _LISTED_MAX: Final = 10_000_000
+_UNREACHABLE: Final = "check the endpoint's host and port, and that its server is running and reachable"
+_NO_TLS: Final = "check the endpoint's port; if its server has no TLS, write http:// instead of https://"
+_NOT_S3: Final = "the endpoint must be the URL of the S3 API, not of a web console, and without the bucket's name"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -246,7 +249,7 @@ class S3Directory:
         except exceptions.SSLError as error:
             cause = error.kwargs.get("error")
             if "CERTIFICATE_VERIFY_FAILED" not in str(cause):
-                raise Unavailable(f"{failed}: {cause}", reason="EndpointUnreachable") from None
+                raise Unavailable(f"{failed}: {cause}", reason="EndpointUnreachable", remedy=_NO_TLS) from None
             raise FailedPrecondition(
                 f"{failed}: {cause}", reason="EndpointUntrusted", remedy="provide the CA certificate of the endpoint"
             ) from None
@@ -256,9 +259,13 @@ class S3Directory:
                 f"{failed}: the bucket name, region or access key is malformed", reason="BadDestination"
             ) from None
         except (parsers.ResponseParserError, KeyError):
-            raise FailedPrecondition(f"{failed}: the response is not from an S3 server", reason="NotS3") from None
+            raise FailedPrecondition(
+                f"{failed}: the response is not from an S3 server", reason="NotS3", remedy=_NOT_S3
+            ) from None
         except exceptions.BotoCoreError as error:
-            raise Unavailable(f"{failed}: {type(error).__name__}", reason="EndpointUnreachable") from None
+            raise Unavailable(
+                f"{failed}: {type(error).__name__}", reason="EndpointUnreachable", remedy=_UNREACHABLE
+            ) from None
 
 
 def _refusal(failed: str, response: dict[str, Any]) -> CloudlessError:
@@ -273,7 +280,11 @@ def _refusal(failed: str, response: dict[str, Any]) -> CloudlessError:
         return PermissionDenied(message, reason="AccessDenied", remedy="check the access key and its permissions")
     if status in (408, 429, 500, 502, 503, 504) or code == "RequestTimeout":
         return Unavailable(message, reason="EndpointUnavailable")
-    return FailedPrecondition(message, reason=code if code[:1].isalpha() else "EndpointRefused")
+    if not code[:1].isalpha():  # an S3 server names its errors
+        return FailedPrecondition(message, reason="EndpointRefused", remedy=_NOT_S3)
+    if code in ("PermanentRedirect", "AuthorizationHeaderMalformed"):
+        return FailedPrecondition(message, reason=code, remedy="use the endpoint and the region of this bucket")
+    return FailedPrecondition(message, reason=code)
 
 
 def _md5(data: bytes) -> str:

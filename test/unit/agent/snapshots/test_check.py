@@ -13,6 +13,7 @@ import pytest
 from cloudless.agent.snapshots import check
 from cloudless.agent.snapshots.capture import CACHE_FILE
 from cloudless.errors import Corrupt
+from cloudless.repository.repository import Repository
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, new_volume, volume_store
 
 
@@ -64,3 +65,13 @@ def test_it_finds_damage(data: Path, damage: str, cause: str) -> None:
     with pytest.raises(Corrupt, match=cause) as raised:
         snapshots.check(taken, data)
     assert raised.value.reason == "SnapshotCorrupt"
+
+
+def test_a_changed_password_fails_the_check_and_a_restore_names_it(data: Path) -> None:
+    snapshots = Snapshots()
+    taken = snapshots.take(data)
+    snapshots.repository = Repository(snapshots.objects, b"another password".ljust(32))
+    for action, reason in ((snapshots.check, "SnapshotCorrupt"), (snapshots.restore, "WrongPassword")):
+        with pytest.raises(Corrupt, match="another password") as raised:
+            action(taken, data)
+        assert (raised.value.reason, "PASSWORD" in raised.value.remedy) == (reason, True)

@@ -1,0 +1,35 @@
+"""A wrong endpoint of a backup destination is named as the likely cause."""
+
+import contextlib
+import socket
+
+import pytest
+
+from cloudless.errors import CloudlessError
+from cloudless.s3.endpoint import S3Directory, S3Location
+from cloudless.testing.network.web_server import Reply, web_server
+
+
+def remedy(endpoint):
+    location = S3Location(endpoint=endpoint, bucket="backups", access_key_id="a", secret_access_key="b")
+    with contextlib.closing(S3Directory(location)) as objects, pytest.raises(CloudlessError) as raised:
+        objects.put("x", b"")
+    return raised.value.remedy
+
+
+def test_a_closed_port():
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        assert "host and port" in remedy(f"http://127.0.0.1:{closed.getsockname()[1]}")
+
+
+def test_https_to_a_plain_server():
+    with web_server() as web:
+        assert "http://" in remedy(web.url.replace("http:", "https:"))
+
+
+@pytest.mark.parametrize("status", [200, 400, 404, 405])
+def test_a_web_server(status):
+    with web_server() as web:
+        web.routes["/backups/x"] = Reply(status, b"<html><p>Welcome")
+        assert "S3 API" in remedy(web.url)
