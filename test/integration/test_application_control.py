@@ -195,6 +195,7 @@ def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFa
         True,
         True,
     )
+    assert "`cloudlessctl drain n1`" in refused.stderr
     fabric.ctl("uncordon", "n1")
     fabric.ctl("wait", "workload/db", "--for", "available")
     assert fabric.ctl("exec", "workload/db", "--", "cat", "/data/row").stdout == "kept\n"

@@ -22,6 +22,7 @@ from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.workloads.core.gpu_claims import claims_on
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
+from cloudless.errors import FailedPrecondition
 from cloudless.machine import machine_id_of
 
 NOT_CONNECTED_MS = -1
@@ -73,7 +74,14 @@ class Nodes(NetworkProbes):
             raise refusal
         if not request.abandon_volumes and (refusal := at_stake.refusal(stakes, flag="--abandon-volumes")):
             raise refusal
-        await self._backend.write(removal)
+        try:
+            await self._backend.write(removal)
+        except FailedPrecondition as error:
+            if error.reason != "NodeHoldsVolumes":
+                raise
+            # The state machine's remedy is part of the replicated state, so it cannot change between releases.
+            remedy = f"move them with `cloudlessctl drain {request.id}` while the node is online; else {error.remedy}"
+            raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
         return pb.RemoveNodeResponse()
 
     def _check_known(self, node_id: str) -> None:

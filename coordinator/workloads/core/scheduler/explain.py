@@ -21,7 +21,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "node_affinity": "node affinity does not match",
     "agent": "agent too old",
     "host_access": "host path or device not listed by the owner",
-    "lent_gpus": "too few suitable GPUs lent",
+    "lent_gpus": "too few suitable GPUs lent (`cloudless-agent owner set --devices` lends them)",
     "host_grant": "no host grant",
     "host_consent": "the owner has not agreed",
     "volume": "not the volume's node",

@@ -107,7 +107,8 @@ def test_the_explanation_covers_every_node():
     fabric.join("old", info=info(spec_schema=16))
     run(fabric, "web", LARGE)
     decision = fabric.replicas("web")[0].placement
-    assert decision.summary.endswith("agent too old: 1; insufficient gpus on 1 node; too few suitable GPUs lent: 1")
+    lent = "too few suitable GPUs lent (`cloudless-agent owner set --devices` lends them): 1"
+    assert decision.summary.endswith(f"agent too old: 1; insufficient gpus on 1 node; {lent}")
     reasons = {each.node_ids[0]: each.reason for each in decision.rejections}
     assert reasons["a"] == f"insufficient gpus: asks 1 {KIND} with 16Gi, free 0"
     assert reasons["small"] == f"asks 1 {KIND} with 16Gi, lends 1 (8Gi)"
