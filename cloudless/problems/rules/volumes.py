@@ -8,8 +8,9 @@ from typing import Any, Final
 from cloudless.api.v1 import volume_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.nodes import is_ready, state_of
+from cloudless.resources.volume.model import FULL_SHARE as FULL_SHARE
+from cloudless.resources.volume.model import full_percent
 
-FULL_SHARE: Final = 0.9
 # A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown forever.
 FAILURE_SHOWN_MS: Final = 24 * 3_600_000
 
@@ -59,9 +60,8 @@ def _of_volume(
             cause,
             "bring the node back; `cloudlessctl volume failover` needs a standby or a snapshot",
         )
-    if not status.thin and 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
-        cause = f"is {min(100, 100 * status.used_bytes // status.node_size_bytes)}% full"
-        yield Severity.WARNING, "NearlyFull", cause, "raise its size, or delete files"
+    if percent := full_percent(status):
+        yield Severity.WARNING, "NearlyFull", f"is {percent}% full", "raise its size, or delete files"
     transfer = status.transfer
     if transfer.phase == pb.TRANSFER_PHASE_FAILED and now_ms - transfer.phase_since_ms < FAILURE_SHOWN_MS:
         cause = f"its last move, restore or failover failed: {transfer.message}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
@@ -19,6 +19,7 @@ from cloudless.resources.volume.standby import StandbyPolicy, StandbyStatus, Vol
 from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer
 
 INITIAL_BYTES: Final = 2**30  # of a volume without a size that cannot be thin
+FULL_SHARE: Final = 0.9
 MOVE: Final = "move"  # values of `onDrain`
 STAY: Final = "stay"
 
@@ -79,6 +80,13 @@ class PersistentVolume:
     updated_at_ms: int = 0  # by a user or a template; 0: only a node's report has created the record
     status: VolumeStatus = VolumeStatus()
     deleting: bool = False  # until its node confirms that the data is gone
+
+
+def full_percent(status: Any) -> int:
+    """How full a nearly full volume is, otherwise 0. A thin one grows instead. Takes a VolumeStatus or its message."""
+    if status.thin or not 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
+        return 0
+    return min(100, int(100 * status.used_bytes // status.node_size_bytes))
 
 
 def validate_volume(metadata: Metadata, spec: VolumeSpec) -> Iterator[Violation]:

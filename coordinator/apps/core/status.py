@@ -8,11 +8,12 @@ from cloudless.coordinator.apps.core.members import Members, belongs, owned, wit
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.views import workload_status
-from cloudless.core.model import WorkloadPhase, WorkloadRecord, WorkloadStatus
+from cloudless.core.model import Replica, WorkloadPhase, WorkloadRecord, WorkloadStatus
 from cloudless.core.spec import WorkloadType
 from cloudless.resources.app.git import AppGitState, troubles
 from cloudless.resources.app.model import App, AppMember, AppStatus
 from cloudless.resources.app.updates import describe_step
+from cloudless.resources.volume.model import full_percent
 
 
 def app_status(state: State, app: App, resources: Members) -> AppStatus:
@@ -33,9 +34,10 @@ def app_status(state: State, app: App, resources: Members) -> AppStatus:
     elif missing:
         phase, message = "Degraded", f"workload {missing[0]} was deleted"
     else:
-        phase, message = _summary([(record, statuses[name]) for name, record in records.items()])
+        phase, message = _summary(state, [(record, statuses[name]) for name, record in records.items()])
+    full = _full_volume(state, records.values(), resources)
     trouble = next(troubles(app.git or AppGitState(), app.metadata.name), None)
-    message = "; ".join(filter(None, (message, trouble and trouble[1].partition("\n")[0].rstrip(":"))))
+    message = "; ".join(filter(None, (message, full, trouble and trouble[1].partition("\n")[0].rstrip(":"))))
     return AppStatus(phase, message, len(wanted), ready, orphans)
 
 
@@ -45,15 +47,42 @@ def _is_ready(record: WorkloadRecord, status: WorkloadStatus) -> bool:
     return is_between_runs or status.phase in (WorkloadPhase.AVAILABLE, WorkloadPhase.SLEEPING)
 
 
-def _summary(workloads: Sequence[tuple[WorkloadRecord, WorkloadStatus]]) -> tuple[str, str]:
+def _full_volume(state: State, records: Iterable[WorkloadRecord], resources: Members) -> str:
+    """The fullest of the volumes that the replicas mount, if it is nearly full."""
+    names = {each.volume for record in records for replica in _replicas(state, record) for each in replica.volumes}
+    volumes = ((name, resources.get(("Volume", name))) for name in names)
+    percent, name = max(((full_percent(each.status), name) for name, each in volumes if each), default=(0, ""))
+    return f"volume {name} is {percent}% full" if percent else ""
+
+
+def _replicas(state: State, record: WorkloadRecord) -> Iterable[Replica]:
+    return state.replicas_of(record.metadata.namespace, record.metadata.name)
+
+
+def _failure(state: State, record: WorkloadRecord, status: WorkloadStatus) -> str:
+    """Why a workload that is not ready makes no progress; empty if it does. A replica on an absent node counts unless
+    its replacement has a node."""
+    message = status.message or str(status.phase).lower()
+    if status.phase in (WorkloadPhase.DEGRADED, WorkloadPhase.FAILED):
+        return message
+    needed = (r for r in _replicas(state, record) if not r.finished and (status.pending or not r.stopping))
+    away = min((r.node_id for r in needed if r.node_id and not state.is_ready(r.node_id)), default="")
+    if away and "unreachable" not in message:
+        return f"node {away} is unreachable; {message}"
+    return away and message
+
+
+def _summary(state: State, workloads: Sequence[tuple[WorkloadRecord, WorkloadStatus]]) -> tuple[str, str]:
     active = [each for each in workloads if each[1].phase is not WorkloadPhase.STOPPED]
     stopped = [record.metadata.name for record, status in workloads if status.phase is WorkloadPhase.STOPPED]
     note = f"stopped: {', '.join(stopped[:5])}" if stopped else ""
-    waiting = [(record.metadata.name, status) for record, status in active if not _is_ready(record, status)]
-    failing = [each for each in waiting if each[1].phase in (WorkloadPhase.DEGRADED, WorkloadPhase.FAILED)]
+    waiting = [(record, status) for record, status in active if not _is_ready(record, status)]
+    for record, status in waiting:
+        if failure := _failure(state, record, status):
+            return "Degraded", f"{record.metadata.name}: {failure}"
     if waiting:
-        name, status = (failing or waiting)[0]
-        return "Degraded" if failing else "Progressing", f"{name}: {status.message or str(status.phase).lower()}"
+        record, status = waiting[0]
+        return "Progressing", f"{record.metadata.name}: {status.message or str(status.phase).lower()}"
     if any(status.phase is WorkloadPhase.SLEEPING for _, status in active) and not any(s.running for _, s in active):
         return "Sleeping", note
     if not workloads or any(status.running or record.spec.type is WorkloadType.CRON for record, status in active):
@@ -63,12 +92,15 @@ def _summary(workloads: Sequence[tuple[WorkloadRecord, WorkloadStatus]]) -> tupl
 
 
 def apps_touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[tuple[str, str]]:
-    """The apps whose status may have changed with a workload or a replica."""
+    """The apps whose status may have changed with a workload, a replica or a node's readiness."""
+    changes = tuple(changes)
     keys = {
         (change.namespace, change.workload or change.key)
         for change in changes
         if change.kind in ("workload", "replica")
     }
+    nodes = (c.key for c in changes if c.kind == "node" and before.is_ready(c.key) != after.is_ready(c.key))
+    keys |= {(replica.namespace, replica.workload) for node_id in nodes for replica in after.replicas_on(node_id)}
     records = [record for key in keys for state in (before, after) if (record := state.workloads.get(key))]
     return [
         key
