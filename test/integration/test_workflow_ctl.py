@@ -397,12 +397,15 @@ async def test_an_answer_has_what_its_camunda_form_would_submit(ctl: Ctl, tmp_pa
     (tmp_path / "p.form").write_text(json.dumps({"id": "details", "components": components}))
     await ctl(f"apply -f {tmp_path}")
     await ctl("run workflow/p --set to.city=Bergen --set to.floor=2")
-    assert "did you mean 'checked'?" in (await ctl("task complete 1 --set cheked=true", code=2)).err
+    with mock.patch("cloudless.ctl.commands.task.form.sys") as typed:
+        typed.stdin.isatty.return_value = True
+        assert "did you mean 'checked'?" in (await ctl("task complete 1 --set cheked=true", code=2)).err
     assert "task show run/1 ask" in (await ctl("task complete 1 --set days=many", code=2)).err
-    await ctl("task complete 1 --set checked=yes --set note=1")
+    scripted = await ctl("task complete 1 --set checked=yes --set day=1")
+    assert "warning: the form has no field 'day'; did you mean 'days'?" in scripted.err
     output = json.loads((await ctl("wait run/1 -o jsonpath={.output}")).out)
     to = {"city": "Bergen", "floor": 2, "land": "NO"}
-    assert output == {"urgent": False, "checked": True, "days": 3, "note": 1, "to": to}
+    assert output == {"urgent": False, "checked": True, "days": 3, "day": 1, "to": to}
 
 
 async def test_a_process_that_is_applied_alone_keeps_its_decision(ctl: Ctl, tmp_path: Path) -> None:

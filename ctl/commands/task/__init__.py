@@ -197,7 +197,7 @@ def complete(
     if sets or file:
         answer = values.build("the answer", file=file, sets=sets, schema=lambda: schema)
         if found.type == "user":
-            form.refuse_typos(schema, sets)
+            form.check_names(app, schema, sets)
             form.add_defaults(schema, answer)
     elif found.type == "approval":
         raise usage(f"{found.step} is an approval", "use `task approve` or `task reject`")

@@ -41,14 +41,19 @@ def fields(schema: Any, path: tuple[str, ...] = (), *, required: bool = True) ->
     return found
 
 
-def refuse_typos(schema: Any, sets: Sequence[str]) -> None:
-    """An answer may have other names than the form's, so only one that resembles an unanswered field is refused."""
+def check_names(app: App, schema: Any, sets: Sequence[str]) -> None:
+    """An answer may have other names than the form's, so only one that resembles an unanswered field is suspect.
+
+    It is refused on a terminal. A script only gets a warning, because it may mean that name.
+    """
     given, known = {each.partition("=")[0].strip() for each in sets}, {field.name for field in fields(schema)}
     for name in sorted(given - known):
         nested = any(name.startswith(f"{each}.") or each.startswith(f"{name}.") for each in known)
         if not nested and (close := difflib.get_close_matches(name, known - given, n=1, cutoff=0.8)):
-            remedy = f"did you mean {close[0]!r}? To set another variable, give the answer with -f"
-            raise usage(safe(f"the form has no field {name!r}"), safe(remedy))
+            problem, guess = safe(f"the form has no field {name!r}"), safe(f"did you mean {close[0]!r}?")
+            if sys.stdin.isatty():
+                raise usage(problem, f"{guess} To set another variable, give the answer with -f")
+            app.note(f"warning: {problem}; {guess}")
 
 
 def add_defaults(schema: Any, answer: Any) -> None:

@@ -47,6 +47,7 @@ def uninstall(tmp_path, *arguments, answer=None, role="coordinator"):
     assert found
     script = f"""{functions}
         programs={tmp_path} settings={tmp_path} state={tmp_path} units={tmp_path} links={tmp_path} private={tmp_path}
+        answer_s={1 if answer == "" else 60}
         remove_units() {{ say "removal began" && exit 0; }}
         read_arguments "$@"
         remove"""
@@ -63,7 +64,14 @@ def uninstall(tmp_path, *arguments, answer=None, role="coordinator"):
 
 @pytest.mark.parametrize(
     ("flags", "answer", "removes"),
-    [((), None, True), (("--yes",), "", True), ((), "yes\n", True), ((), "\n", False), ((), "\x04", False)],
+    [
+        ((), None, True),
+        (("--yes",), "\n", True),
+        ((), "yes\n", True),
+        ((), "", True),
+        ((), "\n", False),
+        ((), "\x04", False),
+    ],
 )
 def test_purging_a_coordinator_says_what_is_lost_and_asks_on_a_terminal(tmp_path, flags, answer, removes):
     done = uninstall(tmp_path, "--purge", *flags, answer=answer)
@@ -73,5 +81,5 @@ def test_purging_a_coordinator_says_what_is_lost_and_asks_on_a_terminal(tmp_path
 
 @pytest.mark.parametrize(("role", "flags"), [("agent", ("--purge",)), ("coordinator", ())])
 def test_other_removals_do_not_ask(tmp_path, role, flags):
-    done = uninstall(tmp_path, *flags, answer="", role=role)
+    done = uninstall(tmp_path, *flags, answer="\n", role=role)
     assert (done.stdout, done.stderr) == ("removal began\n", "")
