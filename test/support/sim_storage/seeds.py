@@ -34,6 +34,8 @@ def main(name: str, description: str | None, run_seed: Callable[..., Outcome]) -
             outcomes = []
             for outcome in pool.imap(run_seed, range(options.first, options.first + options.seeds)):
                 outcomes.append(outcome)
+                if outcome.violation:  # a long run may be interrupted before its summary
+                    print(f"seed {outcome.seed} failed", flush=True)
                 if len(outcomes) % _REPORT_EVERY == 0:
                     print(f"{len(outcomes):,} seeds, {sum(bool(o.violation) for o in outcomes)} failed", flush=True)
     counts: Counter[str] = Counter()
