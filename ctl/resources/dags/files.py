@@ -61,17 +61,21 @@ class Bundle:
 
 
 def _bundled(files: Iterable[Path]) -> set[str]:
-    text = "\n".join(path.read_text("utf-8", "replace") for path in files if path.suffix == ".py")
+    text = "\n".join(_text(path) for path in files if path.suffix == ".py")
     modules = "\n".join(re.findall(r"^[ \t]*(?:from|import) +([\w.]+)", text, re.M))
     used = (name for name in _PROVIDERS if re.search(rf"^airflow\.(providers\.{name}\b|\w+\.{name}_)", modules, re.M))
     found = {f"apache-airflow-providers-{name.replace('.', '-')}" for name in used}
     return found | set(re.findall(r"^(pandas|numpy|boto3)\b", modules, re.M))
 
 
+def _text(path: Path) -> str:
+    data = path.read_bytes()
+    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+
+
 def _lines(path: Path, seen: set[Path]) -> Iterator[str]:
     seen.add(path.resolve())
-    data = path.read_bytes()
-    for raw in data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace").splitlines():
+    for raw in _text(path).splitlines():
         line = re.sub(r"(^|\s)#.*", "", raw).strip()
         if included := re.fullmatch(r"(?:-r|--requirement)[ =]+([^:]+)", line):
             yield from () if (other := path.parent / included[1]).resolve() in seen else _lines(other, seen)
@@ -106,9 +110,9 @@ def divide(arguments: Sequence[str], *, recursive: bool) -> tuple[list[Bundle], 
 
 
 def _may_define_dags(path: Path) -> bool:
-    """Airflow's own test."""
-    text = path.read_bytes().lower() if path.suffix == ".py" and path.is_file() else b""
-    return b"airflow" in text and (b"dag" in text or b"asset" in text)
+    """Airflow's own test. A file in UTF-16 counts too, so that its import fails and it is not silently left out."""
+    text = _text(path).lower() if path.suffix == ".py" and path.is_file() else ""
+    return "airflow" in text and ("dag" in text or "asset" in text)
 
 
 def _ignored(path: Path, root: Path) -> bool:
@@ -116,7 +120,7 @@ def _ignored(path: Path, root: Path) -> bool:
     for directory in (each for each in reversed(path.parents) if each.is_relative_to(root)):
         rules, relative = directory / ".airflowignore", path.relative_to(directory)
         names = [*relative.parts, *(f"/{each.as_posix()}" for each in (relative, *relative.parents[:-1]))]
-        for line in rules.read_text(errors="replace").splitlines() if rules.is_file() else ():
+        for line in _text(rules).splitlines() if rules.is_file() else ():
             pattern = line.partition("#")[0].strip().removeprefix("!").rstrip("/")
             if pattern and any(fnmatch(name, pattern) or fnmatch(name, f"/{pattern}") for name in names):
                 ignored = not line.startswith("!")

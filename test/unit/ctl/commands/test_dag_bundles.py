@@ -23,6 +23,25 @@ def test_a_dags_directory_brings_its_neighbours_but_no_hidden_file(tmp_path):
     assert (set(bundle.code()), others) == (set(kept), [str(tmp_path / "dags/volume.yaml")])
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "latin-1"])
+def test_ignore_rules_are_read_as_editors_save_them(tmp_path, encoding):
+    write(tmp_path, {"dags/a.py": DAG, "dags/old.py": DAG})
+    (tmp_path / "dags/.airflowignore").write_bytes("old.py\r\n# Größe\r\n".encode(encoding))
+    (bundle,), _ = divide([str(tmp_path / "dags")], recursive=False)
+    assert list(map(bundle.name_of, bundle.dag_files)) == ["dags/a.py"]
+
+
+def test_an_import_after_a_byte_order_mark_brings_its_package(tmp_path):
+    (tmp_path / "a.py").write_bytes(f"import pandas\n{DAG}".encode("utf-8-sig"))
+    (bundle,), _ = divide([str(tmp_path / "a.py")], recursive=False)
+    assert "pandas" in bundle.requirements()
+
+
+def test_a_file_in_utf_16_is_not_left_out(tmp_path):
+    (tmp_path / "a.py").write_bytes(DAG.encode("utf-16"))
+    assert divide([str(tmp_path)], recursive=False)[0][0].dag_files == [tmp_path / "a.py"]
+
+
 def test_a_single_file_brings_only_what_it_uses(tmp_path):
     used = {"a.py": DAG + "def f():\n  import shop\nq = 'sql/q.sql'", "shop.py": "from lib import x"}
     used |= {"lib/x.py": "", "sql/q.sql": ""}
